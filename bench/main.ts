@@ -8,6 +8,7 @@ import { repoRoot, workDirectory } from './children.ts';
 import { formOf } from './contender.ts';
 import { startContenders } from './contenders.ts';
 import { measureFanOut } from './fan-out.ts';
+import { measureForms } from './forms.ts';
 import { startGrpcLoad } from './grpc-load.ts';
 import { measureLarge } from './large.ts';
 import { measureIdle, measureLedger } from './ledger.ts';
@@ -19,6 +20,7 @@ import { type Options, parseOptions, usage } from './options.ts';
 import { measurePutLives } from './put-life.ts';
 import {
   fanOutTable,
+  formsTable,
   grpcTable,
   idleText,
   largeTable,
@@ -73,6 +75,14 @@ async function run(options: Options): Promise<void> {
     const lives = await measurePutLives(directory, log);
     for (const line of lives) emit(line);
     console.log(`\n${putLifeTable(lives)}`);
+    return finish();
+  }
+
+  if (options.forms) {
+    const { rounds, forms } = options;
+    const lines = await measureForms({ directory, load: generators.json, rounds, ...forms, log });
+    for (const line of lines) emit(line);
+    console.log(`\n${formsTable(lines)}`);
     return finish();
   }
 

@@ -14,6 +14,8 @@ export interface Options {
   readonly ledger: boolean;
   /** Rows that a put writes in its whole life, and nothing else. */
   readonly isOfPutLives: boolean;
+  /** Packed rows beside tables, and nothing else. Null: everything else. */
+  readonly forms: { readonly beside: string | null; readonly tasks: RegExp } | null;
   /** Numbers of watchers that one put is to reach; empty leaves that part out. */
   readonly watchers: readonly number[];
   /** Requests a second of the open loop; 0 leaves that part out. */
@@ -39,6 +41,9 @@ export const usage = `npm run bench -- [options]
   --no-ledger                throughput only
   --ledger-only              cost ledger only
   --ledger                   only the rows that a put writes in its whole life, in both storage forms
+  --forms                    only the time that packed rows take, beside that of tables
+  --beside DIR               with --forms: the tables are those of another checkout, after its npm ci
+  --tasks REGEX              with --forms: only the tasks of that name
   --watchers 1,100,1000,10000  watchers that hear of one put (0: leave it out)
   --rate 1000                requests a second that leave whatever is answered (0: leave it out)
   --no-large                 without the tasks on much data
@@ -69,6 +74,9 @@ export function parseOptions(args: string[]): Options | null {
       'no-ledger': { type: 'boolean', default: false },
       ledger: { type: 'boolean', default: false },
       'ledger-only': { type: 'boolean', default: false },
+      forms: { type: 'boolean', default: false },
+      beside: { type: 'string' },
+      tasks: { type: 'string', default: '' },
       watchers: { type: 'string' },
       rate: { type: 'string' },
       'no-large': { type: 'boolean', default: false },
@@ -113,6 +121,7 @@ export function parseOptions(args: string[]): Options | null {
     idleSeconds: wholeNumber('idle', values.idle ?? defaults.idle),
     ledger: !isThroughputOnly && !values['fan-out-only'],
     isOfPutLives: values.ledger,
+    forms: values.forms ? { beside: values.beside ?? null, tasks: new RegExp(values.tasks) } : null,
     watchers:
       values['ledger-only'] || values['grpc-only'] || isLargeOnly
         ? []

@@ -16,13 +16,14 @@ export interface Quorate extends Service {
   readonly dataDirectory: string;
 }
 
-/** `variables`: as `npm run serve` takes them. */
+/** `variables`: as `npm run serve` takes them. `checkout`: whose code runs. */
 export async function startQuorate(
   directory: string,
   variables: Record<string, string> = {},
+  checkout = repoRoot,
 ): Promise<Quorate> {
-  const script = join(repoRoot, 'scripts', 'serve.ts');
-  if (!existsSync(script)) throw new ContenderMissing('scripts/serve.ts is not there');
+  const script = join(checkout, 'scripts', 'serve.ts');
+  if (!existsSync(script)) throw new ContenderMissing(`${script} is not there`);
   const dataDirectory = join(directory, 'data');
   mkdirSync(dataDirectory, { recursive: true });
   const port = await freePort();

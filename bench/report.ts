@@ -1,6 +1,7 @@
 /** Turns measurements into aligned tables for people. Machines read the JSON lines of main.ts. */
 import { formOf } from './contender.ts';
 import type { FanOutLine } from './fan-out.ts';
+import type { FormsLine } from './forms.ts';
 import type { LargeLine } from './large.ts';
 import type { Costs, IdleLine, LedgerLine } from './ledger.ts';
 import type { MachineFacts } from './machine.ts';
@@ -133,6 +134,16 @@ export function putLifeTable(lines: readonly PutLifeLine[]): string {
     return [task, ...ofTask.map(({ atOnce }) => twoDigits(atOnce)), ...inAll];
   });
   const head = ['rows for each put', 'at once: tables', 'packed', 'whole life: tables', 'packed'];
+  return table(head, rows);
+}
+
+export function formsTable(lines: readonly FormsLine[]): string {
+  const head = ['task', 'keys', 'of', 'tables', 'packed', 'x tables', 'min..max'];
+  const rows = lines.map((line) => [
+    ...[line.task, String(line.keys), line.unit],
+    ...[line.tables, line.packed, line.ratio].map(twoDigits),
+    `${twoDigits(line.ratioMin)}..${twoDigits(line.ratioMax)}`,
+  ]);
   return table(head, rows);
 }
 

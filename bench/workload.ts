@@ -21,13 +21,16 @@ export interface Workload {
   readonly bodies: Readonly<Record<Operation, readonly string[]>>;
 }
 
-export function makeWorkload(directory: string): Workload {
-  const order = shuffled(keyCount);
+export function makeWorkload(directory: string, keys = keyCount): Workload {
+  const order = shuffled(keys);
   const bodies = {
     put: order.map((n) => JSON.stringify({ key: keyOf(n), value: randomValue() })),
-    get: shuffled(keyCount).map((n) => JSON.stringify({ key: keyOf(n) })),
+    get: shuffled(keys).map((n) => JSON.stringify({ key: keyOf(n) })),
   };
-  const files = { put: join(directory, 'put.bodies'), get: join(directory, 'get.bodies') };
+  const files = {
+    put: join(directory, `put-${keys}.bodies`),
+    get: join(directory, `get-${keys}.bodies`),
+  };
   for (const operation of operations) {
     writeFileSync(files[operation], `${bodies[operation].join('\n')}\n`);
   }

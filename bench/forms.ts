@@ -1,0 +1,87 @@
+/**
+ * `--forms`: the time that packed rows take, beside that of tables with a row for each version.
+ *
+ * Two services have the same tenants. Each task runs at one directly after the other, and the median of
+ * these pairs is the ratio, so that a drift of the machine meets both.
+ */
+import { join, resolve } from 'node:path';
+import { fill, type Task, type Tenant, tasks } from './form-tasks.ts';
+import type { LoadGenerator } from './load.ts';
+import { startQuorate } from './quorate.ts';
+import { median } from './statistics.ts';
+import { makeWorkload } from './workload.ts';
+
+export interface FormsLine {
+  readonly bench: 'forms';
+  readonly task: string;
+  readonly keys: number;
+  readonly unit: Task['unit'];
+  /** Medians of the rounds. */
+  readonly tables: number;
+  readonly packed: number;
+  readonly ratio: number;
+  readonly ratioMin: number;
+  readonly ratioMax: number;
+}
+
+interface Comparison {
+  readonly directory: string;
+  readonly load: LoadGenerator;
+  readonly rounds: number;
+  /** The checkout whose tables are measured; null: this one. */
+  readonly beside: string | null;
+  readonly tasks: RegExp;
+  readonly log: (text: string) => void;
+}
+
+/** The pages of the first tenant hold its values, those of the second one do not. */
+const sizes = [10_000, 100_000];
+
+export async function measureForms(comparison: Comparison): Promise<FormsLine[]> {
+  const { directory, load, beside, log } = comparison;
+  // Only this lets a task evict members.
+  const CHAOS = 'true';
+  const checkout = beside === null ? undefined : resolve(beside);
+  const services = [
+    await startQuorate(join(directory, 'tables'), { CHAOS, PACKED_ROWS: 'false' }, checkout),
+    await startQuorate(join(directory, 'packed'), { CHAOS, PACKED_ROWS: 'true' }),
+  ];
+  const lines: FormsLine[] = [];
+  for (const keys of sizes) {
+    log(`${keys} keys`);
+    const workload = makeWorkload(directory, keys);
+    const filled = services.map((service) => fill({ service, keys, workload, load }));
+    const [tables, packed] = (await Promise.all(filled)) as [Tenant, Tenant];
+    for (const task of tasks.filter(({ name }) => comparison.tasks.test(name))) {
+      const line = await compare(task, tables, packed, comparison.rounds);
+      log(`${task.name}: ${line.ratio.toFixed(2)} x`);
+      lines.push(line);
+    }
+  }
+  await Promise.all(services.map((service) => service.stop()));
+  return lines;
+}
+
+async function compare(
+  { name, unit, run, repeats = 1 }: Task,
+  tables: Tenant,
+  packed: Tenant,
+  rounds: number,
+): Promise<FormsLine> {
+  // Once without a clock, because V8 compiles what it runs often.
+  for (const tenant of [tables, packed]) await run(tenant);
+  const pairs: (readonly [number, number])[] = [];
+  for (let round = 0; round < rounds * repeats; round += 1) {
+    if (round % 2 === 0) pairs.push([await run(tables), await run(packed)]);
+    else pairs.push([await run(packed), await run(tables)].reverse() as [number, number]);
+  }
+  const ratios = pairs.map(([ofTables, ofPacked]) => ofPacked / ofTables);
+  return {
+    ...{ bench: 'forms', task: name, keys: tables.keys, unit },
+    tables: median(pairs.map(([taken]) => taken)),
+    packed: median(pairs.map(([, taken]) => taken)),
+    ratio: median(ratios),
+    ratioMin: Math.min(...ratios),
+    ratioMax: Math.max(...ratios),
+  };
+}
