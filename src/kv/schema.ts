@@ -25,8 +25,9 @@
  * log index that wrote the row. From log index `gone` on the record does not exist; its row stays
  * only for an open snapshot.
  */
+import { backlogTable } from './packed/backlog.ts';
 import { historyTable } from './packed/history.ts';
-import { pagedTable, pageIndex, pageTable } from './packed/pages.ts';
+import { pageIndex, pageTable } from './packed/pages.ts';
 import { positionColumns } from './position.ts';
 import type { Sql } from './sql.ts';
 import { type SetNumber, tableSets } from './table-sets.ts';
@@ -45,7 +46,7 @@ const timelessVersion = 5;
 const indexTimes = ['time INTEGER', 'who TEXT'] as const;
 const metaTimes = ['time INTEGER NOT NULL DEFAULT 0'] as const;
 
-const packedTables = [pageTable, pageIndex, pagedTable, historyTable];
+const packedTables = [pageTable, pageIndex, backlogTable, historyTable];
 
 const setsOf = (hasTimes: boolean) =>
   tableSets.map(({ index, data, lease, leaseKey, once, record }) => [

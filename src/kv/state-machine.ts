@@ -349,14 +349,8 @@ export class StateMachine {
 
   /** Also leaves the next life little to read. */
   saveAtRest(): void {
-    if (this.isRestDue) this.saveAll();
-    else this.saveProgress();
-  }
-
-  /** Also leaves the next life nothing to read. */
-  saveAll(): void {
     this.saveProgress();
-    this.store.sql.packed?.completePages(this.store.progress);
+    this.store.sql.packed?.rest(this.store.progress);
   }
 
   /**

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { boundsOf } from '../../src/kv/bounds.ts';
 import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { beginning } from '../../src/kv/position.ts';
 import { drain } from '../../src/kv/range.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
@@ -18,6 +19,7 @@ const anySize = fc.record({
   historyRowBytesMax: fc.constantFrom(40, 200, 8_000),
   countedBytesMax: fc.constantFrom(0, 100, 10_000),
   unsavedMax: fc.constantFrom(1, 3, 1_000),
+  unlistedMax: fc.constantFrom(1, 3),
   freshVersionsMax: fc.constantFrom(1, 5, 1_000),
   freshBytesMax: fc.constant(10_000),
 });
@@ -110,14 +112,13 @@ test('a count at an old revision leaves the long values of later keys alone', ()
 });
 
 test('a watch of one key goes on within a revision that has written several keys', () => {
-  const machine = new PackedMachine();
+  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 3 } });
   const success = ['a', 'k'].map((key) => ({
     request: { case: 'requestPut' as const, value: { key: bytes(key) } },
   }));
   machine.apply(txn({ success }));
   const { revision } = machine.machine;
   machine.apply(set('k', '2'));
-  machine.machine.saveAll();
   const bounds = boundsOf(bytes('k'), bytes(''));
   const after = { rev: revision, sub: 0 };
   const { changes } = machine.machine.changes(after, revision + 1, 1e6, bounds);
@@ -134,6 +135,52 @@ test('a list of keys that were deleted since reads each row of the history once'
   const { statements } = machine.sql.counters;
   expect(machine.range({ ...all, revision }).kvs).toHaveLength(1_000);
   expect(machine.sql.counters.statements - statements).toBeLessThan(100);
+});
+
+/** Its pages have 4,096 keys and lack 1,000 later changes, and its last life has come to rest. */
+function wokenWithBacklog(...last: Uint8Array[]) {
+  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, pageBytesMax: 1_000 } });
+  for (let key = 0; key < 4_096; key += 1) machine.apply(set(`key/${key}`, 'first'));
+  for (let key = 0; key < 1_000; key += 1) machine.apply(set(`key/${key}`, 'x'.repeat(1_000)));
+  for (const command of last) machine.apply(command);
+  machine.machine.saveAtRest();
+  const { rowsRead } = machine.sql.counters;
+  machine.reopen();
+  return { machine, rowsRead: () => machine.sql.counters.rowsRead - rowsRead };
+}
+
+test('a new life serves single keys without reading all that the pages lack', () => {
+  const { machine, rowsRead } = wokenWithBacklog(del({ key: bytes('key/8') }));
+  const versionOf = (key: string, revision = 0n) =>
+    machine.range({ key: bytes(key), revision }).kvs[0]?.version;
+  machine.apply(set('key/9'));
+  expect(['key/7', 'key/8', 'key/9', 'key/2000'].map((key) => versionOf(key))).toEqual([
+    ...[2n, undefined, 3n, 1n],
+  ]);
+  expect([versionOf('key/8', 4_105n), versionOf('key/8', 4_106n)]).toEqual([1n, 2n]);
+  expect(rowsRead()).toBeLessThan(30);
+  expect(machine.range({ key: zero, rangeEnd: zero, countOnly: true }).count).toBe(4_095n);
+  expect(rowsRead()).toBeGreaterThan(100);
+});
+
+test('keys with the same hash are told apart in the list of the backlog', () => {
+  const { machine } = wokenWithBacklog(set('costarring', 'one'), set('liquid', 'other'));
+  const key = bytes('costarring');
+  expect(machine.range({ key }).kvs[0]?.value).toEqual(bytes('one'));
+  const { revision } = machine.machine;
+  const { changes } = machine.machine.changes(beginning, revision, 1e6, boundsOf(key, bytes('')));
+  expect(changes.map(({ value }) => value)).toEqual([bytes('one')]);
+});
+
+test('the pages get the backlog when it is long, however many lives have added to it', () => {
+  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 300 } });
+  for (let key = 0; key < 300; key += 1) {
+    expect(machine.sql.first('SELECT count(*) FROM kv_page')).toEqual([0]);
+    machine.apply(set(`key/${key}`));
+    machine.machine.saveAtRest();
+    machine.reopen();
+  }
+  expect(machine.sql.first('SELECT sum(live) FROM kv_page')).toEqual([300]);
 });
 
 function hashOfHistory({ machine }: Machine) {

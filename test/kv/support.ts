@@ -200,7 +200,9 @@ export class PackedMachine extends Machine {
     if (this.machine.isSavingDue) this.machine.saveProgress();
   }
 
+  /** Every other time, the life has come to rest first. */
   override reopen(): void {
+    if (this.entries.length % 2 === 0) this.machine.saveAtRest();
     super.reopen();
     for (const entry of this.entries.slice(this.machine.appliedIndex)) {
       this.machine.apply(this.machine.appliedIndex + 1, entry);

@@ -19,6 +19,11 @@ let bytesAddedByAll = 0;
 const addedByAllMax = 8 * 1_024 * 1_024;
 const shareBytes = 128 * 1_024;
 
+/** What the version takes in memory. */
+export function heldBytesOf({ key, value }: Version): number {
+  return versionBytes + key.length + (value?.length ?? 0);
+}
+
 /** 1: the version creates its key; -1: it deletes the key. */
 export function turnOf({ version }: Version): number {
   return version > 1 ? 0 : version === 1 ? 1 : -1;
@@ -66,7 +71,7 @@ export class FreshVersions {
     if (!version.isReplaced) ofKey.push(version);
     this.versions.push(version);
     if (turnOf(version) !== 0) this.turns.push(version);
-    const bytes = versionBytes + version.key.length + (version.value?.length ?? 0);
+    const bytes = heldBytesOf(version);
     this.heldBytes += bytes;
     bytesAddedByAll += bytes;
   }
@@ -108,6 +113,11 @@ export class FreshVersions {
   replace(version: Version): void {
     this.versions[this.indexOf(version)] = { ...version, isReplaced: true };
     this.ofKeys.get(binaryString(version.key))?.pop();
+  }
+
+  /** Adds versions that are older than all others. */
+  addBefore(versions: Iterable<Version>): void {
+    this.keep([...versions, ...this.versions]);
   }
 
   /** Takes out all versions from the revision on. */

@@ -14,6 +14,8 @@ export interface PackedLimits {
   readonly countedBytesMax: number;
   /** So many versions are only in memory before the history gets them. */
   readonly unsavedMax: number;
+  /** A member at rest lists its backlog when so many versions are not in the list. */
+  readonly unlistedMax: number;
   /** The pages get the versions that are in memory when these are so many, or have so many bytes. */
   readonly freshVersionsMax: number;
   readonly freshBytesMax: number;
@@ -27,6 +29,7 @@ export const defaultPackedLimits: PackedLimits = {
   historyRowBytesMax: 8_000,
   countedBytesMax: 2 * 1_024 * 1_024,
   unsavedMax: 128,
+  unlistedMax: 64,
   freshVersionsMax: 4_096,
   freshBytesMax: 2 * 1_024 * 1_024,
 };

@@ -4,15 +4,16 @@
  *
  * A put writes no row here, because the log has it. `save` adds some hundred versions to the history at once,
  * in the same transaction as the progress up to which the history is complete. The pages get some thousand at
- * once. The next life reads what they lack from the history, and applies the log after it again.
+ * once. The next life finds what they lack in the history (backlog.ts), and applies the log after it again.
  */
 import { binaryString } from '../../api/intervals.ts';
 import type { Bounds } from '../bounds.ts';
 import { beginning, endOf, maxRevision, type Position } from '../position.ts';
 import type { Progress } from '../schema.ts';
 import type { Sql } from '../sql.ts';
+import { Backlog } from './backlog.ts';
 import { PackedCompaction } from './compaction.ts';
-import { FreshVersions, lastOf } from './fresh.ts';
+import { FreshVersions, heldBytesOf, lastOf } from './fresh.ts';
 import { History } from './history.ts';
 import { LaterKeys } from './later.ts';
 import type { PackedLimits } from './limits.ts';
@@ -47,17 +48,19 @@ export type NewVersion = Omit<Version, 'before' | 'isReplaced'>;
 
 export class PackedVersions {
   private readonly limits: PackedLimits;
-  readonly fresh = new FreshVersions();
+  /** All versions after `storedTo`. */
+  private readonly fresh = new FreshVersions();
   readonly pages: KeyPages;
   readonly history: History;
+  readonly backlog: Backlog;
   readonly compaction = new PackedCompaction(this);
   /** Rises whenever the tables change. */
   changes = 0;
-  /** Up to this revision the pages have everything. */
-  private pagedTo = 0;
+  /** Up to this revision versions are read from the tables. It is ahead of the pages while the list serves. */
+  private storedTo = 0;
   /** Up to this revision the history has everything. */
   private savedTo = 0;
-  /** This life had much to read before it answered. */
+  /** This life had to read a long backlog. */
   private hasReadMuch = false;
   /** For the revision that was last counted. */
   private later: LaterKeys | null = null;
@@ -68,15 +71,35 @@ export class PackedVersions {
     this.limits = limits;
     this.pages = new KeyPages(sql, limits);
     this.history = new History(sql, limits);
+    this.backlog = new Backlog(sql);
   }
 
-  /** Takes up what the last life has saved. */
+  /** Takes up what the last life has saved. Listed versions are read when somebody needs them. */
   open(revision: number): void {
-    this.pagedTo = this.pages.revision;
+    this.backlog.open();
+    this.storedTo = this.backlog.listedTo;
     this.savedTo = revision;
-    const later = this.history.between({ rev: this.pagedTo + 1, sub: 0 }, endOf(revision));
-    for (const version of later) this.fresh.add(version);
-    this.hasReadMuch = this.fresh.count > this.limits.freshVersionsMax / 2;
+    this.fresh.addBefore(this.history.between(startOf(this.storedTo + 1), endOf(revision)));
+  }
+
+  /** All versions that the pages lack. */
+  unpaged(): FreshVersions {
+    const { backlog, fresh, history, limits } = this;
+    if (!this.isListUsed) return fresh;
+    fresh.addBefore(history.between(startOf(backlog.pagedTo + 1), endOf(this.storedTo)));
+    this.storedTo = backlog.pagedTo;
+    this.hasReadMuch = fresh.count > limits.freshVersionsMax / 2;
+    return fresh;
+  }
+
+  /** Memory lacks versions that the pages lack, too. */
+  private get isListUsed(): boolean {
+    return this.storedTo > this.backlog.pagedTo;
+  }
+
+  /** How many versions the pages lack. */
+  private get unpagedCount(): number {
+    return this.backlog.count + this.fresh.countAfter(this.backlog.listedTo);
   }
 
   /** How many versions are in no table yet. */
@@ -86,7 +109,7 @@ export class PackedVersions {
 
   /** Counts the keys and values of these versions. */
   get unsavedBytes(): number {
-    const versions = this.fresh.between({ rev: this.savedTo + 1, sub: 0 }, endOf(maxRevision));
+    const versions = this.fresh.between(startOf(this.savedTo + 1), endOf(maxRevision));
     return versions.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
   }
 
@@ -94,19 +117,30 @@ export class PackedVersions {
     return this.isFull || this.unsaved >= this.limits.unsavedMax;
   }
 
-  /**
-   * The next life would have much to read. The pages should spare it that if they are few. They should also do so if
-   * this life had to read half of what they get at once: then the tenant sleeps often, and they are due soon.
-   */
+  /** The next life would have much to read, unless `rest` is called. */
   get isRestDue(): boolean {
-    const { fresh, pages, hasReadMuch } = this;
-    if (fresh.count <= readMax) return false;
-    return hasReadMuch || fresh.count > changesPerPage * Math.min(fresh.keyCount, pages.lastId);
+    return this.arePagesWorthIt || this.isListDue;
+  }
+
+  /**
+   * A read of an interval needs the whole backlog. The pages should spare the next life that if they are few, or
+   * if this life had to read half of what they get at once: then they are due soon anyway.
+   */
+  private get arePagesWorthIt(): boolean {
+    const { fresh, pages, hasReadMuch, unpagedCount } = this;
+    if (unpagedCount <= readMax) return false;
+    const keys = this.isListUsed ? unpagedCount : fresh.keyCount;
+    return hasReadMuch || unpagedCount > changesPerPage * Math.min(keys, pages.lastId);
+  }
+
+  private get isListDue(): boolean {
+    return this.fresh.countAfter(this.backlog.listedTo) >= this.limits.unlistedMax;
   }
 
   private get isFull(): boolean {
-    const { fresh, limits } = this;
-    const isLong = fresh.count >= limits.freshVersionsMax || fresh.bytes >= limits.freshBytesMax;
+    const { backlog, fresh, limits } = this;
+    const bytes = fresh.bytes + (this.isListUsed ? backlog.bytes : 0);
+    const isLong = this.unpagedCount >= limits.freshVersionsMax || bytes >= limits.freshBytesMax;
     return isLong || fresh.isCrowding;
   }
 
@@ -118,7 +152,22 @@ export class PackedVersions {
   /** The key as it was at the revision, perhaps a tombstone. */
   at(key: Uint8Array, rev: number): Latest | null {
     const name = binaryString(key);
-    return lastOf(this.fresh.ofKey(name), rev) ?? this.asOf(this.stored(name, key), rev);
+    const unpaged = lastOf(this.fresh.ofKey(name), rev) ?? this.listedAt(key, rev);
+    return unpaged ?? this.asOf(this.stored(name, key), rev);
+  }
+
+  private listedAt(key: Uint8Array, rev: number): Version | undefined {
+    for (const place of this.listed(key)) {
+      const version = place.rev <= rev ? this.history.find(place) : undefined;
+      if (version && isOf(key, version)) return version;
+    }
+    return undefined;
+  }
+
+  /** Where the key may have versions that are neither in memory nor in its page, the last one first. */
+  private listed(key: Uint8Array): Position[] {
+    if (!this.isListUsed) return [];
+    return this.backlog.placesOf(key).filter(({ rev }) => rev <= this.storedTo);
   }
 
   /** Finds the key in its page. */
@@ -147,7 +196,7 @@ export class PackedVersions {
       for (;;) {
         for (let count = 0; count < versionsBack; count += 1) {
           const { value: version } = earlier.next();
-          if (version && !version.isReplaced && isSameKey(version.key, key)) return version;
+          if (version && isOf(key, version)) return version;
         }
         for (let step = 0; step < stepsBack; step += 1) {
           const version: Version | undefined = place ? this.history.find(place) : undefined;
@@ -164,20 +213,20 @@ export class PackedVersions {
   changesOf(key: Uint8Array, after: Position): Iterable<Version> | null {
     const isLater = (place: Position) => comparePositions(place, after) > 0;
     const name = binaryString(key);
-    const places: Position[] = this.fresh.ofKey(name).filter(isLater);
+    const places = [...this.listed(key).reverse(), ...this.fresh.ofKey(name)].filter(isLater);
     const entry = this.stored(name, key);
-    if (!entry || !isLater(entry)) return this.found(places);
+    if (!entry || !isLater(entry)) return this.found(key, places);
     const older = [placeOf(entry)];
     const reader = new OlderReader(entry);
     while (reader.next() && isLater(reader)) older.push(placeOf(reader));
     if (isLater(reader) && entry.isCut) return null;
-    return this.found([...older.reverse(), ...places]);
+    return this.found(key, [...older.reverse(), ...places]);
   }
 
-  private *found(places: readonly Position[]): Generator<Version, void> {
+  private *found(key: Uint8Array, places: readonly Position[]): Generator<Version, void> {
     for (const place of places) {
       const version = this.find(place);
-      if (version) yield version;
+      if (version && isOf(key, version)) yield version;
     }
   }
 
@@ -208,13 +257,13 @@ export class PackedVersions {
 
   /** The history from `first` to `last`, both included. Nothing may be written meanwhile. */
   between(first: Position, last: Position): Generator<Version, void> {
-    return this.joined(first, last, this.pagedTo);
+    return this.joined(first, last, this.storedTo);
   }
 
   /** Those that the pages know, with all that their counts of keys depend on. */
   *pagedTurns(first: Position, last: Position): Generator<Version, void> {
-    if (first.rev <= this.pagedTo)
-      yield* this.history.turnsBetween(first, upTo(last, this.pagedTo));
+    const { pagedTo } = this.backlog;
+    if (first.rev <= pagedTo) yield* this.history.turnsBetween(first, upTo(last, pagedTo));
   }
 
   /** The same from the tables as far as they have it, because memory would hide what is wrong there. */
@@ -226,20 +275,36 @@ export class PackedVersions {
   private *joined(first: Position, last: Position, rev: number): Generator<Version, void> {
     const isInHistory = first.rev <= rev;
     if (isInHistory) yield* this.history.between(first, upTo(last, rev));
-    yield* this.fresh.between(isInHistory ? { rev: rev + 1, sub: 0 } : first, last);
+    yield* this.fresh.between(isInHistory ? startOf(rev + 1) : first, last);
   }
 
   *betweenDown(first: Position, last: Position): Generator<Version, void> {
+    const { storedTo } = this;
     yield* this.fresh.between(first, last).toReversed();
-    if (first.rev <= this.pagedTo) yield* this.history.betweenDown(first, upTo(last, this.pagedTo));
+    if (first.rev <= storedTo) yield* this.history.betweenDown(first, upTo(last, storedTo));
   }
 
   /** `known`: the last version of the key; revision 0 or absent: it has to be found. */
-  add(version: NewVersion, known?: Position): void {
-    const isKnown = known && known.rev > 0 && known.rev < version.rev;
-    const before = isKnown ? placeOf(known) : this.placeBefore(version);
-    const who = version.time === null ? '' : version.who;
-    this.fresh.add({ ...version, who, before, isReplaced: false });
+  add(added: NewVersion, known?: Position): void {
+    const isKnown = known && known.rev > 0 && known.rev < added.rev;
+    const before = isKnown ? placeOf(known) : this.placeBefore(added);
+    // A spread would take longer than all the rest, and give the version another shape than a row's have.
+    const { rev, sub, key, value, created, lease, time } = added;
+    const [version, who] = [added.version, time === null ? '' : added.who];
+    const isReplaced = false;
+    this.fresh.add({
+      rev,
+      sub,
+      key,
+      value,
+      created,
+      version,
+      lease,
+      time,
+      who,
+      before,
+      isReplaced,
+    });
   }
 
   private placeBefore({ key, rev }: NewVersion): Position | null {
@@ -254,7 +319,7 @@ export class PackedVersions {
   /** The keys of an interval and perhaps of its surroundings; null: there are more than `atMost`. */
   keysIn({ start, end }: Bounds, atMost: number): number | null {
     let count = this.pages.liveAround(start, end);
-    for (const _ of this.fresh.within(start, end)) {
+    for (const _ of this.unpaged().within(start, end)) {
       if (count > atMost) break;
       count += 1;
     }
@@ -277,20 +342,29 @@ export class PackedVersions {
   /** Writes the versions up to the present revision into the history, and from time to time into the pages. */
   save(progress: Progress): void {
     const { revision } = progress;
-    this.history.append(this.fresh.between({ rev: this.savedTo + 1, sub: 0 }, endOf(revision)));
+    this.history.append(this.fresh.between(startOf(this.savedTo + 1), endOf(revision)));
     this.savedTo = revision;
     if (this.isFull) this.completePages(progress);
   }
 
+  /** Leaves the next life little to read. Called after `save`. */
+  rest(progress: Progress): void {
+    if (this.arePagesWorthIt) this.completePages(progress);
+    if (!this.isListDue) return;
+    const versions = this.fresh.between(startOf(this.backlog.listedTo + 1), endOf(this.savedTo));
+    const bytes = versions.reduce((sum, version) => sum + heldBytesOf(version), 0);
+    this.backlog.add(versions, bytes);
+  }
+
   /** The pages get all that the history has. */
   completePages({ revision, purgedRevision }: Progress): void {
-    if (this.fresh.count === 0) return;
-    const versions = this.fresh.take(revision);
+    if (this.unpagedCount === 0) return;
+    const versions = this.unpaged().take(revision);
     for (let from = 0; from < versions.length; from += pagedAtOnce)
       this.addToPages(versions.slice(from, from + pagedAtOnce), purgedRevision);
     this.hasReadMuch = false;
-    this.pagedTo = revision;
-    this.pages.revision = revision;
+    this.storedTo = revision;
+    this.backlog.clear(revision);
   }
 
   /** The history has these versions, which follow all others of the pages. */
@@ -313,7 +387,7 @@ export class PackedVersions {
 
   /** Whether there are versions from the revision on. */
   hasVersions(rev: number): boolean {
-    return !this.between({ rev, sub: 0 }, endOf(maxRevision)).next().done;
+    return !this.between(startOf(rev), endOf(maxRevision)).next().done;
   }
 }
 
@@ -326,6 +400,15 @@ function writtenOf(versions: Version[]): Written {
 function withoutLongValue(latest: Entry): Entry {
   const bytes = valueBytesOf(latest);
   return bytes > knownValueBytesMax ? { ...latest, value: bytes } : latest;
+}
+
+/** Whether reads of the key see this version. */
+function isOf(key: Uint8Array, version: Version): boolean {
+  return !version.isReplaced && isSameKey(version.key, key);
+}
+
+function startOf(rev: number): Position {
+  return { rev, sub: 0 };
 }
 
 function upTo(last: Position, rev: number): Position {

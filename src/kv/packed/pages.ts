@@ -64,10 +64,6 @@ export const pageTable = `CREATE TABLE IF NOT EXISTS kv_page (
     id INTEGER PRIMARY KEY, first BLOB NOT NULL, live INTEGER NOT NULL, newest INTEGER NOT NULL,
     data BLOB NOT NULL
   )`;
-/** Its row says up to which revision the pages are complete. */
-export const pagedTable = `CREATE TABLE IF NOT EXISTS kv_paged (
-    one INTEGER PRIMARY KEY, revision INTEGER NOT NULL
-  )`;
 export const pageIndex = 'CREATE UNIQUE INDEX IF NOT EXISTS kv_page_first ON kv_page (first)';
 
 // An empty blob may be bound as NULL. `+`: as in versions/scan.ts.
@@ -91,9 +87,6 @@ const updatePage = "UPDATE kv_page SET live = ?, newest = ?, data = coalesce(?, 
 const deletePage = 'DELETE FROM kv_page WHERE id = ?';
 
 const nothing: Uint8Array = new Uint8Array();
-const selectPaged = 'SELECT revision FROM kv_paged';
-const savePaged = `INSERT INTO kv_paged VALUES (1, ?1)
-  ON CONFLICT (one) DO UPDATE SET revision = excluded.revision`;
 
 const flags = { value: 1, lease: 2, older: 4, cut: 8 } as const;
 
@@ -114,15 +107,6 @@ export class KeyPages {
   constructor(sql: Sql, limits: PackedLimits) {
     this.sql = sql;
     this.limits = limits;
-  }
-
-  /** Up to this revision the pages are complete. */
-  get revision(): number {
-    return (this.sql.first(selectPaged)?.[0] ?? 0) as number;
-  }
-
-  set revision(revision: number) {
-    this.sql.run(savePaged, revision);
   }
 
   find(key: Uint8Array): Entry | undefined {

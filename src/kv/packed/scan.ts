@@ -81,7 +81,7 @@ export class PackedScan {
     this.count(whole.length);
     const interval = { start, end };
     let keys = whole.reduce((sum, { live }) => sum + live, 0);
-    for (const version of this.versions.fresh.turns)
+    for (const version of this.versions.unpaged().turns)
       if (version.rev <= this.rev && isIn(interval, version.key)) keys += turnOf(version);
     if (whole.some(({ newest }) => newest > this.rev)) keys -= this.gainedIn(interval);
     return keys;
@@ -225,7 +225,7 @@ function* keysIn(
   { start, end }: Pick<Bounds, 'start' | 'end'>,
   rev: number,
 ): Generator<readonly [Uint8Array, Latest | null], void> {
-  const changed = versions.fresh.within(start, end);
+  const changed = versions.unpaged().within(start, end);
   let next = changed.next().value;
   for (const entry of page ? entriesFrom(page, start) : []) {
     if (end && compareBytes(entry.key, end) >= 0) break;

@@ -145,7 +145,7 @@ export class Packing {
     const { sql } = this.store;
     this.end();
     storePacked(sql.common);
-    copy.pages.revision = this.store.progress.revision;
+    copy.backlog.clear(this.store.progress.revision);
     copy.open(this.store.progress.revision);
     sql.packed = copy;
   }

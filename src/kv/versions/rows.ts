@@ -1,7 +1,6 @@
 /** Writes versions, each a row of kv_index and one of kv_data, and deletes them. */
 import { joined, list, perChunk, runInChunks } from '../bulk.ts';
 import type { PackedVersions } from '../packed/packed.ts';
-import type { Version } from '../packed/version.ts';
 import { endOfSql, type Position, positionOf } from '../position.ts';
 import type { SqlValue } from '../sql.ts';
 import type { Stamp } from '../stamp.ts';
@@ -139,20 +138,16 @@ function addPacked(
   before: readonly Position[],
 ): void {
   const { time = null, who = '' } = stamp ?? {};
-  for (const [at, row] of index.entries()) {
-    const [key, rev, sub, created, version, lease] = row as [Uint8Array, ...number[]];
-    const value = data[at]?.[3];
-    const added = {
-      ...{ key: key.slice(), value: value === noValue ? null : (value as Uint8Array).slice() },
-      ...({ rev, sub, created, version, lease } as unknown as Pick<
-        Version,
-        'rev' | 'sub' | 'created' | 'version' | 'lease'
-      >),
-      ...{ time, who },
-    };
+  for (let at = 0; at < index.length; at += 1) {
+    const [key, rev, sub, created, version, lease] = index[at] as IndexRow;
+    const given = data[at]?.[3];
+    const value = given === noValue ? null : (given as Uint8Array).slice();
+    const added = { key: key.slice(), value, rev, sub, created, version, lease, time, who };
     packed.add(added, before[at]);
   }
 }
+
+type IndexRow = [Uint8Array, number, number, number, number, string];
 
 /** More rows of kv_index, each with its own time and author. */
 export function insertStamped(sql: SetSql, index: readonly SqlValue[][]): void {

@@ -460,5 +460,6 @@ function packedLimitsOf({ seed }: Shape, { number }: Place): PackedLimits {
   const freshVersionsMax = random.pick([1, 10, 50]);
   const unsavedMax = random.pick([1, 5, 100]);
   const sizes = { pageBytesMax: 200, valueBytesMax: 10, historyRowBytesMax: 300, olderMax: 3 };
-  return { ...defaultPackedLimits, ...sizes, freshVersionsMax, unsavedMax };
+  const unlistedMax = random.pick([1, 3, 8]);
+  return { ...defaultPackedLimits, ...sizes, freshVersionsMax, unsavedMax, unlistedMax };
 }

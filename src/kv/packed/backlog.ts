@@ -1,0 +1,102 @@
+/**
+ * The backlog: versions that the history has and the pages lack. Its row (kv_backlog) says where it begins.
+ *
+ * A member at rest also lists these versions there, each with its place and a hash of its key. So the next
+ * life finds the versions of one key without reading some thousand others first.
+ */
+import type { Position } from '../position.ts';
+import type { Sql } from '../sql.ts';
+import type { Version } from './version.ts';
+
+export const backlogTable = `CREATE TABLE IF NOT EXISTS kv_backlog (
+    one INTEGER PRIMARY KEY, paged INTEGER NOT NULL, listed INTEGER NOT NULL,
+    versions INTEGER NOT NULL, bytes INTEGER NOT NULL, list BLOB NOT NULL
+  )`;
+
+const selectHead = 'SELECT paged, listed, versions, bytes FROM kv_backlog';
+const selectList = 'SELECT list FROM kv_backlog';
+// An empty blob may be bound as NULL.
+const saveRow = `INSERT INTO kv_backlog VALUES (1, ?1, ?2, ?3, ?4, coalesce(?5, x''))
+  ON CONFLICT (one) DO UPDATE SET paged = ?1, listed = ?2, versions = ?3, bytes = ?4,
+    list = excluded.list`;
+
+/** An item of the list has three numbers of 32 bits: the hash, the revision after `pagedTo`, and `sub`. */
+const itemBytes = 12;
+
+export class Backlog {
+  private readonly sql: Sql;
+  /** Up to this revision the pages have everything. */
+  pagedTo = 0;
+  /** The list has the versions after `pagedTo`, up to this revision. */
+  listedTo = 0;
+  /** How many versions the list has, and how much memory they take when they are read. */
+  count = 0;
+  bytes = 0;
+  /** Null: this life has not read it. */
+  private list: Uint8Array | null = null;
+
+  constructor(sql: Sql) {
+    this.sql = sql;
+  }
+
+  open(): void {
+    const head = (this.sql.first(selectHead) ?? [0, 0, 0, 0]) as [number, number, number, number];
+    [this.pagedTo, this.listedTo, this.count, this.bytes] = head;
+    this.list = null;
+  }
+
+  /** The pages have everything up to the revision. */
+  clear(revision: number): void {
+    [this.pagedTo, this.listedTo, this.count, this.bytes] = [revision, revision, 0, 0];
+    this.save(new Uint8Array());
+  }
+
+  /** Lists the versions after `listedTo`, which take so many bytes in memory. */
+  add(versions: readonly Version[], bytes: number): void {
+    const before = this.read();
+    const list = new Uint8Array(before.length + itemBytes * versions.length);
+    list.set(before);
+    const view = new DataView(list.buffer);
+    let at = before.length;
+    for (const { key, rev, sub } of versions) {
+      view.setUint32(at, hashOf(key));
+      view.setUint32(at + 4, rev - this.pagedTo);
+      view.setUint32(at + 8, sub);
+      at += itemBytes;
+      this.listedTo = rev;
+    }
+    this.count += versions.length;
+    this.bytes += bytes;
+    this.save(list);
+  }
+
+  /** Where the key may have versions, the last one first. Other keys with the same hash are among them. */
+  placesOf(key: Uint8Array): Position[] {
+    const list = this.read();
+    const view = new DataView(list.buffer, list.byteOffset, list.length);
+    const hash = hashOf(key);
+    const places: Position[] = [];
+    for (let at = list.length - itemBytes; at >= 0; at -= itemBytes)
+      if (view.getUint32(at) === hash)
+        places.push({ rev: this.pagedTo + view.getUint32(at + 4), sub: view.getUint32(at + 8) });
+    return places;
+  }
+
+  private read(): Uint8Array {
+    this.list ??= (this.sql.first(selectList)?.[0] ?? new Uint8Array()) as Uint8Array;
+    return this.list;
+  }
+
+  private save(list: Uint8Array): void {
+    this.list = list;
+    this.sql.run(saveRow, this.pagedTo, this.listedTo, this.count, this.bytes, list);
+  }
+}
+
+/** FNV-1a. It is part of the stored format. */
+function hashOf(key: Uint8Array): number {
+  let hash = 0x811c9dc5;
+  for (let at = 0; at < key.length; at += 1)
+    hash = Math.imul(hash ^ (key[at] as number), 0x01000193);
+  return hash >>> 0;
+}
