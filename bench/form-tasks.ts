@@ -96,9 +96,9 @@ export async function fill(plan: Plan): Promise<Tenant> {
   const name = `keys-${plan.keys}`;
   const url = `${plan.service.url}/t/${name}`;
   const empty = { ...plan, name, url, oldRevision: 0, keysUsed: 0 };
-  await inParallel(plan.keys / keysInTransaction, 4, (batch) => {
-    const success = Array.from({ length: keysInTransaction }, (_, n) => ({
-      request_put: { key: keyOf(batch * keysInTransaction + n), value: randomValue() },
+  await inParallel(plan.keys / keysInTransaction, 4, () => {
+    const success = Array.from({ length: keysInTransaction }, () => ({
+      request_put: { key: nextKey(empty), value: randomValue() },
     }));
     return call(empty, 'txn', { success });
   });
@@ -116,7 +116,7 @@ function call({ url }: Tenant, rpc: string, body: object): Promise<Answer> {
   return callJson(`${url}/v3/kv/${rpc}`, JSON.stringify(body));
 }
 
-/** All keys in turn, in an order that has nothing to do with theirs. */
+/** All keys in turn, in an order that has nothing to do with theirs. So neighbours share no row of the history. */
 function nextKey(tenant: Tenant): string {
   tenant.keysUsed += 1;
   return keyOf((tenant.keysUsed * 7_919) % tenant.keys);

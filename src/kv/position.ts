@@ -40,7 +40,11 @@ export function endOfSql(rev: string): string {
 
 /** SQL for the two parts of such an integer. */
 export function partsOf(position: string): string {
-  return `${position} >> ${subBits}, ${position} & ${lastSub}`;
+  return `${revisionOfSql(position)}, ${position} & ${lastSub}`;
+}
+
+export function revisionOfSql(position: string): string {
+  return `${position} >> ${subBits}`;
 }
 
 /** Computed columns with the two parts; they take no space. */

@@ -139,7 +139,9 @@ test('a list of keys that were deleted since reads each row of the history once'
 
 /** Its pages have 4,096 keys and lack 1,000 later changes, and its last life has come to rest. */
 function wokenWithBacklog(...last: Uint8Array[]) {
-  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, pageBytesMax: 1_000 } });
+  const machine = new PackedMachine({
+    packed: { ...defaultPackedLimits, pageBytesMax: 1_000, freshVersionsMax: 4_096 },
+  });
   for (let key = 0; key < 4_096; key += 1) machine.apply(set(`key/${key}`, 'first'));
   for (let key = 0; key < 1_000; key += 1) machine.apply(set(`key/${key}`, 'x'.repeat(1_000)));
   for (const command of last) machine.apply(command);

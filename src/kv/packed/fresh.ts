@@ -5,6 +5,7 @@
  */
 import { binaryString } from '../../api/intervals.ts';
 import type { Position } from '../position.ts';
+import { lowerBound } from './lower-bound.ts';
 import { comparePositions, type Version } from './version.ts';
 
 /** A version takes so much beside its key and its value. */
@@ -16,7 +17,7 @@ const versionBytes = 300;
  */
 let bytesAddedByAll = 0;
 /** Since versions were last taken from one that holds its share. */
-const addedByAllMax = 8 * 1_024 * 1_024;
+const addedByAllMax = 12 * 1_024 * 1_024;
 const shareBytes = 128 * 1_024;
 
 /** What the version takes in memory. */
@@ -167,17 +168,6 @@ export function lastOf(versions: readonly Version[], rev: number): Version | und
   const last = versions.at(-1);
   if (!last || last.rev <= rev) return last;
   return versions[lowerBound(versions.length, (at) => (versions[at] as Version).rev <= rev) - 1];
-}
-
-function lowerBound(length: number, isBefore: (at: number) => boolean): number {
-  let low = 0;
-  let high = length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (isBefore(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 function mergedNames(a: readonly string[], b: readonly string[]): string[] {

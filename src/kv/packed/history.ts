@@ -8,10 +8,11 @@ import { endOf, maxRevision, type Position, partsOf, positionOf } from '../posit
 import type { Sql } from '../sql.ts';
 import type { Attachment } from '../versions/attachments.ts';
 import type { PackedLimits } from './limits.ts';
+import { cutAtOnce, cutVersions, indexOfRow } from './row-index.ts';
 import { comparePositions, RowReader, RowWriter, type Version, versionsIn } from './version.ts';
 
 export const historyTable = `CREATE TABLE IF NOT EXISTS kv_history (
-    position INTEGER PRIMARY KEY, turns INTEGER NOT NULL, data BLOB NOT NULL
+    position INTEGER PRIMARY KEY, turns INTEGER NOT NULL, places TEXT, data BLOB NOT NULL
   )`;
 
 const at = positionOf('?1', '?2');
@@ -35,8 +36,9 @@ const passedBytes = 100;
 const selectLengths = `SELECT ${parts}, iif(turns, length(data), ${passedBytes}) FROM kv_history
   WHERE position >= ${holder} ORDER BY position`;
 const selectLastRow = 'SELECT data FROM kv_history ORDER BY position DESC LIMIT 1';
-const insertRow = `INSERT INTO kv_history VALUES (${at}, ?4, ?3)`;
-const updateRow = `UPDATE kv_history SET data = ?3, turns = coalesce(?4, turns) WHERE position = ${at}`;
+const insertRow = `INSERT INTO kv_history VALUES (${at}, ?4, ?5, ?3)`;
+const updateRow = `UPDATE kv_history SET data = ?3, turns = coalesce(?4, turns), places = ?5
+  WHERE position = ${at}`;
 const deleteRow = `DELETE FROM kv_history WHERE position = ${at}`;
 
 /** Longer rows are read each time. */
@@ -70,6 +72,15 @@ export class History {
     const version = this.found?.read();
     if (this.found && this.found.row.length > keptBytesMax) this.found = null;
     return version;
+  }
+
+  /** The same for many. It reads ahead only in short rows, so the caller decides how much is in memory. */
+  *findEach(places: readonly Position[]): Generator<Version | undefined, void> {
+    for (let from = 0; from < places.length; from += cutAtOnce) {
+      const some = places.slice(from, from + cutAtOnce);
+      for (const [at, version] of cutVersions(this.sql, some).entries())
+        yield version ?? this.find(some[at] as Position);
+    }
   }
 
   private readerAt(place: Position): RowReader | null {
@@ -135,8 +146,7 @@ export class History {
       turns = lastTurns as number;
     }
     const flush = () => {
-      const query = isNew ? insertRow : updateRow;
-      if (place) this.sql.run(query, place.rev, place.sub, writer.take(), turns);
+      if (place) this.write(isNew ? insertRow : updateRow, place, writer.view(), turns);
       place = null;
       isNew = true;
       turns = 0;
@@ -150,6 +160,10 @@ export class History {
       writer.add(version);
     }
     flush();
+  }
+
+  private write(query: string, { rev, sub }: Position, row: Uint8Array, turns: number | null) {
+    this.sql.run(query, rev, sub, row, turns, indexOfRow(row, rev));
   }
 
   /**
@@ -203,7 +217,7 @@ export class History {
     }
     if (removed.length === 0) return removed;
     if (writer.length === emptyLength) this.sql.run(deleteRow, rev, sub);
-    else this.sql.run(updateRow, rev, sub, writer.take(), null);
+    else this.write(updateRow, { rev, sub }, writer.view(), null);
     return removed;
   }
 }

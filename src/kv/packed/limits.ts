@@ -30,6 +30,6 @@ export const defaultPackedLimits: PackedLimits = {
   countedBytesMax: 2 * 1_024 * 1_024,
   unsavedMax: 128,
   unlistedMax: 64,
-  freshVersionsMax: 4_096,
-  freshBytesMax: 2 * 1_024 * 1_024,
+  freshVersionsMax: 8_192,
+  freshBytesMax: 4 * 1_024 * 1_024,
 };

@@ -18,19 +18,8 @@ import { History } from './history.ts';
 import { LaterKeys } from './later.ts';
 import type { PackedLimits } from './limits.ts';
 import { OlderReader } from './older.ts';
-import {
-  type Entry,
-  type Gone,
-  KeyPages,
-  type Latest,
-  valueBytesOf,
-  type Written,
-} from './pages.ts';
+import { type Entry, type Gone, KeyPages, type Latest, type Written } from './pages.ts';
 import { comparePositions, isSameKey, type Version } from './version.ts';
-
-/** Keys of pages that are remembered until the pages change, with short values. */
-const knownMax = 4_096;
-const knownValueBytesMax = 64;
 
 /** So many changes are read from the history in a millisecond or two. */
 const readMax = 512;
@@ -64,8 +53,6 @@ export class PackedVersions {
   private hasReadMuch = false;
   /** For the revision that was last counted. */
   private later: LaterKeys | null = null;
-  /** By the binary string of the key; null: no page has it. */
-  private readonly known = new Map<string, Entry | null>();
 
   constructor(sql: Sql, limits: PackedLimits) {
     this.limits = limits;
@@ -88,7 +75,7 @@ export class PackedVersions {
     if (!this.isListUsed) return fresh;
     fresh.addBefore(history.between(startOf(backlog.pagedTo + 1), endOf(this.storedTo)));
     this.storedTo = backlog.pagedTo;
-    this.hasReadMuch = fresh.count > limits.freshVersionsMax / 2;
+    this.hasReadMuch = fresh.count > limits.freshVersionsMax / 4;
     return fresh;
   }
 
@@ -124,7 +111,7 @@ export class PackedVersions {
 
   /**
    * A read of an interval needs the whole backlog. The pages should spare the next life that if they are few, or
-   * if this life had to read half of what they get at once: then they are due soon anyway.
+   * if this life had to read a quarter of what they get at once.
    */
   private get arePagesWorthIt(): boolean {
     const { fresh, pages, hasReadMuch, unpagedCount } = this;
@@ -151,9 +138,8 @@ export class PackedVersions {
 
   /** The key as it was at the revision, perhaps a tombstone. */
   at(key: Uint8Array, rev: number): Latest | null {
-    const name = binaryString(key);
-    const unpaged = lastOf(this.fresh.ofKey(name), rev) ?? this.listedAt(key, rev);
-    return unpaged ?? this.asOf(this.stored(name, key), rev);
+    const unpaged = lastOf(this.fresh.ofKey(binaryString(key)), rev) ?? this.listedAt(key, rev);
+    return unpaged ?? this.asOf(this.pages.find(key), rev);
   }
 
   private listedAt(key: Uint8Array, rev: number): Version | undefined {
@@ -170,22 +156,21 @@ export class PackedVersions {
     return this.backlog.placesOf(key).filter(({ rev }) => rev <= this.storedTo);
   }
 
-  /** Finds the key in its page. */
-  private stored(name: string, key: Uint8Array): Entry | null {
-    const known = this.known.get(name);
-    if (known !== undefined) return known;
-    const found = this.pages.find(key) ?? null;
-    if (this.known.size >= knownMax) this.known.clear();
-    this.known.set(name, found && withoutLongValue(found));
-    return found;
+  /** The same from what a page has of the key. */
+  private asOf(entry: Entry | null, rev: number): Latest | null {
+    if (!entry || entry.rev <= rev) return entry;
+    const older = olderAt(entry, rev);
+    if (older.rev <= rev) return this.history.find(older) ?? null;
+    return entry.isCut ? this.search(entry.key, older, rev) : null;
   }
 
-  /** The same from what a page has of the key. */
-  asOf(entry: Entry | null, rev: number): Latest | null {
-    if (!entry || entry.rev <= rev) return entry;
-    const older = new OlderReader(entry);
-    while (older.next()) if (older.rev <= rev) return this.history.find(older) ?? null;
-    return entry.isCut ? this.search(entry.key, older, rev) : null;
+  /** The same for each of many keys, in few statements. */
+  *eachAsOf(entries: readonly Entry[], rev: number): Generator<Latest | null, void> {
+    const places = entries.map((entry) => (entry.rev > rev ? olderAt(entry, rev) : null));
+    const isKnown = (place?: Position | null): place is OlderReader => !!place && place.rev <= rev;
+    const found = this.history.findEach(places.filter(isKnown));
+    for (const [at, entry] of entries.entries())
+      yield isKnown(places[at]) ? (found.next().value ?? null) : this.asOf(entry, rev);
   }
 
   /** Goes back in the history from the revision, and from `newer`, a later version of the key. */
@@ -214,7 +199,7 @@ export class PackedVersions {
     const isLater = (place: Position) => comparePositions(place, after) > 0;
     const name = binaryString(key);
     const places = [...this.listed(key).reverse(), ...this.fresh.ofKey(name)].filter(isLater);
-    const entry = this.stored(name, key);
+    const entry = this.pages.find(key);
     if (!entry || !isLater(entry)) return this.found(key, places);
     const older = [placeOf(entry)];
     const reader = new OlderReader(entry);
@@ -237,22 +222,21 @@ export class PackedVersions {
 
   /** Versions that exist, with their values, which may be parts of larger rows. */
   withValues(versions: readonly Latest[]): (Latest & { readonly value: Uint8Array })[] {
-    return versions.map((latest) => ({ ...latest, value: this.valueOf(latest) }));
+    const found = this.history.findEach(versions.filter(({ value }) => typeof value === 'number'));
+    return versions.map((latest) => {
+      const { key, rev, sub, created, version, lease } = latest;
+      const value = typeof latest.value === 'number' ? found.next().value?.value : latest.value;
+      return { key, rev, sub, created, version, lease, value: value ?? noValueAt(latest) };
+    });
   }
 
   /** The value of a version that exists. */
   copyOf(latest: Latest): Uint8Array {
-    return this.valueOf(latest).slice();
+    return latest.value instanceof Uint8Array ? latest.value.slice() : this.copyAt(latest);
   }
 
   copyAt(place: Position): Uint8Array {
-    return this.copyOf({ ...place, value: -1 } as never);
-  }
-
-  private valueOf(latest: Latest): Uint8Array {
-    const value = typeof latest.value === 'number' ? this.find(latest)?.value : latest.value;
-    if (!value) throw new Error(`kv: no value at ${latest.rev}.${latest.sub}`);
-    return value;
+    return this.find(place)?.value?.slice() ?? noValueAt(place);
   }
 
   /** The history from `first` to `last`, both included. Nothing may be written meanwhile. */
@@ -375,14 +359,12 @@ export class PackedVersions {
     const names = [...ofKeys.keys()].sort();
     const written = names.map((name) => writtenOf(ofKeys.get(name) as Version[]));
     this.pages.update(written, purgedRevision);
-    this.known.clear();
   }
 
   /** Forgets compacted keys. `gone`: in the order of their keys. */
   forget(gone: readonly Gone[]): void {
     this.changes += 1;
     this.pages.update(gone);
-    this.known.clear();
   }
 
   /** Whether there are versions from the revision on. */
@@ -397,9 +379,15 @@ function writtenOf(versions: Version[]): Written {
   return { key: latest.key, latest, older };
 }
 
-function withoutLongValue(latest: Entry): Entry {
-  const bytes = valueBytesOf(latest);
-  return bytes > knownValueBytesMax ? { ...latest, value: bytes } : latest;
+/** Stops at the last version up to the revision, or else at the oldest one that the page knows. */
+function olderAt(entry: Entry, rev: number): OlderReader {
+  const older = new OlderReader(entry);
+  while (older.rev > rev && older.next());
+  return older;
+}
+
+function noValueAt({ rev, sub }: Position): never {
+  throw new Error(`kv: no value at ${rev}.${sub}`);
 }
 
 /** Whether reads of the key see this version. */

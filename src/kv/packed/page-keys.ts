@@ -84,11 +84,6 @@ export class KeySeeker {
     this.rest = new ByteReader(page);
   }
 
-  /** The page has no later key. */
-  get isAtEnd(): boolean {
-    return this.end >= this.rest.bytes.length;
-  }
-
   find(key: Uint8Array): boolean {
     const { rest } = this;
     const { bytes } = rest;

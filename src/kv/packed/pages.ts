@@ -12,6 +12,7 @@ import { parsedOnce } from '../table-sets.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import type { PackedLimits } from './limits.ts';
 import { type Older, OlderReader, OlderWriter } from './older.ts';
+import { PageCache } from './page-cache.ts';
 import { KeyReader, KeySeeker, sharedLength, writeKey } from './page-keys.ts';
 
 /** The newest version of a key that a page or the memory knows. */
@@ -71,8 +72,6 @@ const bound = "coalesce(+?1, x'')";
 const holding = `(SELECT max(first) FROM kv_page WHERE first <= ${bound})`;
 const selectHolding = `SELECT id, first, live, newest, data,
   (SELECT min(first) FROM kv_page WHERE first > p.first) FROM kv_page p WHERE first = ${holding}`;
-const selectData = `SELECT first, data FROM kv_page WHERE first <= ${bound}
-  ORDER BY first DESC LIMIT 1`;
 const selectBefore = `SELECT id, first, live, newest, data,
   (SELECT min(first) FROM kv_page WHERE first > p.first)
   FROM kv_page p WHERE first = (SELECT max(first) FROM kv_page WHERE ?1 IS NULL OR first < ?1)`;
@@ -99,8 +98,7 @@ export function valueBytesOf(latest: Pick<Latest, 'value'> | null): number {
 export class KeyPages {
   private readonly sql: Sql;
   private readonly limits: PackedLimits;
-  /** Where the last key was looked for. Keys that are looked for in their order share pages. */
-  private last: Pick<Page, 'first' | 'data'> | null = null;
+  private readonly cache = new PageCache();
   /** Null: the pages have changed since it was read. */
   private knownLastId: number | null = null;
 
@@ -109,23 +107,20 @@ export class KeyPages {
     this.limits = limits;
   }
 
-  find(key: Uint8Array): Entry | undefined {
-    const { last } = this;
-    let found = last && compareBytes(key, last.first) >= 0 ? findIn(last.data, key) : undefined;
-    if (found === undefined) {
-      const [first, data] = (this.sql.first(selectData, key) ?? []) as Uint8Array[];
-      this.last = first && data ? { first, data } : null;
-      found = data && findIn(data, key);
-    }
-    // Views would keep the page in memory.
-    return found
-      ? { ...found, value: copied(found.value), places: copied(found.places) }
-      : undefined;
+  /** Its value and places are views of the page. */
+  find(key: Uint8Array): Entry | null {
+    const page = this.holding(key);
+    const seeker = page && new KeySeeker(page.data);
+    return seeker?.find(key) ? entryAt(seeker.rest, key) : null;
   }
 
   /** The page that the key belongs to. Undefined: there is no page. */
   holding(key: Uint8Array): Page | undefined {
-    return pageOf(this.sql.first(selectHolding, key));
+    const known = this.cache.holding(key);
+    if (known) return known;
+    const page = pageOf(this.sql.first(selectHolding, key));
+    if (page) this.cache.keep(page);
+    return page;
   }
 
   /** The last page that begins before this key; null: the last one of all. */
@@ -161,7 +156,6 @@ export class KeyPages {
    */
   update(changes: readonly (Written | Gone)[], purgedRevision = 0): void {
     if (changes.length === 0) return;
-    this.last = null;
     const { lastId } = this;
     this.knownLastId = null;
     const { pageBytesMax, pagesWithValues, valueBytesMax, olderMax } = this.limits;
@@ -181,8 +175,18 @@ export class KeyPages {
   private write(page: Page | undefined, data: Uint8Array, bytesMax: number): void {
     if (data.length === 0 && page && page.first.length > 0) {
       this.sql.run(deletePage, page.id);
+      // The page before it ends later now.
+      this.cache.clear();
       return;
     }
+    if (page && data.length <= bytesMax) {
+      const { id, first, end } = page;
+      const { live, newest } = summaryOf(data);
+      this.sql.run(updatePage, live, newest, data, id);
+      this.cache.keep({ id, first, live, newest, data, end });
+      return;
+    }
+    if (page) this.cache.forget(page);
     let isFirst = true;
     for (const piece of data.length > bytesMax ? halvesOf(data, bytesMax / 2) : [data]) {
       const { first, live, newest } = summaryOf(piece);
@@ -352,13 +356,6 @@ function* allOlder(older: readonly Position[], past: Entry | null): Generator<Po
   for (const reader = new OlderReader(past); reader.next(); ) yield reader;
 }
 
-/** Null: the page has later keys, but not this one. Undefined: it has only earlier keys. */
-function findIn(data: Uint8Array, key: Uint8Array): Entry | null | undefined {
-  const seeker = new KeySeeker(data);
-  if (seeker.find(key)) return entryAt(seeker.rest, key);
-  return seeker.isAtEnd ? undefined : null;
-}
-
 /** The keys of a page from `start` on, in their order. Values are views. */
 export function* entriesFrom({ data }: Page, start: Uint8Array): Generator<Entry, void> {
   const reader = new KeyReader(data);
@@ -385,10 +382,6 @@ function entryAt(reader: ByteReader, key: Uint8Array): Entry {
   return { key, rev, sub, created, version, lease, value, places, isCut };
 }
 
-function copied<T>(value: T): T {
-  return value instanceof Uint8Array && value.length > 0 ? (value.slice() as T) : value;
-}
-
 function headOf([id, first, live, newest]: Row): PageHead {
   return {
     id: id as number,
@@ -400,6 +393,6 @@ function headOf([id, first, live, newest]: Row): PageHead {
 
 function pageOf(row: Row | undefined): Page | undefined {
   if (!row) return undefined;
-  const end = row[5] as Uint8Array | null;
-  return { ...headOf(row), data: row[4] as Uint8Array, end };
+  const { id, first, live, newest } = headOf(row);
+  return { id, first, live, newest, data: row[4] as Uint8Array, end: row[5] as Uint8Array | null };
 }

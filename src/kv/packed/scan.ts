@@ -4,11 +4,19 @@ import type { SetSql } from '../table-sets.ts';
 import { countValues, type LiveVersion, type PageLimits } from '../versions/scan.ts';
 import { lastOf, turnOf } from './fresh.ts';
 import type { PackedVersions } from './packed.ts';
-import { entriesFrom, type Latest, type Page, type PageHead, valueBytesOf } from './pages.ts';
+import {
+  type Entry,
+  entriesFrom,
+  type Latest,
+  type Page,
+  type PageHead,
+  valueBytesOf,
+} from './pages.ts';
 import type { Version } from './version.ts';
 
 /** Pages that are counted at once, without being read. */
 const headsAtOnce = 1_000;
+const entriesAtOnce = 64;
 
 export class PackedScan {
   private readonly sql: SetSql;
@@ -135,7 +143,9 @@ export class PackedScan {
       looked += 1;
       if (version && version.version > 0) {
         found.push(version);
-        bytes += key.length + (withValues ? valueBytesOf(version) : 0);
+        // An old version has come with its value.
+        const isHeld = withValues || version.value instanceof Uint8Array;
+        bytes += key.length + (isHeld ? valueBytesOf(version) : 0);
       }
       const isFull = found.length >= keysMax || looked >= this.limits.rowsMax;
       if (!isFull && bytes <= this.limits.bytesMax) continue;
@@ -197,11 +207,12 @@ export class FallingPackedScan {
     const { versions, left: rest, rev } = this;
     const page = versions.pages.before(rest.end);
     const start = page && compareBytes(page.first, rest.start) > 0 ? page.first : rest.start;
-    const keys = [...keysIn(versions, page, { start, end: rest.end }, rev)].reverse();
+    const keys = Array.from(keysIn(versions, page, { start, end: rest.end }, rev), withoutValue);
+    keys.reverse();
     this.sql.work += keys.length;
     const found: LiveVersion[] = [];
     for (const [at, [key, version]] of keys.entries()) {
-      if (version && version.version > 0) found.push({ ...version, value: null });
+      if (version && version.version > 0) found.push(version);
       if (found.length < this.limits.rowsMax || at === keys.length - 1) continue;
       this.left = { ...rest, end: key };
       return found;
@@ -227,19 +238,39 @@ function* keysIn(
 ): Generator<readonly [Uint8Array, Latest | null], void> {
   const changed = versions.unpaged().within(start, end);
   let next = changed.next().value;
-  for (const entry of page ? entriesFrom(page, start) : []) {
-    if (end && compareBytes(entry.key, end) >= 0) break;
-    let order = -1;
-    for (; next; next = changed.next().value) {
-      order = compareBytes(entry.key, keyOf(next));
-      if (order <= 0) break;
-      yield [keyOf(next), lastOf(next, rev) ?? null];
+  for (const entries of page ? stretchesOf(page, start, end) : []) {
+    const stored = versions.eachAsOf(entries, rev);
+    for (const { key } of entries) {
+      let order = -1;
+      for (; next; next = changed.next().value) {
+        order = compareBytes(key, keyOf(next));
+        if (order <= 0) break;
+        yield [keyOf(next), lastOf(next, rev) ?? null];
+      }
+      const isChanged = next !== undefined && order === 0;
+      const version = stored.next().value ?? null;
+      yield [key, (isChanged && lastOf(next as Version[], rev)) || version];
+      if (isChanged) next = changed.next().value;
     }
-    const isChanged = next !== undefined && order === 0;
-    yield [entry.key, (isChanged && lastOf(next as Version[], rev)) || versions.asOf(entry, rev)];
-    if (isChanged) next = changed.next().value;
   }
   for (; next; next = changed.next().value) yield [keyOf(next), lastOf(next, rev) ?? null];
+}
+
+/** The entries of the page that lie in the interval, some at a time, because a read may need only the first. */
+function* stretchesOf(page: Page, start: Uint8Array, end: Uint8Array | null): Generator<Entry[]> {
+  let entries: Entry[] = [];
+  for (const entry of entriesFrom(page, start)) {
+    if (end && compareBytes(entry.key, end) >= 0) break;
+    if (entries.push(entry) < entriesAtOnce) continue;
+    yield entries;
+    entries = [];
+  }
+  yield entries;
+}
+
+/** The key of an old version is a view of its row, which may have a large value. */
+function withoutValue([key, latest]: readonly [Uint8Array, Latest | null]) {
+  return [key, latest && { ...latest, key, value: null }] as const;
 }
 
 function keyOf([version]: readonly Version[]): Uint8Array {

@@ -102,9 +102,9 @@ export class RowWriter {
     row.blob(version.view());
   }
 
-  /** The row. The next one begins. */
-  take(): Uint8Array {
-    return this.row.take();
+  /** The row, until the next one overwrites it. */
+  view(): Uint8Array {
+    return this.row.view();
   }
 }
 
@@ -113,13 +113,15 @@ export class RowReader implements Position {
   readonly baseRev: number;
   readonly baseTime: number;
   private readonly reader: ByteReader;
-  private start = 0;
-  private end: number;
+  /** Where the present version lies. Before the first one, `end` is the end of the row's head. */
+  start = 0;
+  end: number;
   rev = 0;
   sub = 0;
 
-  constructor(row: Uint8Array) {
-    this.reader = new ByteReader(row);
+  /** `at`: where the row begins. */
+  constructor(row: Uint8Array, at = 0) {
+    this.reader = new ByteReader(row, at);
     this.baseRev = this.reader.number();
     this.baseTime = this.reader.number();
     this.end = this.reader.at;
