@@ -192,6 +192,8 @@ export interface MemberMetrics {
   readonly pendingProposals: number;
   readonly authRevision: number;
   readonly isReceivingSnapshot: boolean;
+  /** Absent: its code knows no packed rows. */
+  readonly hasPackedRows?: boolean;
   /** The database without the log: what the quota counts. */
   readonly stateBytes: number;
   readonly quotaBytes: number;

@@ -26,6 +26,16 @@ export function endOf(rev: number): Position {
   return { rev, sub: lastSub };
 }
 
+/** The one integer, which a number could not always hold. */
+export function integerOf({ rev, sub }: Position): bigint {
+  return (BigInt(rev) << BigInt(subBits)) + BigInt(sub);
+}
+
+/** The difference of two such integers. */
+export function distanceOf(from: Position, to: Position): number {
+  return (to.rev - from.rev) * (lastSub + 1) + to.sub - from.sub;
+}
+
 /**
  * SQL that makes one integer of the two. It also works for bound parameters, which arrive as reals.
  */
@@ -40,11 +50,7 @@ export function endOfSql(rev: string): string {
 
 /** SQL for the two parts of such an integer. */
 export function partsOf(position: string): string {
-  return `${revisionOfSql(position)}, ${position} & ${lastSub}`;
-}
-
-export function revisionOfSql(position: string): string {
-  return `${position} >> ${subBits}`;
+  return `${position} >> ${subBits}, ${position} & ${lastSub}`;
 }
 
 /** Computed columns with the two parts; they take no space. */

@@ -22,6 +22,7 @@ import { keepTimes } from './stamp.ts';
 import type { Store } from './store.ts';
 import { perSet, SetSql, type SetTables } from './table-sets.ts';
 import { startCompaction } from './versions/compaction.ts';
+import type { Packing } from './versions/packing.ts';
 import { deleteFrom, hasVersions, insertRows, insertStamped, noValue } from './versions/rows.ts';
 
 export interface Receiving {
@@ -74,17 +75,21 @@ const clearOthers = (
   }),
 );
 
+type Copying = Pick<Packing, 'isUnderWay' | 'end'>;
+
 export class Reception {
   private readonly store: Store;
-  private readonly packing: { readonly isUnderWay: boolean };
+  private readonly packing: Copying;
   private receiving: Receiving | null = null;
   private header: Uint8Array | null = null;
   /** Whether there are rows that nobody reads. */
   private filled = false;
+  /** Packed rows are among them. These are deleted during a reception, too. */
+  private holdsPacked = false;
   /** Whether there are tables for it. The first snapshot to receive creates them. */
   private hasTables: boolean;
 
-  constructor(store: Store, packing: { readonly isUnderWay: boolean }) {
+  constructor(store: Store, packing: Copying) {
     this.store = store;
     this.packing = packing;
     this.hasTables = canReceive(store.sql.common);
@@ -106,7 +111,7 @@ export class Reception {
   }
 
   get clearPending(): boolean {
-    return !this.receiving && this.filled;
+    return this.holdsPacked || (!this.receiving && this.filled);
   }
 
   /**
@@ -121,6 +126,10 @@ export class Reception {
     this.hasTables = true;
     this.store.sql.common.run(insertReception, id);
     this.receiving = { id, cursor: '' };
+    if (this.packing.isUnderWay) {
+      this.packing.end();
+      this.look();
+    }
     return true;
   }
 
@@ -187,9 +196,10 @@ export class Reception {
     if (!this.clearPending) return 0;
     const { sql } = this.store;
     const pageRows = Math.max(1, Math.floor(rowsMax / 2));
-    const rows = this.clearVersions(pageRows);
+    const rows = this.receiving ? 0 : this.clearVersions(pageRows);
     if (rows === 0) {
-      if (this.hasTables) for (const query of clearOthers) sql.other().run(query, pageRows);
+      if (this.hasTables && !this.receiving)
+        for (const query of clearOthers) sql.other().run(query, pageRows);
       if (this.holdsPacked) clearPacked(sql.common, pageRows);
     }
     this.look();
@@ -206,6 +216,8 @@ export class Reception {
 
   /** After a change of what is in use. */
   look(): void {
+    const { common, packed } = this.store.sql;
+    this.holdsPacked = !packed && !this.packing.isUnderWay && holdsPacked(common);
     const isOtherFilled = this.hasTables && holdsOthers(this.store.sql.other());
     const holdsVersions = this.unusedSets().some((sql) => hasVersions(sql, 0));
     this.filled = isOtherFilled || holdsVersions || this.holdsPacked;
@@ -216,12 +228,6 @@ export class Reception {
     const { sql } = this.store;
     const replaced = sql.packed ? [new SetSql(sql.common, sql.set)] : [];
     return this.hasTables ? [sql.other(), ...replaced] : replaced;
-  }
-
-  /** Packed rows of an earlier state. */
-  private get holdsPacked(): boolean {
-    const { common, packed } = this.store.sql;
-    return !packed && !this.packing.isUnderWay && holdsPacked(common);
   }
 }
 

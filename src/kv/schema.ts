@@ -28,6 +28,7 @@
 import { backlogTable } from './packed/backlog.ts';
 import { historyTable } from './packed/history.ts';
 import { pageIndex, pageTable } from './packed/pages.ts';
+import { spillTable } from './packed/spill.ts';
 import { positionColumns } from './position.ts';
 import type { Sql } from './sql.ts';
 import { type SetNumber, tableSets } from './table-sets.ts';
@@ -46,7 +47,7 @@ const timelessVersion = 5;
 const indexTimes = ['time INTEGER', 'who TEXT'] as const;
 const metaTimes = ['time INTEGER NOT NULL DEFAULT 0'] as const;
 
-const packedTables = [pageTable, pageIndex, backlogTable, historyTable];
+const packedTables = [pageTable, pageIndex, backlogTable, historyTable, spillTable];
 
 const setsOf = (hasTimes: boolean) =>
   tableSets.map(({ index, data, lease, leaseKey, once, record }) => [

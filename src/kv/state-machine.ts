@@ -234,9 +234,11 @@ export class StateMachine {
     return this.store.sql.packed?.unsaved ?? 0;
   }
 
-  /** Counts the keys and values of these changes. */
-  get unsavedBytes(): number {
-    return this.store.sql.packed?.unsavedBytes ?? 0;
+  /** What the quota counts of a database of this size: also unsaved changes, but no copies in pages. */
+  countedBytes(databaseBytes: number): number {
+    const { packed } = this.store.sql;
+    if (!packed) return databaseBytes;
+    return Math.max(0, databaseBytes - packed.backlog.pageBytes) + packed.unsavedBytes;
   }
 
   /** The next life would have much to read, unless `saveAtRest` is called. */
@@ -612,12 +614,13 @@ export class StateMachine {
   }
 
   /**
-   * Whether the versions of keys can be copied into packed rows now. False in the middle of an entry.
+   * Whether the versions of keys can be copied into packed rows now. False in the middle of an entry, and
+   * while a snapshot is received, because three copies of the data may not fit.
    */
   get canPack(): boolean {
     const { sql, times } = this.store;
     const isApplying = this.applying !== null || this.holdsUnfinished;
-    return !sql.packed && times.areKept && !isApplying && !this.clearPending();
+    return !sql.packed && times.areKept && !isApplying && !this.receiving && !this.clearPending();
   }
 
   get isPacking(): boolean {

@@ -28,6 +28,7 @@ import {
   buryKeys,
   copyVersions,
   deleteIndexRow,
+  finishVersions,
   indexBuried,
   insertRows,
   takeBack,
@@ -134,6 +135,7 @@ export class Change {
     const lease = ignoreLease ? (newest?.[4] as string) : leaseText(request.lease);
     const created = version > 0 ? (newest?.[2] as number) : this.rev;
     const sub = this.takeSubs(1);
+    sql.packed?.spill?.endRun();
     this.store.recent.forget([key]);
     // A key that this change has already written keeps one index row: the last one counts.
     if (newest?.[0] === this.rev) deleteIndexRow(sql, this.rev, newest[1] as number);
@@ -154,6 +156,7 @@ export class Change {
    */
   *deleteRange(request: DeleteRangeRequest): Generator<void, Outcome<DeleteRangeResponse>> {
     const prevKvs: KeyValue[] = [];
+    this.store.sql.packed?.spill?.endRun();
     if (request.prevKv) {
       // All previous values first: a reply that is too large is refused with nothing written.
       for (const page of this.live(request)) {
@@ -209,24 +212,18 @@ export class Change {
     return deleted;
   }
 
-  /** Finds all keys first, because the scan would look at their tombstones. */
   private *deleteFound(scan: KeyScan): Generator<void, number | null> {
-    const found: LiveVersion[] = [];
+    let deleted = 0;
     while (!scan.done) {
-      for (const version of scan.indexPage()) found.push(version);
-      if (found.length > this.entry.changesLeft) return null;
-      yield;
-    }
-    for (let from = 0; from < found.length; from += this.store.limits.pages.rowsMax) {
-      const page = found.slice(from, from + this.store.limits.pages.rowsMax);
-      this.deleteKeys(
-        page.map(({ key }) => key),
-        page,
-      );
+      const page = scan.indexPage();
+      if (page.length > this.entry.changesLeft) return null;
+      const keys = page.map(({ key }) => key);
+      this.deleteKeys(keys, page);
       for (const { key, lease } of page) this.detach(key, lease);
+      deleted += page.length;
       yield;
     }
-    return found.length;
+    return deleted;
   }
 
   /** Drops what is remembered of the live keys in the page that was counted last. */
@@ -276,6 +273,7 @@ export class Change {
   finish(): void {
     const { sql, progress } = this.store;
     progress.revision = this.revision;
+    finishVersions(this.store);
     for (const attachment of this.detached) detachOld(sql, attachment);
   }
 

@@ -53,7 +53,7 @@ const orders: Readonly<Record<string, Order>> = {
 
 it.each([
   ['versions', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 5],
-  ['packed', /\b(FROM|INTO|JOIN) kv_(page|history|backlog)\b/, 2],
+  ['packed', /\b(FROM|INTO|JOIN) kv_(page|history|backlog|spill)\b/, 2],
 ])('only src/kv/%s reads and writes its tables of keys and history', (folder, access, least) => {
   const cwd = join(import.meta.dirname, '..', '..', 'src', 'kv');
   const found = globSync('**/*.ts', { cwd }).filter((path) =>

@@ -74,8 +74,8 @@ describe('a write of values that are stored already', () => {
       const range = { key: bytes('k'), rangeEnd: bytes('l'), revision: BigInt(revision) };
       const op = { case: 'revert' as const, value: create(RevertSchema, range) };
       const revert = toBinary(CommandSchema, create(CommandSchema, { op }));
-      const reverted = form.packedRows ? 'TooMuchToRevert' : 'response';
-      expect(await write(cluster, revert)).toBe(reverted);
+      // A revert spills what does not fit into memory.
+      expect(await write(cluster, revert)).toBe('response');
     },
   );
 });

@@ -3,6 +3,8 @@
  *
  * A member at rest also lists these versions there, each with its place and a hash of its key. So the next
  * life finds the versions of one key without reading some thousand others first.
+ *
+ * The row is written whenever the pages are, so it also has their size.
  */
 import type { Position } from '../position.ts';
 import type { Sql } from '../sql.ts';
@@ -10,18 +12,25 @@ import type { Version } from './version.ts';
 
 export const backlogTable = `CREATE TABLE IF NOT EXISTS kv_backlog (
     one INTEGER PRIMARY KEY, paged INTEGER NOT NULL, listed INTEGER NOT NULL,
-    versions INTEGER NOT NULL, bytes INTEGER NOT NULL, list BLOB NOT NULL
+    versions INTEGER NOT NULL, bytes INTEGER NOT NULL, page_bytes INTEGER NOT NULL,
+    list BLOB NOT NULL
   )`;
 
-const selectHead = 'SELECT paged, listed, versions, bytes FROM kv_backlog';
+const selectHead = 'SELECT paged, listed, versions, bytes, page_bytes FROM kv_backlog';
 const selectList = 'SELECT list FROM kv_backlog';
 // An empty blob may be bound as NULL.
-const saveRow = `INSERT INTO kv_backlog VALUES (1, ?1, ?2, ?3, ?4, coalesce(?5, x''))
+const saveRow = `INSERT INTO kv_backlog VALUES (1, ?1, ?2, ?3, ?4, ?6, coalesce(?5, x''))
   ON CONFLICT (one) DO UPDATE SET paged = ?1, listed = ?2, versions = ?3, bytes = ?4,
-    list = excluded.list`;
+    page_bytes = ?6, list = excluded.list`;
+// About so many pages may hold values (PackedLimits.pagesWithValues).
+const selectPageBytes = `SELECT coalesce(sum(bytes), 0)
+  FROM (SELECT min(length(data), 16000) AS bytes FROM kv_page LIMIT 1024)`;
+const savePageBytes = 'UPDATE kv_backlog SET page_bytes = ?';
 
 /** An item of the list has three numbers of 32 bits: the hash, the revision after `pagedTo`, and `sub`. */
 const itemBytes = 12;
+
+type Head = [number, number, number, number, number];
 
 export class Backlog {
   private readonly sql: Sql;
@@ -32,6 +41,8 @@ export class Backlog {
   /** How many versions the list has, and how much memory they take when they are read. */
   count = 0;
   bytes = 0;
+  /** The size of the pages, up to 16 MB. They repeat what the history has, so the quota leaves them out. */
+  pageBytes = 0;
   /** Null: this life has not read it. */
   private list: Uint8Array | null = null;
 
@@ -40,15 +51,22 @@ export class Backlog {
   }
 
   open(): void {
-    const head = (this.sql.first(selectHead) ?? [0, 0, 0, 0]) as [number, number, number, number];
-    [this.pagedTo, this.listedTo, this.count, this.bytes] = head;
+    const head = (this.sql.first(selectHead) ?? [0, 0, 0, 0, 0]) as Head;
+    [this.pagedTo, this.listedTo, this.count, this.bytes, this.pageBytes] = head;
     this.list = null;
   }
 
   /** The pages have everything up to the revision. */
   clear(revision: number): void {
     [this.pagedTo, this.listedTo, this.count, this.bytes] = [revision, revision, 0, 0];
+    this.pageBytes = this.sql.first(selectPageBytes)?.[0] as number;
     this.save(new Uint8Array());
+  }
+
+  /** After the pages have changed in another way. */
+  measurePages(): void {
+    this.pageBytes = this.sql.first(selectPageBytes)?.[0] as number;
+    this.sql.run(savePageBytes, this.pageBytes);
   }
 
   /** Lists the versions after `listedTo`, which take so many bytes in memory. */
@@ -89,7 +107,15 @@ export class Backlog {
 
   private save(list: Uint8Array): void {
     this.list = list;
-    this.sql.run(saveRow, this.pagedTo, this.listedTo, this.count, this.bytes, list);
+    this.sql.run(
+      saveRow,
+      this.pagedTo,
+      this.listedTo,
+      this.count,
+      this.bytes,
+      list,
+      this.pageBytes,
+    );
   }
 }
 

@@ -75,7 +75,8 @@ export function packedDated(
   for (const { isReplaced, ...found } of versions) {
     const { rev, sub, key, created, version, lease, time, who } = found;
     if (isReplaced || !isIn(bounds, key)) continue;
-    rows.push([rev, sub, key, created, version, lease, time, who]);
+    // The key is a view of its row, which may have a large value.
+    rows.push([rev, sub, key.slice(), created, version, lease, time, who]);
     if (rows.length === atMost) break;
   }
   return rows;

@@ -5,9 +5,10 @@
  * begins. Only the last row gets further versions. Compaction takes versions out of any row.
  */
 import { endOf, maxRevision, type Position, partsOf, positionOf } from '../position.ts';
-import type { Sql } from '../sql.ts';
+import type { Row, Sql } from '../sql.ts';
 import type { Attachment } from '../versions/attachments.ts';
 import type { PackedLimits } from './limits.ts';
+import type { Latest } from './pages.ts';
 import { cutAtOnce, cutVersions, indexOfRow } from './row-index.ts';
 import { comparePositions, RowReader, RowWriter, type Version, versionsIn } from './version.ts';
 
@@ -20,9 +21,12 @@ const parts = partsOf('position');
 const holder = `coalesce((SELECT max(position) FROM kv_history WHERE position <= ${at}), 0)`;
 const selectHolder = `SELECT data, ${parts} FROM kv_history
   WHERE position <= ${at} ORDER BY position DESC LIMIT 1`;
-const inStretch = `WHERE position >= ${holder} AND position <= ${positionOf('?3', '?4')}`;
-const selectRows = `SELECT data FROM kv_history ${inStretch} ORDER BY position`;
-const selectTurns = `SELECT data FROM kv_history ${inStretch} AND turns ORDER BY position`;
+/** The first row of a stretch, and the one after a row. ?5 is 1 if only rows with turns count. */
+const [selectFirstRow, selectNextRow] = [`>= ${holder}`, `> ${at}`].map(
+  (from) => `SELECT data, ${parts} FROM kv_history
+    WHERE position ${from} AND position <= ${positionOf('?3', '?4')} AND turns >= ?5
+    ORDER BY position LIMIT 1`,
+) as [string, string];
 const next = '(SELECT min(position) FROM kv_history n WHERE n.position > h.position)';
 // Versions before the first row are compacted.
 const selectPlace = `SELECT ${parts}, data, ${partsOf(next)} FROM kv_history h
@@ -32,9 +36,10 @@ const selectLast = `SELECT ${parts}, iif(length(data) < ?, data, NULL), turns FR
   ORDER BY position DESC LIMIT 1`;
 /** To pass over a row takes as long as to read so many bytes. */
 const passedBytes = 100;
+const lengthsAtOnce = 256;
 // The length is known without the data.
 const selectLengths = `SELECT ${parts}, iif(turns, length(data), ${passedBytes}) FROM kv_history
-  WHERE position >= ${holder} ORDER BY position`;
+  WHERE position >= ${holder} ORDER BY position LIMIT ${lengthsAtOnce}`;
 const selectLastRow = 'SELECT data FROM kv_history ORDER BY position DESC LIMIT 1';
 const insertRow = `INSERT INTO kv_history VALUES (${at}, ?4, ?5, ?3)`;
 const updateRow = `UPDATE kv_history SET data = ?3, turns = coalesce(?4, turns), places = ?5
@@ -75,7 +80,7 @@ export class History {
   }
 
   /** The same for many. It reads ahead only in short rows, so the caller decides how much is in memory. */
-  *findEach(places: readonly Position[]): Generator<Version | undefined, void> {
+  *findEach(places: readonly Position[]): Generator<Latest | undefined, void> {
     for (let from = 0; from < places.length; from += cutAtOnce) {
       const some = places.slice(from, from + cutAtOnce);
       for (const [at, version] of cutVersions(this.sql, some).entries())
@@ -91,21 +96,29 @@ export class History {
 
   /** The versions from `first` to `last`, both included. */
   between(first: Position, last: Position): Generator<Version, void> {
-    return this.read(selectRows, first, last);
+    return this.read(first, last, 0);
   }
 
   /** Among them all that a count of keys depends on. */
   turnsBetween(first: Position, last: Position): Generator<Version, void> {
-    return this.read(selectTurns, first, last);
+    return this.read(first, last, 1);
   }
 
-  private *read(query: string, first: Position, last: Position): Generator<Version, void> {
-    const rows = this.sql.iterate(query, first.rev, first.sub, last.rev, last.sub);
-    for (const [data] of rows)
-      for (const reader = new RowReader(data as Uint8Array); reader.next(); ) {
+  /**
+   * Each row has a statement of its own. Callers stop early, and the platform cannot close a statement: until it is
+   * garbage, SQLite's write-ahead log would only grow.
+   */
+  private *read(first: Position, last: Position, turns: 0 | 1): Generator<Version, void> {
+    const rest = [last.rev, last.sub, turns];
+    let row = this.sql.first(selectFirstRow, first.rev, first.sub, ...rest);
+    while (row) {
+      const [data, rev, sub] = row as [Uint8Array, number, number];
+      for (const reader = new RowReader(data); reader.next(); ) {
         if (comparePositions(reader, last) > 0) return;
         if (comparePositions(reader, first) >= 0) yield reader.read();
       }
+      row = this.sql.first(selectNextRow, rev, sub, ...rest);
+    }
   }
 
   /** The same from the last one on. */
@@ -124,11 +137,17 @@ export class History {
   /** Up to this revision `turnsBetween` reads at most so many bytes after `rev`. */
   reach(rev: number, bytesMax: number): number {
     let bytes = 0;
-    for (const [first, , length] of this.sql.iterate(selectLengths, rev + 1, 0)) {
-      bytes += length as number;
-      if (bytes > bytesMax) return Math.max(rev, (first as number) - 1);
+    for (let from: Row = [rev + 1, 0]; ; ) {
+      const rows = this.sql.all(selectLengths, ...from.slice(0, 2));
+      // The next statement begins with the last row of a full one.
+      const next = rows.length === lengthsAtOnce ? rows.pop() : undefined;
+      for (const [first, , length] of rows) {
+        bytes += length as number;
+        if (bytes > bytesMax) return Math.max(rev, (first as number) - 1);
+      }
+      if (!next) return maxRevision;
+      from = next;
     }
-    return maxRevision;
   }
 
   /** Writes versions that follow all others. */
@@ -162,8 +181,8 @@ export class History {
     flush();
   }
 
-  private write(query: string, { rev, sub }: Position, row: Uint8Array, turns: number | null) {
-    this.sql.run(query, rev, sub, row, turns, indexOfRow(row, rev));
+  private write(query: string, first: Position, row: Uint8Array, turns: number | null): void {
+    this.sql.run(query, first.rev, first.sub, row, turns, indexOfRow(row, first));
   }
 
   /**

@@ -19,6 +19,7 @@ import { LaterKeys } from './later.ts';
 import type { PackedLimits } from './limits.ts';
 import { OlderReader } from './older.ts';
 import { type Entry, type Gone, KeyPages, type Latest, type Written } from './pages.ts';
+import { Spill } from './spill.ts';
 import { comparePositions, isSameKey, type Version } from './version.ts';
 
 /** So many changes are read from the history in a millisecond or two. */
@@ -30,12 +31,13 @@ const changesPerPage = 16;
 const versionsBack = 1_000;
 const stepsBack = 32;
 
-/** One entry may have changed 100,000 keys, and to sort them all takes as much memory as they do. */
-const pagedAtOnce = 8_192;
+/** A transaction may hold 100,000 versions, and to sort them all takes as much memory as they do. */
+const pagedAtOnce = 16_384;
 
 export type NewVersion = Omit<Version, 'before' | 'isReplaced'>;
 
 export class PackedVersions {
+  private readonly sql: Sql;
   private readonly limits: PackedLimits;
   /** All versions after `storedTo`. */
   private readonly fresh = new FreshVersions();
@@ -51,10 +53,13 @@ export class PackedVersions {
   private savedTo = 0;
   /** This life had to read a long backlog. */
   private hasReadMuch = false;
+  /** The versions that follow those in memory; null: there are none. */
+  spill: Spill | null = null;
   /** For the revision that was last counted. */
   private later: LaterKeys | null = null;
 
   constructor(sql: Sql, limits: PackedLimits) {
+    this.sql = sql;
     this.limits = limits;
     this.pages = new KeyPages(sql, limits);
     this.history = new History(sql, limits);
@@ -69,8 +74,14 @@ export class PackedVersions {
     this.fresh.addBefore(this.history.between(startOf(this.storedTo + 1), endOf(revision)));
   }
 
-  /** All versions that the pages lack. */
-  unpaged(): FreshVersions {
+  /** Has all versions that the pages lack of these keys, up to the revision. */
+  unpagedIn(interval: Pick<Bounds, 'start' | 'end'>, rev: number): FreshVersions {
+    if (this.spill && this.spill.rev <= rev && this.spill.mayHave(interval)) this.readSpill();
+    return this.unpaged();
+  }
+
+  /** Has the whole backlog, and what is in no table. */
+  private unpaged(): FreshVersions {
     const { backlog, fresh, history, limits } = this;
     if (!this.isListUsed) return fresh;
     fresh.addBefore(history.between(startOf(backlog.pagedTo + 1), endOf(this.storedTo)));
@@ -138,6 +149,7 @@ export class PackedVersions {
 
   /** The key as it was at the revision, perhaps a tombstone. */
   at(key: Uint8Array, rev: number): Latest | null {
+    if (this.spill && this.spill.rev <= rev && this.spill.mayHaveKey(key)) this.readSpill();
     const unpaged = lastOf(this.fresh.ofKey(binaryString(key)), rev) ?? this.listedAt(key, rev);
     return unpaged ?? this.asOf(this.pages.find(key), rev);
   }
@@ -226,7 +238,8 @@ export class PackedVersions {
     return versions.map((latest) => {
       const { key, rev, sub, created, version, lease } = latest;
       const value = typeof latest.value === 'number' ? found.next().value?.value : latest.value;
-      return { key, rev, sub, created, version, lease, value: value ?? noValueAt(latest) };
+      if (!(value instanceof Uint8Array)) return noValueAt(latest);
+      return { key, rev, sub, created, version, lease, value };
     });
   }
 
@@ -276,7 +289,7 @@ export class PackedVersions {
     const { rev, sub, key, value, created, lease, time } = added;
     const [version, who] = [added.version, time === null ? '' : added.who];
     const isReplaced = false;
-    this.fresh.add({
+    (this.spill ?? this.fresh).add({
       rev,
       sub,
       key,
@@ -294,7 +307,8 @@ export class PackedVersions {
   private placeBefore({ key, rev }: NewVersion): Position | null {
     const latest = this.latest(key);
     if (latest?.rev !== rev) return latest && placeOf(latest);
-    // No part of a revision is saved.
+    // Memory must have the next version of the key, too.
+    this.readSpill();
     const { before } = latest as Version;
     this.fresh.replace(latest as Version);
     return before;
@@ -302,7 +316,7 @@ export class PackedVersions {
 
   /** The keys of an interval and perhaps of its surroundings; null: there are more than `atMost`. */
   keysIn({ start, end }: Bounds, atMost: number): number | null {
-    let count = this.pages.liveAround(start, end);
+    let count = this.pages.liveAround(start, end) + (this.spill?.count ?? 0);
     for (const _ of this.unpaged().within(start, end)) {
       if (count > atMost) break;
       count += 1;
@@ -318,8 +332,40 @@ export class PackedVersions {
     return this.later;
   }
 
+  /** A change is about to add many versions. They are spilled if memory is full, which needs a transaction. */
+  expectMany(rev: number): void {
+    if (this.isFull) this.spill ??= new Spill(this.sql, this.limits, rev);
+  }
+
+  /** A transaction reads what it has spilled. */
+  private readSpill(): void {
+    for (const versions of this.spill?.take() ?? [])
+      for (const version of versions) this.fresh.add(version);
+    this.spill = null;
+  }
+
+  /**
+   * The revision of `progress` is visible now. True: the tables have got its spilled versions, so the same
+   * transaction must save the progress.
+   */
+  finish(progress: Progress): boolean {
+    const { spill } = this;
+    if (!spill) return false;
+    this.spill = null;
+    this.save(progress);
+    this.pageFresh(progress);
+    for (const versions of spill.take()) {
+      this.history.append(versions);
+      this.addToPages(versions, progress.purgedRevision);
+    }
+    this.backlog.measurePages();
+    return true;
+  }
+
   /** Takes back a change that is not finished. */
   takeBack(rev: number): void {
+    this.spill?.drop();
+    this.spill = null;
     this.fresh.takeBack(rev);
   }
 
@@ -341,8 +387,11 @@ export class PackedVersions {
   }
 
   /** The pages get all that the history has. */
-  completePages({ revision, purgedRevision }: Progress): void {
-    if (this.unpagedCount === 0) return;
+  completePages(progress: Progress): void {
+    if (this.unpagedCount > 0) this.pageFresh(progress);
+  }
+
+  private pageFresh({ revision, purgedRevision }: Progress): void {
     const versions = this.unpaged().take(revision);
     for (let from = 0; from < versions.length; from += pagedAtOnce)
       this.addToPages(versions.slice(from, from + pagedAtOnce), purgedRevision);
@@ -365,6 +414,7 @@ export class PackedVersions {
   forget(gone: readonly Gone[]): void {
     this.changes += 1;
     this.pages.update(gone);
+    this.backlog.measurePages();
   }
 
   /** Whether there are versions from the revision on. */

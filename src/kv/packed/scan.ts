@@ -58,7 +58,7 @@ export class PackedScan {
   }
 
   indexPage(): LiveVersion[] {
-    return this.read(this.limits.rowsMax).map((latest) => ({ ...latest, value: null }));
+    return this.read(this.limits.rowsMax).map(withoutValue);
   }
 
   valuePage(keysMax: number): LiveVersion[] {
@@ -89,7 +89,7 @@ export class PackedScan {
     this.count(whole.length);
     const interval = { start, end };
     let keys = whole.reduce((sum, { live }) => sum + live, 0);
-    for (const version of this.versions.unpaged().turns)
+    for (const version of this.versions.unpagedIn(interval, this.rev).turns)
       if (version.rev <= this.rev && isIn(interval, version.key)) keys += turnOf(version);
     if (whole.some(({ newest }) => newest > this.rev)) keys -= this.gainedIn(interval);
     return keys;
@@ -207,7 +207,10 @@ export class FallingPackedScan {
     const { versions, left: rest, rev } = this;
     const page = versions.pages.before(rest.end);
     const start = page && compareBytes(page.first, rest.start) > 0 ? page.first : rest.start;
-    const keys = Array.from(keysIn(versions, page, { start, end: rest.end }, rev), withoutValue);
+    const keys = Array.from(
+      keysIn(versions, page, { start, end: rest.end }, rev),
+      ([key, version]) => [key, version && withoutValue(version)] as const,
+    );
     keys.reverse();
     this.sql.work += keys.length;
     const found: LiveVersion[] = [];
@@ -236,7 +239,7 @@ function* keysIn(
   { start, end }: Pick<Bounds, 'start' | 'end'>,
   rev: number,
 ): Generator<readonly [Uint8Array, Latest | null], void> {
-  const changed = versions.unpaged().within(start, end);
+  const changed = versions.unpagedIn({ start, end }, rev).within(start, end);
   let next = changed.next().value;
   for (const entries of page ? stretchesOf(page, start, end) : []) {
     const stored = versions.eachAsOf(entries, rev);
@@ -269,8 +272,9 @@ function* stretchesOf(page: Page, start: Uint8Array, end: Uint8Array | null): Ge
 }
 
 /** The key of an old version is a view of its row, which may have a large value. */
-function withoutValue([key, latest]: readonly [Uint8Array, Latest | null]) {
-  return [key, latest && { ...latest, key, value: null }] as const;
+function withoutValue({ key, rev, sub, created, version, lease, value }: Latest): LiveVersion {
+  const own = value instanceof Uint8Array ? key.slice() : key;
+  return { key: own, rev, sub, created, version, lease, value: null };
 }
 
 function keyOf([version]: readonly Version[]): Uint8Array {

@@ -113,15 +113,14 @@ export class RowReader implements Position {
   readonly baseRev: number;
   readonly baseTime: number;
   private readonly reader: ByteReader;
-  /** Where the present version lies. Before the first one, `end` is the end of the row's head. */
+  /** Where the present version lies. */
   start = 0;
   end: number;
   rev = 0;
   sub = 0;
 
-  /** `at`: where the row begins. */
-  constructor(row: Uint8Array, at = 0) {
-    this.reader = new ByteReader(row, at);
+  constructor(row: Uint8Array) {
+    this.reader = new ByteReader(row);
     this.baseRev = this.reader.number();
     this.baseTime = this.reader.number();
     this.end = this.reader.at;
@@ -151,20 +150,31 @@ export class RowReader implements Position {
 
   /** The present version, once. Key and value are views. */
   read(): Version {
-    const { reader, rev, sub } = this;
-    const marks = reader.number();
-    const key = reader.blob();
-    const value = marks & flags.tombstone ? null : reader.blob();
-    const created = value ? rev - reader.number() : 0;
-    const version = value ? reader.number() : 0;
-    const lease = marks & flags.lease ? reader.text() : '';
-    const time = marks & flags.time ? this.baseTime + reader.number() : null;
-    const who = time === null ? '' : reader.text();
-    const before =
-      marks & flags.before ? { rev: rev - reader.number(), sub: reader.number() } : null;
-    const isReplaced = (marks & flags.replaced) !== 0;
-    return { rev, sub, key, value, created, version, lease, time, who, before, isReplaced };
+    return readVersion(this.reader, this, this.baseTime);
   }
+}
+
+/** Reads a version that was cut out of its row, which alone knows its time. Undefined: it is empty. */
+export function cutVersion(reader: ByteReader, place: Position): Omit<Version, 'time'> | undefined {
+  if (reader.number() === 0) return undefined;
+  // Its revision within the row, and its `sub`.
+  reader.number();
+  if (reader.number() !== place.sub) throw new Error(`kv: another version at ${place.rev}`);
+  return readVersion(reader, place, 0);
+}
+
+function readVersion(reader: ByteReader, { rev, sub }: Position, baseTime: number): Version {
+  const marks = reader.number();
+  const key = reader.blob();
+  const value = marks & flags.tombstone ? null : reader.blob();
+  const created = value ? rev - reader.number() : 0;
+  const version = value ? reader.number() : 0;
+  const lease = marks & flags.lease ? reader.text() : '';
+  const time = marks & flags.time ? baseTime + reader.number() : null;
+  const who = time === null ? '' : reader.text();
+  const before = marks & flags.before ? { rev: rev - reader.number(), sub: reader.number() } : null;
+  const isReplaced = (marks & flags.replaced) !== 0;
+  return { rev, sub, key, value, created, version, lease, time, who, before, isReplaced };
 }
 
 export function* versionsIn(row: Uint8Array): Generator<Version, void> {

@@ -149,11 +149,14 @@ export function firstAttached(
   if (!packed)
     return sql.all(selectFirst, lease, start, end, atMost).map(([key]) => key as Uint8Array);
   const keys: Uint8Array[] = [];
-  for (const [key] of sql.iterate(selectKeys, lease, start, end, Number.MAX_SAFE_INTEGER)) {
-    if (isAttached(packed, lease, key as Uint8Array)) keys.push(key as Uint8Array);
-    if (keys.length >= atMost) break;
+  for (let from: Uint8Array | null = start; from && keys.length < atMost; ) {
+    const page: Uint8Array[] = sql
+      .all(selectKeys, lease, from, end, atMost)
+      .map(([key]) => key as Uint8Array);
+    keys.push(...page.filter((key) => isAttached(packed, lease, key)));
+    from = page.length < atMost ? null : keyAfter(page.at(-1) as Uint8Array);
   }
-  return keys;
+  return keys.slice(0, atMost);
 }
 
 /** All keys attached to the lease; null: more than a reply may hold. Yields between pages. */

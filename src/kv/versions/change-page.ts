@@ -30,6 +30,8 @@ export interface ChangePage {
 
 /** Rows that one page reads. A page of one interval also counts the rows outside it. */
 const rowsMax = 2_000;
+/** Packed rows are read with their values, also those outside of the interval. */
+const passedBytesMax = 8 * 1_024 * 1_024;
 
 const everything = historyPage();
 // The unary plus keeps the planner on the order of history: the rows up to the page's end are few.
@@ -90,6 +92,7 @@ function packedPage(
   const ofKey = bounds?.single ? packed.changesOf(bounds.start, after) : null;
   let bytes = 0;
   let count = 0;
+  let passedBytes = 0;
   for (const version of ofKey ?? versionsAfter(packed, after, to)) {
     const { rev, sub, key, value } = version;
     if (rev > to) break;
@@ -97,8 +100,9 @@ function packedPage(
     if (!version.isReplaced && (!bounds || isIn(bounds, key))) {
       changes.push(version);
       bytes += key.length + (value?.length ?? 0);
-    }
-    if (bytes >= bytesMax || count === rowsMax) return { changes, end: { rev, sub } };
+    } else passedBytes += value?.length ?? 0;
+    const isFull = bytes >= bytesMax || count === rowsMax || passedBytes >= passedBytesMax;
+    if (isFull) return { changes, end: { rev, sub } };
   }
   return { changes, end: endOf(to) };
 }

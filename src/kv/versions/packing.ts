@@ -25,6 +25,12 @@ const selectBefore = perSet(
   ({ index }) => `
   SELECT rev, sub FROM ${index} WHERE key = +? AND rev < ? ORDER BY rev DESC LIMIT 1`,
 );
+// length() of a blob does not read the blob.
+const selectSizes = perSet(
+  ({ data }) => `
+  SELECT length(key) + ifnull(length(value), 0) FROM ${data}
+  WHERE position > ${positionOf('?1', '?2')} ORDER BY position LIMIT ?3`,
+);
 // A page may end within the versions of a key, whose newest one comes first. A long value is only measured.
 const selectKeys = perSet(
   ({ index, data }) => `
@@ -112,16 +118,16 @@ export class Packing {
     return versions.length >= this.rowsMax || sizeOf(versions) >= bytesPerStep;
   }
 
+  /** Asks for the sizes first, because a statement that is left unfinished holds up SQLite's checkpoints. */
   private read(after: Position, to: number): Version[] {
-    const versions: Version[] = [];
-    let bytes = 0;
-    for (const row of versionsAfter(this.store, after, to, this.rowsMax)) {
-      const version = this.versionOf(row);
-      versions.push(version);
-      bytes += version.key.length + (version.value?.length ?? 0);
+    const { store } = this;
+    let [count, bytes] = [0, 0];
+    for (const [size] of store.sql.all(selectSizes, after.rev, after.sub, this.rowsMax)) {
       if (bytes >= bytesPerStep) break;
+      count += 1;
+      bytes += size as number;
     }
-    return versions;
+    return [...versionsAfter(store, after, to, count)].map((row) => this.versionOf(row));
   }
 
   /** `row`: as `versionsAfter` has it. */

@@ -168,9 +168,13 @@ export function buryKeys(
   const { packed } = store.sql;
   if (packed) {
     const { time, who } = store.stamp;
-    const tombstone = { value: null, created: 0, version: 0, lease: '', time, who };
-    for (const [at, key] of keys.entries())
-      packed.add({ ...tombstone, key: key.slice(), rev, sub: first + at }, before[at]);
+    // The delete of one key may be applied outside of a transaction.
+    if (keys.length > 1) packed.expectMany(rev);
+    const [value, created, version, lease] = [null, 0, 0, ''];
+    for (const [at, given] of keys.entries()) {
+      const [key, sub] = [given.slice(), first + at];
+      packed.add({ key, value, rev, sub, created, version, lease, time, who }, before[at]);
+    }
     return;
   }
   const { bytes, places } = joined(keys);
@@ -194,7 +198,8 @@ export function copyVersions(
   if (packed) {
     const { time, who } = store.stamp;
     for (const [at, { past, now }] of keys.entries()) {
-      const { key } = (past ?? now) as LiveVersion;
+      packed.expectMany(rev);
+      const key = ((past ?? now) as LiveVersion).key.slice();
       const version = past ? (now?.version ?? 0) + 1 : 0;
       const created = past ? (now?.created ?? rev) : 0;
       const value = past && packed.copyAt(past);
@@ -213,6 +218,11 @@ export function copyVersions(
   );
   store.sql.run(insertCopies, rev, first, JSON.stringify(sources));
   indexCopies(store, rev, first, JSON.stringify(numbers));
+}
+
+/** The change that has written these versions has raised the revision. */
+export function finishVersions({ sql, progress }: Store): void {
+  if (sql.packed?.finish(progress)) sql.writes += 1;
 }
 
 /** The same revision is about to write the key again. */

@@ -34,27 +34,27 @@ function read(sql: SetSql, query: SetQuery, places: readonly Position[], ...more
   return rows.length < places.length ? null : rows.map(([found]) => found);
 }
 
-/** Views of the values; null: some of the versions are gone. A tombstone has an empty one. */
-function packedValues(sql: SetSql, places: readonly Position[]): Uint8Array[] | null {
+/** What `part` takes of each value; null: some of the versions are gone. A tombstone has an empty value. */
+function ofPacked<T>(sql: SetSql, places: readonly Position[], part: (value: Uint8Array) => T) {
   sql.work += workPerValue * places.length;
-  const values: Uint8Array[] = [];
+  const parts: T[] = [];
   for (const place of places) {
     const version = sql.packed?.find(place);
     if (!version) return null;
-    values.push(version.value ?? new Uint8Array());
+    parts.push(part(version.value ?? new Uint8Array()));
   }
-  return values;
+  return parts;
 }
 
 /** The length of each value, of which none is read. Null: some of the versions are gone. */
 export function valueSizes(sql: SetSql, places: readonly Position[]): number[] | null {
-  if (sql.packed) return packedValues(sql, places)?.map(({ length }) => length) ?? null;
+  if (sql.packed) return ofPacked(sql, places, ({ length }) => length);
   return read(sql, selectSizes, places) as number[] | null;
 }
 
 /** The first bytes of each value; of an empty one SQLite cuts NULL. Null: some versions are gone. */
 export function valueBeginnings(sql: SetSql, places: readonly Position[], bytes: number) {
-  if (sql.packed) return packedValues(sql, places)?.map((value) => value.slice(0, bytes)) ?? null;
+  if (sql.packed) return ofPacked(sql, places, (value) => value.slice(0, bytes));
   return read(sql, selectBeginnings, places, bytes) as (Uint8Array | null)[] | null;
 }
 

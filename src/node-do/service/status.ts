@@ -120,6 +120,7 @@ export function memberMetrics(platform: Platform, group: Observed): MemberMetric
     pendingProposals: group.pendingProposals,
     authRevision: machine.auth.revision,
     isReceivingSnapshot: machine.receiving !== null,
+    hasPackedRows: machine.savesLate,
     stateBytes: group.stateBytes,
     quotaBytes: quotaBytesOf(group, platform),
     watchesBehind: group.watches.behind,

@@ -42,7 +42,7 @@ const bytesPerCommand = 1_024;
 const roomBytesMax = 64 * 1024 * 1024;
 
 /**
- * Values that are stored already and that one command writes again. With packed rows all that an entry writes
+ * Values that are stored already and that one transaction writes again. With packed rows all that it puts
  * is in memory until the entry is applied, and the objects of an isolate share 128 MB.
  */
 const valuesAgainMax = 32 * 1024 * 1024;
@@ -124,7 +124,6 @@ export class WriteGate {
     if (!looked.ok) return looked;
     const { reverted, valueBytes, versions } = looked.response;
     const changes = Number(reverted.restored + reverted.deleted);
-    if (this.isTooMuch(valueBytes)) return failure('TooMuchToRevert');
     if (!this.hasRoomFor(valueBytes + changes * bytesPerCommand)) return failure('NoSpace');
     return { ok: true, response: versions + changes * workOfChange };
   }

@@ -403,7 +403,7 @@ export class MemberStorage {
    */
   stateBytes(entries: number): number {
     const logBytes = this.log.rows.bytes() + entries * bytesPerLogRow;
-    return Math.max(0, this.platform.databaseBytes() - logBytes) + this.machine.unsavedBytes;
+    return this.machine.countedBytes(Math.max(0, this.platform.databaseBytes() - logBytes));
   }
 
   /** Up to which index the log should be deleted because of its size; null: it is small enough. */

@@ -76,6 +76,13 @@ export class Compactor implements Part {
       const isSmall = this.platform.databaseBytes() <= smallDatabaseBytes;
       machine.compactStep(isSmall ? smallRowsPerStep : rowsPerStep);
       machine.saveProgress();
-    } else if (this.packs) machine.packStep();
+    } else if (this.packs) this.packStep();
+  }
+
+  private packStep(): void {
+    const { machine } = this.group;
+    if (!machine.isPacking) this.platform.log?.('copies its keys into packed rows');
+    machine.packStep();
+    if (machine.savesLate) this.platform.log?.('has its keys in packed rows');
   }
 }

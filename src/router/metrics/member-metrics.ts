@@ -51,6 +51,7 @@ const ownGauges: readonly Of<MemberMetrics>[] = [
     'stateBytes',
   ],
   ['etcd_server_quota_backend_bytes', 'The quota of the tenant.', 'quotaBytes'],
+  ['quorate_member_packed_rows', '1 once its keys are in packed rows.', 'hasPackedRows'],
   ['etcd_debugging_auth_revision', 'Revision of users and roles.', 'authRevision'],
   ['etcd_debugging_mvcc_slow_watcher_total', 'Watches that still read history.', 'watchesBehind'],
 ];

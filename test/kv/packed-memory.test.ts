@@ -1,0 +1,197 @@
+/** What packed rows may hold in memory, on disk, and open in SQLite. */
+import { describe, expect, test } from 'vitest';
+import { encodeBatch } from '../../src/kv/batch.ts';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { beginning } from '../../src/kv/position.ts';
+import { drain } from '../../src/kv/range.ts';
+import type { Chunk } from '../../src/kv/snapshot.ts';
+import {
+  bytes,
+  del,
+  grant,
+  Machine,
+  PackedMachine,
+  put,
+  revoke,
+  set,
+  txn,
+  zero,
+} from './support.ts';
+
+const packed = { ...defaultPackedLimits, freshVersionsMax: 100, historyRowBytesMax: 200 };
+const all = { key: zero, rangeEnd: zero };
+const prefix = (name: string) => ({ key: bytes(`${name}/`), rangeEnd: bytes(`${name}0`) });
+const deleteOp = (name: string) => ({
+  request: { case: 'requestDeleteRange' as const, value: prefix(name) },
+});
+const putOp = (key: string) => ({
+  request: { case: 'requestPut' as const, value: { key: bytes(key) } },
+});
+const countOp = {
+  request: { case: 'requestRange' as const, value: { ...all, countOnly: true } },
+};
+
+const rowsIn = ({ sql }: Machine, table: string) => sql.first(`SELECT count(*) FROM ${table}`)?.[0];
+
+/** Each has 2,000 keys under a/, with one lease, and 2,000 under c/. */
+function bothForms(changes = 100_000): [PackedMachine, Machine] {
+  const limits = { packed, changes, pages: { rowsMax: 50, countRowsMax: 50, bytesMax: 100_000 } };
+  const machines: [PackedMachine, Machine] = [new PackedMachine(limits), new Machine(limits)];
+  for (const machine of machines) {
+    machine.apply(grant(7n));
+    for (let from = 0; from < 2_000; from += 50) {
+      const numbers = Array.from({ length: 50 }, (_, at) => from + at);
+      machine.apply(...numbers.map((n) => put({ key: bytes(`a/${n}`), lease: 7n })));
+      machine.apply(...numbers.map((n) => set(`c/${n}`, `${n}`)));
+    }
+  }
+  return machines;
+}
+
+/** Applies parts of the command, and calls `between` after each. Stops where that returns true. */
+function inParts({ machine, entries }: Machine, command: Uint8Array, between: () => boolean) {
+  const data = encodeBatch([command]);
+  entries.push(data);
+  for (;;) {
+    const applied = machine.applyPart(entries.length, data, 1);
+    machine.saveProgressLate();
+    if (machine.isSavingDue) machine.saveProgress();
+    if (applied.ok !== 'unfinished') return applied.ok && applied.results;
+    if (between()) return null;
+  }
+}
+
+describe.each([
+  ['a delete', del(all)],
+  ['the end of a lease', revoke(7n)],
+  ['deletes with puts between', txn({ success: [deleteOp('a'), deleteOp('c'), putOp('b')] })],
+  ['a transaction that counts what it has deleted', txn({ success: [deleteOp('a'), countOp] })],
+])('%s of more keys than fit into memory', (_, command) => {
+  test('waits in a table, and nobody sees it before its end', () => {
+    const [machine, usual] = bothForms();
+    let spilled = 0;
+    const results = inParts(machine, command, () => {
+      spilled = Math.max(spilled, rowsIn(machine, 'kv_spill') as number);
+      expect(machine.range({ ...all, countOnly: true }).count).toBe(4_000n);
+      expect(machine.range({ key: bytes('a/1500') }).count).toBe(1n);
+      return false;
+    });
+    expect(spilled).toBeGreaterThan(3);
+    expect(rowsIn(machine, 'kv_spill')).toBe(0);
+    expect(results).toEqual(usual.apply(command));
+    expect(machine.hash()).toBe(usual.hash());
+    machine.reopen();
+    expect([machine.contents(), machine.hash()]).toEqual([usual.contents(), usual.hash()]);
+  });
+
+  test('is applied again after a crash in its middle', () => {
+    const [machine, usual] = bothForms();
+    expect(
+      inParts(machine, command, () => (rowsIn(machine, 'kv_spill') as number) >= 3),
+    ).toBeNull();
+    machine.reopen();
+    usual.apply(command);
+    expect([machine.contents(), machine.hash()]).toEqual([usual.contents(), usual.hash()]);
+    expect(rowsIn(machine, 'kv_spill')).toBe(0);
+  });
+});
+
+test('a put between the keys of two large deletes reads none of them back', () => {
+  const [machine] = bothForms();
+  const read: string[] = [];
+  const { first } = machine.sql;
+  machine.sql.first = (query, ...bindings) => {
+    if (query.includes('FROM kv_spill')) read.push(`at ${machine.machine.revision}`);
+    return first.call(machine.sql, query, ...bindings);
+  };
+  machine.apply(txn({ success: [deleteOp('a'), deleteOp('c'), putOp('b')] }));
+  expect(new Set(read)).toEqual(new Set([`at ${machine.machine.revision}`]));
+});
+
+test('a transaction that fails after it has spilled leaves nothing', () => {
+  const machines = bothForms(4_000);
+  const command = txn({ success: [putOp('c/new'), deleteOp('a'), deleteOp('d'), deleteOp('e')] });
+  const missing = { key: bytes('x'), ignoreValue: true };
+  const failing = txn({
+    success: [deleteOp('a'), { request: { case: 'requestPut', value: missing } }],
+  });
+  const [ofPacked, ofTables] = machines.map((machine) => [
+    ...[machine.error(failing), machine.hash()],
+    ...[machine.error(command), machine.hash()],
+  ]);
+  expect(ofPacked).toEqual(ofTables);
+  expect(ofPacked?.[0]).toBe('KeyNotFound');
+  expect(rowsIn(machines[0], 'kv_spill')).toBe(0);
+});
+
+test('a list takes values that are scattered over the history in few statements', () => {
+  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 100 } });
+  const textOf = (n: number, round: number) => `\0${round} ${n}`.padEnd(n === 7 ? 20_000 : 600);
+  const write = (round: number) => {
+    for (let at = 0; at < 500; at += 1) {
+      const n = (at * 37) % 500;
+      machine.apply(set(`${1_000 + n}`, textOf(n, round)));
+    }
+    return BigInt(machine.machine.revision);
+  };
+  for (const [round, revision] of [write(0), write(1)].entries()) {
+    const { statements } = machine.sql.counters;
+    const values = machine.range({ ...all, revision }).kvs.map(({ value }) => value);
+    expect(values).toEqual(values.map((_, n) => bytes(textOf(n, round))));
+    expect(values).toHaveLength(500);
+    expect(machine.sql.counters.statements - statements).toBeLessThan(25);
+  }
+});
+
+test('no statement is left unfinished, because it would hold up checkpoints', () => {
+  const machine = new PackedMachine({ packed }, false);
+  for (let n = 0; n < 10; n += 1) machine.apply(set(`k${n}`, 'x'.repeat(700_000)));
+  let open = 0;
+  const { iterate } = machine.sql;
+  machine.sql.iterate = function* (...query) {
+    open += 1;
+    yield* iterate.apply(machine.sql, query);
+    open -= 1;
+  };
+  while (machine.machine.canPack) machine.machine.packStep();
+  expect(machine.machine.changes(beginning, 11, 1_000).changes).toHaveLength(1);
+  drain(machine.machine.historyHash(11));
+  expect(open).toBe(0);
+});
+
+test('the quota counts no more of packed rows than of tables', () => {
+  const [ofPacked, ofTables] = [
+    new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 500 } }),
+    new Machine(),
+  ].map((machine) => {
+    for (let n = 0; n < 2_000; n += 1) machine.apply(set(`key/${n}`, 'x'.repeat(450)));
+    machine.reopen();
+    const pragma = (name: string) => machine.sql.first(`PRAGMA ${name}`)?.[0] as number;
+    const pages = pragma('page_count') - pragma('freelist_count');
+    return machine.machine.countedBytes(pages * pragma('page_size'));
+  });
+  expect(ofPacked).toBeGreaterThan(2_000 * 450);
+  expect(ofPacked).toBeLessThan(ofTables as number);
+});
+
+test('a member that receives a snapshot gives up its copy in packed rows', () => {
+  const [, from] = bothForms();
+  const { machine, ...to } = new PackedMachine({ packed }, false);
+  machine.apply(1, encodeBatch([set('own')]));
+  machine.packStep();
+  expect(machine.isPacking).toBe(true);
+  from.machine.openSnapshot('s');
+  expect(machine.beginReceive('s')).toBe(true);
+  for (let cursor: string | null = ''; cursor !== null; ) {
+    const { data, next }: Chunk =
+      from.machine.readChunk('s', cursor, 10_000) ?? expect.unreachable();
+    expect(machine.receiveChunk('s', cursor, data, next)).toBe('received');
+    while (machine.clearPending()) machine.clearStep(10);
+    expect([machine.canPack, to.sql.first('SELECT 1 FROM kv_history')]).toEqual([false, undefined]);
+    cursor = next;
+  }
+  machine.install();
+  while (machine.clearPending()) machine.clearStep(10);
+  while (machine.canPack) machine.packStep();
+  expect([machine.savesLate, drain(machine.logicalHash())]).toEqual([true, from.hash()]);
+});
