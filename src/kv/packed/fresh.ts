@@ -63,13 +63,12 @@ export class FreshVersions {
 
   add(version: Version): void {
     const name = binaryString(version.key);
-    let ofKey = this.ofKeys.get(name);
+    const ofKey = this.ofKeys.get(name);
     if (!ofKey) {
-      ofKey = [];
-      this.ofKeys.set(name, ofKey);
+      // An array that has grown has room for 16 more.
+      this.ofKeys.set(name, version.isReplaced ? [] : [version]);
       this.unsorted.push(name);
-    }
-    if (!version.isReplaced) ofKey.push(version);
+    } else if (!version.isReplaced) ofKey.push(version);
     this.versions.push(version);
     if (turnOf(version) !== 0) this.turns.push(version);
     const bytes = heldBytesOf(version);

@@ -12,11 +12,13 @@ import {
   type PageHead,
   valueBytesOf,
 } from './pages.ts';
+import { cutAtOnce } from './row-index.ts';
 import type { Version } from './version.ts';
 
 /** Pages that are counted at once, without being read. */
 const headsAtOnce = 1_000;
-const entriesAtOnce = 64;
+/** One step reads pages of this size together, so that one statement finds the values of many keys. */
+const pageBytesAtOnce = 256 * 1_024;
 
 export class PackedScan {
   private readonly sql: SetSql;
@@ -134,12 +136,13 @@ export class PackedScan {
   /** The live keys of the next page; perhaps none. `withValues`: their size ends the page, too. */
   private read(keysMax: number, withValues = false): Latest[] {
     const start = this.startOfNext();
-    const page = this.versions.pages.holding(start);
-    const end = earlier(page?.end ?? null, this.bounds.end);
+    const pages = this.pagesFrom(start, withValues ? keysMax : 0);
+    const end = earlier(pages.at(-1)?.end ?? null, this.bounds.end);
+    const entries = stretchesOf(pages, { start, end }, Math.min(keysMax, cutAtOnce));
     const found: Latest[] = [];
     let bytes = 0;
     let looked = 0;
-    for (const [key, version] of keysIn(this.versions, page, { start, end }, this.rev)) {
+    for (const [key, version] of keysIn(this.versions, entries, { start, end }, this.rev)) {
       looked += 1;
       if (version && version.version > 0) {
         found.push(version);
@@ -157,6 +160,21 @@ export class PackedScan {
     this.count(looked);
     this.next = end && (!this.bounds.end || compareBytes(end, this.bounds.end) < 0) ? end : null;
     return found;
+  }
+
+  /** The page of `start`, and further ones until they have about so many keys. */
+  private pagesFrom(start: Uint8Array, keys: number): Page[] {
+    const pages: Page[] = [];
+    let [live, bytes] = [0, 0];
+    for (let page = this.versions.pages.holding(start); page; ) {
+      pages.push(page);
+      live += page.live;
+      bytes += page.data.length;
+      const { end } = page;
+      if (!end || live >= keys || bytes >= pageBytesAtOnce || !isIn(this.bounds, end)) break;
+      page = this.versions.pages.holding(end);
+    }
+    return pages;
   }
 
   private count(keys: number): void {
@@ -207,8 +225,10 @@ export class FallingPackedScan {
     const { versions, left: rest, rev } = this;
     const page = versions.pages.before(rest.end);
     const start = page && compareBytes(page.first, rest.start) > 0 ? page.first : rest.start;
+    const interval = { start, end: rest.end };
+    const entries = stretchesOf(page ? [page] : [], interval, cutAtOnce);
     const keys = Array.from(
-      keysIn(versions, page, { start, end: rest.end }, rev),
+      keysIn(versions, entries, interval, rev),
       ([key, version]) => [key, version && withoutValue(version)] as const,
     );
     keys.reverse();
@@ -232,16 +252,16 @@ export class FallingPackedScan {
   }
 }
 
-/** Each key of the page, and each key in memory, that lies in the interval, and what it was at the revision. */
+/** Each key of the entries, and each key in memory, that lies in the interval, and what it was at the revision. */
 function* keysIn(
   versions: PackedVersions,
-  page: Page | undefined,
+  stretches: Iterable<readonly Entry[]>,
   { start, end }: Pick<Bounds, 'start' | 'end'>,
   rev: number,
 ): Generator<readonly [Uint8Array, Latest | null], void> {
   const changed = versions.unpagedIn({ start, end }, rev).within(start, end);
   let next = changed.next().value;
-  for (const entries of page ? stretchesOf(page, start, end) : []) {
+  for (const entries of stretches) {
     const stored = versions.eachAsOf(entries, rev);
     for (const { key } of entries) {
       let order = -1;
@@ -259,15 +279,20 @@ function* keysIn(
   for (; next; next = changed.next().value) yield [keyOf(next), lastOf(next, rev) ?? null];
 }
 
-/** The entries of the page that lie in the interval, some at a time, because a read may need only the first. */
-function* stretchesOf(page: Page, start: Uint8Array, end: Uint8Array | null): Generator<Entry[]> {
+/** The entries of the pages that lie in the interval, `size` at a time, because a read may need only the first. */
+function* stretchesOf(
+  pages: readonly Page[],
+  { start, end }: Pick<Bounds, 'start' | 'end'>,
+  size: number,
+): Generator<Entry[], void> {
   let entries: Entry[] = [];
-  for (const entry of entriesFrom(page, start)) {
-    if (end && compareBytes(entry.key, end) >= 0) break;
-    if (entries.push(entry) < entriesAtOnce) continue;
-    yield entries;
-    entries = [];
-  }
+  for (const page of pages)
+    for (const entry of entriesFrom(page, start)) {
+      if (end && compareBytes(entry.key, end) >= 0) break;
+      if (entries.push(entry) < size) continue;
+      yield entries;
+      entries = [];
+    }
   yield entries;
 }
 

@@ -138,13 +138,31 @@ function addPacked(
   before: readonly Position[],
 ): void {
   const { time = null, who = '' } = stamp ?? {};
+  const copy = copier(
+    data.reduce((sum, [, , key, value]) => sum + lengthOf(key) + lengthOf(value), 0),
+  );
   for (let at = 0; at < index.length; at += 1) {
     const [key, rev, sub, created, version, lease] = index[at] as IndexRow;
     const given = data[at]?.[3];
-    const value = given === noValue ? null : (given as Uint8Array).slice();
-    const added = { key: key.slice(), value, rev, sub, created, version, lease, time, who };
+    const value = given === noValue ? null : copy(given as Uint8Array);
+    const added = { key: copy(key), value, rev, sub, created, version, lease, time, who };
     packed.add(added, before[at]);
   }
+}
+
+function lengthOf(value: SqlValue | undefined): number {
+  return value instanceof Uint8Array ? value.length : 0;
+}
+
+/** Its copies share one buffer of so many bytes, because V8 takes long to make and to free a buffer. */
+function copier(bytes: number): (data: Uint8Array) => Uint8Array {
+  const buffer = new Uint8Array(bytes);
+  let end = 0;
+  return (data) => {
+    buffer.set(data, end);
+    end += data.length;
+    return buffer.subarray(end - data.length, end);
+  };
 }
 
 type IndexRow = [Uint8Array, number, number, number, number, string];

@@ -8,7 +8,7 @@ import type { Platform } from '../platform.ts';
 import type { LastLife } from './last-life.ts';
 
 /** To apply a change takes a tenth of a millisecond if its page has to be read. */
-const changesMax = 32;
+const changesMax = 12;
 
 interface Member extends Pick<Group, 'core' | 'counters' | 'isOver' | 'machine' | 'refusal'> {
   readonly lastLife: Pick<LastLife, 'isAwaited'>;
