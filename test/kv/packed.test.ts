@@ -19,6 +19,7 @@ const anySize = fc.record({
   historyRowBytesMax: fc.constantFrom(40, 200, 8_000),
   countedBytesMax: fc.constantFrom(0, 100, 10_000),
   unsavedMax: fc.constantFrom(1, 3, 1_000),
+  unsavedBytesMax: fc.constant(10_000),
   unlistedMax: fc.constantFrom(1, 3),
   freshVersionsMax: fc.constantFrom(1, 5, 1_000),
   freshBytesMax: fc.constant(10_000),

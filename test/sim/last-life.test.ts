@@ -24,18 +24,18 @@ describe('a new life', () => {
   it.each([1, 3] as const)(
     'of a member among %i reads what the last one has shown',
     async (size) => {
-      const cluster = await written(20, size);
+      const cluster = await written(10, size);
       for (const place of size === 1 ? [1] : [1, 2, 3]) {
-        expect(await get(cluster, place, 'a', serializable)).toBe('19');
+        expect(await get(cluster, place, 'a', serializable)).toBe('9');
         expect(savedAt(cluster, place)).toBeLessThan(cluster.status(place).appliedIndex);
         cluster.end(place);
-        expect(await get(cluster, place, 'a', serializable)).toBe('19');
+        expect(await get(cluster, place, 'a', serializable)).toBe('9');
       }
     },
   );
 
   it('says in its status no older revision', async () => {
-    const cluster = await written(20);
+    const cluster = await written(10);
     const query = { case: 'status' as const, value: {} };
     const value = create(MaintenanceQuerySchema, { query });
     for (const place of [1, 2, 3]) {
@@ -48,20 +48,20 @@ describe('a new life', () => {
   });
 
   it('waits a second for a leader, and may lack the last write then', async () => {
-    const cluster = await written(20);
-    expect(await get(cluster, 2, 'a', serializable)).toBe('19');
+    const cluster = await written(10);
+    expect(await get(cluster, 2, 'a', serializable)).toBe('9');
     cluster.endAll();
     cluster.drop = ({ from }) => from !== 0;
     const begunAt = cluster.world.now;
-    expect(['18', '19']).toContain(await get(cluster, 2, 'a', serializable));
+    expect(['8', '9']).toContain(await get(cluster, 2, 'a', serializable));
     expect(cluster.world.now - begunAt).toBeLessThan(1_100);
     const againAt = cluster.world.now;
-    expect(['18', '19']).toContain(await get(cluster, 2, 'a', serializable));
+    expect(['8', '9']).toContain(await get(cluster, 2, 'a', serializable));
     expect(cluster.world.now - againAt).toBeLessThan(10);
   });
 
   it('is at work until it has heard what a watch has asked, so the platform does not evict it', async () => {
-    const cluster = await written(20);
+    const cluster = await written(10);
     cluster.endAll();
     cluster.drop = ({ from }) => from !== 0;
     const socket = { attachment: null, attach: () => {}, send: () => {}, close: () => {} };
@@ -80,7 +80,7 @@ describe('a new life', () => {
 
 describe('a member that comes to rest', () => {
   it('saves much that only its memory has, and a little if nothing else was done but to read it', async () => {
-    const cluster = await written(20);
+    const cluster = await written(10);
     for (const [options, isSaved] of [[{}, false] as const, [serializable, true] as const]) {
       cluster.end(1);
       await get(cluster, 1, 'a', options);

@@ -14,6 +14,8 @@ export interface PackedLimits {
   readonly countedBytesMax: number;
   /** So many versions are only in memory before the history gets them. */
   readonly unsavedMax: number;
+  /** The same in bytes. In a full object, a cut of the log has to make room for them. */
+  readonly unsavedBytesMax: number;
   /** A member at rest lists its backlog when so many versions are not in the list. */
   readonly unlistedMax: number;
   /** The pages get the versions that are in memory when these are so many, or have so many bytes. */
@@ -29,6 +31,7 @@ export const defaultPackedLimits: PackedLimits = {
   historyRowBytesMax: 8_000,
   countedBytesMax: 2 * 1_024 * 1_024,
   unsavedMax: 128,
+  unsavedBytesMax: 1_024 * 1_024,
   unlistedMax: 64,
   freshVersionsMax: 8_192,
   freshBytesMax: 4 * 1_024 * 1_024,

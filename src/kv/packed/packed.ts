@@ -112,7 +112,8 @@ export class PackedVersions {
   }
 
   get isSavingDue(): boolean {
-    return this.isFull || this.unsaved >= this.limits.unsavedMax;
+    const { unsavedMax, unsavedBytesMax } = this.limits;
+    return this.isFull || this.unsaved >= unsavedMax || this.unsavedBytes >= unsavedBytesMax;
   }
 
   /** The next life would have much to read, unless `rest` is called. */
@@ -136,10 +137,12 @@ export class PackedVersions {
   }
 
   private get isFull(): boolean {
-    const { backlog, fresh, limits } = this;
+    const { backlog, fresh, limits, unpagedCount } = this;
     const bytes = fresh.bytes + (this.isListUsed ? backlog.bytes : 0);
-    const isLong = this.unpagedCount >= limits.freshVersionsMax || bytes >= limits.freshBytesMax;
-    return isLong || fresh.isCrowding;
+    // Beside values that are longer than pages, these cost little to write.
+    const areLarge = bytes >= unpagedCount * limits.pageBytesMax;
+    const bytesMax = areLarge ? limits.unsavedBytesMax : limits.freshBytesMax;
+    return unpagedCount >= limits.freshVersionsMax || bytes >= bytesMax || fresh.isCrowding;
   }
 
   /** The last version of the key. It may be a tombstone, or belong to a change that is not finished. */
