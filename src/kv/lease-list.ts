@@ -58,17 +58,12 @@ export function* leasePage(
 }
 
 /** The first keys of a lease that are in `readable`. */
-function keysOf(
-  { sql }: Store,
-  { id }: Lease,
-  readable: IntervalSet,
-  atMost: number,
-): Uint8Array[] {
+function keysOf(store: Store, { id }: Lease, readable: IntervalSet, atMost: number): Uint8Array[] {
   const keys: Uint8Array[] = [];
   for (const [begin, end] of readable.list()) {
     if (keys.length === atMost) break;
     const bounds = [bytesOf(begin), end === endOfKeys ? null : bytesOf(end)] as const;
-    keys.push(...firstAttached(sql, id.toString(), bounds, atMost - keys.length));
+    keys.push(...firstAttached(store, id.toString(), bounds, atMost - keys.length));
   }
   return keys;
 }

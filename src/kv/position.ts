@@ -31,9 +31,8 @@ export function integerOf({ rev, sub }: Position): bigint {
   return (BigInt(rev) << BigInt(subBits)) + BigInt(sub);
 }
 
-/** The difference of two such integers. */
-export function distanceOf(from: Position, to: Position): number {
-  return (to.rev - from.rev) * (lastSub + 1) + to.sub - from.sub;
+export function positionIn(integer: bigint): Position {
+  return { rev: Number(integer >> BigInt(subBits)), sub: Number(integer & BigInt(lastSub)) };
 }
 
 /**

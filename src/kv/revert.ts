@@ -157,9 +157,9 @@ class Comparison {
   }
 }
 
-function haveChangedSince({ sql }: Store, { changed }: Step, since: bigint): boolean {
+function haveChangedSince({ sql, progress }: Store, { changed }: Step, since: bigint): boolean {
   const newestOf = ({ past, now }: Versions) =>
-    now?.rev ?? (newestVersion(sql, (past as LiveVersion).key)?.[0] as number);
+    now?.rev ?? (newestVersion(sql, (past as LiveVersion).key, progress.revision)?.[0] as number);
   return since > 0n && changed.some((versions) => newestOf(versions) > since);
 }
 

@@ -346,6 +346,8 @@ export class StateMachine {
     storeProgress(sql.common, progress, times.areKept);
     this.saved = { ...progress };
     this.lateRows = 0;
+    // An unfinished change may seem to have deleted a key, and be taken back.
+    if (this.applying || this.holdsUnfinished) return;
     for (const attachment of detached.splice(0)) detachOld(sql, attachment);
   }
 

@@ -6,7 +6,7 @@
  *
  * The row is written whenever the pages are, so it also has their size.
  */
-import type { Position } from '../position.ts';
+import { integerOf, type Position, positionIn } from '../position.ts';
 import type { Sql } from '../sql.ts';
 import type { Version } from './version.ts';
 
@@ -27,7 +27,7 @@ const selectPageBytes = `SELECT coalesce(sum(bytes), 0)
   FROM (SELECT min(length(data), 16000) AS bytes FROM kv_page LIMIT 1024)`;
 const savePageBytes = 'UPDATE kv_backlog SET page_bytes = ?';
 
-/** An item of the list has three numbers of 32 bits: the hash, the revision after `pagedTo`, and `sub`. */
+/** An item of the list has 32 bits of the hash and 64 of the position. */
 const itemBytes = 12;
 
 type Head = [number, number, number, number, number];
@@ -76,12 +76,11 @@ export class Backlog {
     list.set(before);
     const view = new DataView(list.buffer);
     let at = before.length;
-    for (const { key, rev, sub } of versions) {
-      view.setUint32(at, hashOf(key));
-      view.setUint32(at + 4, rev - this.pagedTo);
-      view.setUint32(at + 8, sub);
+    for (const version of versions) {
+      view.setUint32(at, hashOf(version.key));
+      view.setBigUint64(at + 4, integerOf(version));
       at += itemBytes;
-      this.listedTo = rev;
+      this.listedTo = version.rev;
     }
     this.count += versions.length;
     this.bytes += bytes;
@@ -95,8 +94,7 @@ export class Backlog {
     const hash = hashOf(key);
     const places: Position[] = [];
     for (let at = list.length - itemBytes; at >= 0; at -= itemBytes)
-      if (view.getUint32(at) === hash)
-        places.push({ rev: this.pagedTo + view.getUint32(at + 4), sub: view.getUint32(at + 8) });
+      if (view.getUint32(at) === hash) places.push(positionIn(view.getBigUint64(at + 4)));
     return places;
   }
 

@@ -19,7 +19,7 @@ import { LaterKeys } from './later.ts';
 import type { PackedLimits } from './limits.ts';
 import { OlderReader } from './older.ts';
 import { type Entry, type Gone, KeyPages, type Latest, type Written } from './pages.ts';
-import { Spill } from './spill.ts';
+import { clearSpill, Spill } from './spill.ts';
 import { comparePositions, isSameKey, type Version } from './version.ts';
 
 /** So many changes are read from the history in a millisecond or two. */
@@ -354,13 +354,13 @@ export class PackedVersions {
   finish(progress: Progress): boolean {
     const { spill } = this;
     if (!spill) return false;
-    this.spill = null;
     this.save(progress);
     this.pageFresh(progress);
     for (const versions of spill.take()) {
       this.history.append(versions);
       this.addToPages(versions, progress.purgedRevision);
     }
+    this.spill = null;
     this.backlog.measurePages();
     return true;
   }
@@ -391,7 +391,10 @@ export class PackedVersions {
 
   /** The pages get all that the history has. */
   completePages(progress: Progress): void {
-    if (this.unpagedCount > 0) this.pageFresh(progress);
+    if (this.unpagedCount === 0) return;
+    this.pageFresh(progress);
+    // A crash may have left rows there.
+    if (!this.spill) this.sql.run(clearSpill);
   }
 
   private pageFresh({ revision, purgedRevision }: Progress): void {

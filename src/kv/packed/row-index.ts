@@ -5,7 +5,7 @@
  * Each version has `{start}{length}@{distance},` there: four digits for each of the first two, and how far its
  * position is from that of the row.
  */
-import { distanceOf, integerOf, type Position } from '../position.ts';
+import { integerOf, type Position } from '../position.ts';
 import type { Sql } from '../sql.ts';
 import { ByteReader } from './bytes.ts';
 import type { Latest } from './pages.ts';
@@ -28,10 +28,12 @@ const selectVersions = `SELECT CAST(group_concat(coalesce((
 /** `first`: the position of the row. Null: the row is too long. */
 export function indexOfRow(row: Uint8Array, first: Position): string | null {
   if (row.length >= longRowBytes) return null;
+  // A recovery raises the revision by more than a number could hold here.
+  const base = integerOf(first);
   let index = '';
   for (const reader = new RowReader(row); reader.next(); ) {
     const span = reader.start * longRowBytes + reader.end - reader.start;
-    index += `${`${span}`.padStart(2 * digits, '0')}@${distanceOf(first, reader)},`;
+    index += `${`${span}`.padStart(2 * digits, '0')}@${integerOf(reader) - base},`;
   }
   return index;
 }

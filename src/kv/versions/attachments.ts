@@ -7,7 +7,6 @@
  * leaves behind do no harm. Compaction deletes those of old versions.
  */
 import { keyAfter } from '../bounds.ts';
-import type { PackedVersions } from '../packed/packed.ts';
 import { positionOf } from '../position.ts';
 import type { Row } from '../sql.ts';
 import type { Store } from '../store.ts';
@@ -72,7 +71,7 @@ export function attach(sql: SetSql, { lease, key }: Attachment): void {
 /** Does nothing if the newest version of the key still has this lease. */
 export function detachOld(sql: SetSql, { lease, key }: Attachment): void {
   if (!sql.packed) sql.run(deleteOld, lease, key);
-  else if (!isAttached(sql.packed, lease, key)) sql.repeat(deleteRow, lease, key);
+  else if (sql.packed.latest(key)?.lease !== lease) sql.repeat(deleteRow, lease, key);
 }
 
 /** Detaches the keys of old versions that are about to be deleted. `places`: JSON of [rev, sub]. */
@@ -134,13 +133,9 @@ function* rowsFrom(
   }
 }
 
-function isAttached(packed: PackedVersions, lease: string, key: Uint8Array): boolean {
-  return packed.latest(key)?.lease === lease;
-}
-
 /** The first keys that are attached to a lease, from `start` on and before `end`, if that is no null. */
 export function firstAttached(
-  sql: SetSql,
+  { sql, progress }: Pick<Store, 'sql' | 'progress'>,
   lease: string,
   [start, end]: readonly [start: Uint8Array, end: Uint8Array | null],
   atMost: number,
@@ -153,7 +148,7 @@ export function firstAttached(
     const page: Uint8Array[] = sql
       .all(selectKeys, lease, from, end, atMost)
       .map(([key]) => key as Uint8Array);
-    keys.push(...page.filter((key) => isAttached(packed, lease, key)));
+    keys.push(...page.filter((key) => packed.at(key, progress.revision)?.lease === lease));
     from = page.length < atMost ? null : keyAfter(page.at(-1) as Uint8Array);
   }
   return keys.slice(0, atMost);

@@ -12,7 +12,7 @@ import { valueBytesPerVersion } from '../../api/limits.ts';
 import { type Bounds, keyAfter } from '../bounds.ts';
 import type { PackedVersions } from '../packed/packed.ts';
 import { valueBytesOf } from '../packed/pages.ts';
-import { positionOf } from '../position.ts';
+import { maxRevision, positionOf } from '../position.ts';
 import type { Row } from '../sql.ts';
 import { perSet, type SetQuery, type SetSql } from '../table-sets.ts';
 import {
@@ -138,11 +138,11 @@ function livePacked(
 
 /**
  * rev, sub, created, version, lease of the last version of a key. It may be a tombstone, or belong to a
- * change that is not finished.
+ * change that is not finished. Packed rows leave out such a change after `rev`, because it may be spilled.
  */
-export function newestVersion(sql: SetSql, key: Uint8Array): Row | undefined {
+export function newestVersion(sql: SetSql, key: Uint8Array, rev = maxRevision): Row | undefined {
   if (sql.packed) {
-    const latest = sql.packed.latest(key);
+    const latest = sql.packed.at(key, rev);
     return latest
       ? [latest.rev, latest.sub, latest.created, latest.version, latest.lease]
       : undefined;
