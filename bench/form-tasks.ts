@@ -55,11 +55,11 @@ export const tasks: readonly Task[] = [
     unit: 'processor µs',
     run: (tenant) => getMany(tenant, tenant.oldRevision),
   },
-  { name: 'a page of 500 keys', unit: 'ms', repeats: 3, run: (tenant) => list(tenant, 0) },
+  { name: 'a page of 500 keys', unit: 'ms', repeats: 5, run: (tenant) => list(tenant, 0) },
   {
     name: 'a page of 500 keys at an old revision',
     unit: 'ms',
-    repeats: 3,
+    repeats: 5,
     run: (tenant) => list(tenant, tenant.oldRevision),
   },
   {
@@ -74,12 +74,12 @@ export const tasks: readonly Task[] = [
     repeats: 10,
     run: (tenant) => resume(tenant, { key: keyOf(0) }, laterPuts / hotEvery),
   },
-  { name: 'a get wakes the tenant', unit: 'ms', repeats: 3, run: (tenant) => wake(tenant, get) },
-  { name: 'a put wakes the tenant', unit: 'ms', repeats: 3, run: (tenant) => wake(tenant, put) },
+  { name: 'a get wakes the tenant', unit: 'ms', repeats: 8, run: (tenant) => wake(tenant, get) },
+  { name: 'a put wakes the tenant', unit: 'ms', repeats: 8, run: (tenant) => wake(tenant, put) },
   ...[get, put].map((ask) => ({
     name: `a ${ask.name} wakes it after 4,000 puts`,
     unit: 'ms' as const,
-    repeats: 2,
+    repeats: 3,
     run: async (tenant: Tenant) => {
       await inParallel(putsBeforeSleep, 64, () => put(tenant));
       return wake(tenant, ask);

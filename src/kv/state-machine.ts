@@ -241,6 +241,11 @@ export class StateMachine {
     return Math.max(0, databaseBytes - packed.backlog.pageBytes) + packed.unsavedBytes;
   }
 
+  /** To apply these changes again, the next life would read a page for nearly each. */
+  get hasManyPages(): boolean {
+    return this.store.sql.packed?.pages.areMany ?? false;
+  }
+
   /** The next life would have much to read, unless `saveAtRest` is called. */
   get isRestDue(): boolean {
     return this.store.sql.packed?.isRestDue ?? false;

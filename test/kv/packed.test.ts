@@ -186,6 +186,20 @@ test('the pages get the backlog when it is long, however many lives have added t
   expect(machine.sql.first('SELECT sum(live) FROM kv_page')).toEqual([300]);
 });
 
+test('pages that have lost their values are joined', () => {
+  const limits = { ...defaultPackedLimits, pagesWithValues: 10, freshVersionsMax: 1_000 };
+  const machine = new PackedMachine({ packed: limits });
+  const pagesAfterRound = (letter: string) => {
+    for (let key = 1_000; key < 2_000; key += 1) machine.apply(set(`${key}`, letter.repeat(400)));
+    return machine.sql.first('SELECT count(*) FROM kv_page')?.[0];
+  };
+  expect(pagesAfterRound('a')).toBeGreaterThan(40);
+  expect(pagesAfterRound('b')).toBeLessThan(8);
+  expect(machine.range({ key: bytes('1500') }).kvs[0]?.value).toEqual(bytes('b'.repeat(400)));
+  machine.reopen();
+  expect(machine.contents()).toHaveLength(1_000);
+});
+
 function hashOfHistory({ machine }: Machine) {
   const hashed = drain(machine.historyHash(machine.revision));
   return hashed.ok ? hashed.response.digest : hashed.error;

@@ -3,6 +3,7 @@ import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { StatusResponseSchema } from '../../src/api/gen/maintenance_pb.js';
 import { MaintenanceQuerySchema } from '../../src/api/gen/member_pb.js';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import type { Cluster } from './cluster.ts';
 import { born, get, put, responseOf } from './support.ts';
 
@@ -79,6 +80,20 @@ describe('a new life', () => {
 });
 
 describe('a member that comes to rest', () => {
+  it('leaves few changes to the next life if its tenant is large and sleeps between writes', async () => {
+    const packed = { ...defaultPackedLimits, pageBytesMax: 200, freshVersionsMax: 100 };
+    const cluster = await born({ settings, size: 1, tuning: { storage: { packed } } });
+    for (let n = 0; n < 200; n += 1) await put(cluster, 1, `k${n}`, 'x');
+    const unsaved = new Set<number>();
+    for (let n = 0; n < 12; n += 1) {
+      cluster.end(1);
+      await put(cluster, 1, 'a', 'x');
+      await cluster.world.pass(1_000);
+      unsaved.add(cluster.status(1).appliedIndex - savedAt(cluster, 1));
+    }
+    expect(unsaved).toEqual(new Set([0, 1, 2, 3]));
+  });
+
   it('saves much that only its memory has, and a little if nothing else was done but to read it', async () => {
     const cluster = await written(10);
     for (const [options, isSaved] of [[{}, false] as const, [serializable, true] as const]) {

@@ -39,7 +39,7 @@ export class PageCache {
     bytes += sizeOf(page);
   }
 
-  /** The page has been split. */
+  /** The page has been split, or joined to the one before it. */
   forget({ id, first }: Page): void {
     const pages = cached.get(this) ?? [];
     const at = countUpTo(pages, first) - 1;

@@ -2,9 +2,10 @@
  * The newest version of each key, in pages in the order of keys (kv_page).
  *
  * A page holds the keys from its `first` one up to that of the next page. It is written again when one
- * of its keys has changed, and split when it has grown too long. Short values are in the page, too,
- * as long as the tenant is small, so that a list reads few rows.
+ * of its keys has changed. It is split when it has grown too long, and joined with its neighbour when both
+ * have shrunk. Short values are in the page, too, as long as the tenant is small, so that a list reads few rows.
  */
+import { joinBytes } from '../../api/join-bytes.ts';
 import { compareBytes } from '../bounds.ts';
 import type { Position } from '../position.ts';
 import type { Row, Sql } from '../sql.ts';
@@ -61,6 +62,12 @@ export interface Page extends PageHead {
   readonly end: Uint8Array | null;
 }
 
+/** A page as it is stored, and what it holds from now on. Undefined: there is no page yet. */
+interface Changed {
+  readonly page: Page | undefined;
+  readonly data: Uint8Array;
+}
+
 export const pageTable = `CREATE TABLE IF NOT EXISTS kv_page (
     id INTEGER PRIMARY KEY, first BLOB NOT NULL, live INTEGER NOT NULL, newest INTEGER NOT NULL,
     data BLOB NOT NULL
@@ -85,6 +92,7 @@ const insertPage = `INSERT INTO kv_page (first, live, newest, data)
 const updatePage = "UPDATE kv_page SET live = ?, newest = ?, data = coalesce(?, x'') WHERE id = ?";
 const deletePage = 'DELETE FROM kv_page WHERE id = ?';
 
+const fewPages = 8;
 const nothing: Uint8Array = new Uint8Array();
 
 const flags = { value: 1, lease: 2, older: 4, cut: 8 } as const;
@@ -145,6 +153,10 @@ export class KeyPages {
     return this.knownLastId;
   }
 
+  get areMany(): boolean {
+    return this.lastId > fewPages;
+  }
+
   /** The live keys of all pages that have a part of the interval. */
   liveAround(start: Uint8Array, end: Uint8Array | null): number {
     return this.sql.first(selectLive, start, end)?.[0] as number;
@@ -162,17 +174,32 @@ export class KeyPages {
     const hasValues = lastId <= pagesWithValues;
     const bytesMax = hasValues ? pageBytesMax : pageBytesMax / 2;
     const writer = new PageWriter(hasValues ? valueBytesMax : -1, olderMax, purgedRevision);
+    let held: Changed | null = null;
     for (let from = 0; from < changes.length; ) {
       const page = this.holding((changes[from] as Written).key);
       let to = from + 1;
       while (to < changes.length && isBefore((changes[to] as Written).key, page?.end)) to += 1;
       writer.merge(page?.data ?? new Uint8Array(), changes.slice(from, to));
-      this.write(page, writer.take(), bytesMax);
+      const next = { page, data: writer.take() };
+      const both: Changed | null = held && this.join(held, next, bytesMax / 2);
+      if (held && !both) this.write(held, bytesMax);
+      held = both ?? next;
       from = to;
     }
+    if (held) this.write(held, bytesMax);
   }
 
-  private write(page: Page | undefined, data: Uint8Array, bytesMax: number): void {
+  /** Makes one page of neighbours that have lost keys or values. Null: they are no neighbours, or too long. */
+  private join(one: Changed, next: Changed, bytesMax: number): Changed | null {
+    if (!one.page?.end || !next.page || one.data.length + next.data.length > bytesMax) return null;
+    if (compareBytes(one.page.end, next.page.first) !== 0) return null;
+    this.sql.run(deletePage, next.page.id);
+    this.cache.forget(next.page);
+    // The first key of a page is stored whole.
+    return { page: { ...one.page, end: next.page.end }, data: joinBytes([one.data, next.data]) };
+  }
+
+  private write({ page, data }: Changed, bytesMax: number): void {
     if (data.length === 0 && page && page.first.length > 0) {
       this.sql.run(deletePage, page.id);
       // The page before it ends later now.

@@ -9,6 +9,8 @@ import type { LastLife } from './last-life.ts';
 
 /** To apply a change takes a tenth of a millisecond if its page has to be read. */
 const changesMax = 12;
+/** After a short life the next one may come soon. Each change has a page of its own in a large tenant. */
+const changesOfShortLifeMax = 3;
 
 interface Member extends Pick<Group, 'core' | 'counters' | 'isOver' | 'machine' | 'refusal'> {
   readonly lastLife: Pick<LastLife, 'isAwaited'>;
@@ -50,8 +52,11 @@ export class RestSaver {
    * Then the next ones need not ask again.
    */
   private get unsavedMax(): number {
-    const { core, counters, lastLife } = this.member;
-    const hasAsked = counters.alarms > 0 || lastLife.isAwaited;
-    return hasAsked && core.lastIndex === this.foundIndex ? 0 : changesMax;
+    const { core, counters, lastLife, machine } = this.member;
+    const entries = core.lastIndex - this.foundIndex;
+    if (entries === 0 && (counters.alarms > 0 || lastLife.isAwaited)) return 0;
+    const isShort = entries <= changesOfShortLifeMax + 1;
+    const wouldRead = isShort && machine.unsaved > changesOfShortLifeMax && machine.hasManyPages;
+    return wouldRead ? changesOfShortLifeMax : changesMax;
   }
 }
