@@ -1,5 +1,6 @@
 /**
- * The versions that the pages lack. The history has the first of them, and the log has what made the others.
+ * The versions that the pages lack, as far as this life has read or made them. The history has the first of
+ * them, and the log has what made the others.
  *
  * Those above the revision of the state belong to a change that is not finished.
  */

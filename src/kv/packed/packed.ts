@@ -5,6 +5,9 @@
  * A put writes no row here, because the log has it. `save` adds some hundred versions to the history at once,
  * in the same transaction as the progress up to which the history is complete. The pages get some thousand at
  * once. The next life finds what they lack in the history (backlog.ts), and applies the log after it again.
+ * A change that does not fit into memory waits in a table of its own (spill.ts).
+ *
+ * It is long because only this class knows which of these places has a version.
  */
 import { binaryString } from '../../api/intervals.ts';
 import type { Bounds } from '../bounds.ts';
