@@ -1,4 +1,4 @@
-/** What forms.ts asks of a tenant, and what it measures of each task. */
+/** The tasks that forms.ts gives a tenant. Each task measures its own time. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TimeIsUp } from '../src/router/http/deadline.ts';
 import { cpuMs } from './children.ts';
@@ -25,7 +25,7 @@ export interface Tenant extends Plan {
 
 export interface Task {
   readonly name: string;
-  /** Of what `run` returns. */
+  /** `run` returns a time in this unit. */
   readonly unit: 'processor µs' | 'ms';
   /** A short task runs so many times in each round. */
   readonly repeats?: number;
@@ -132,7 +132,7 @@ async function get(tenant: Tenant, revision = 0): Promise<Answer> {
   return answer;
 }
 
-/** Of each of the operations that `work` counts. */
+/** Returns the processor time of one operation. `work` returns how many operations it has made. */
 async function processorUs({ service }: Tenant, work: () => Promise<number>): Promise<number> {
   const before = cpuMs(service.pids) ?? Number.NaN;
   const count = await work();

@@ -5,6 +5,7 @@
  * Keys are held as binary strings (one UTF-16 unit per byte), whose `<` is the byte order of keys
  * and whose equality is cheap in a Map.
  */
+import { lowerBound } from './lower-bound.ts';
 
 /** `String.fromCharCode` takes its units as arguments; more than this at once overflows the stack. */
 const unitsPerCall = 8192;
@@ -69,14 +70,8 @@ export class IntervalSet {
 
   /** The last interval that begins at or before the key, the only one that can hold it; -1: none. */
   private lastFrom(key: string): number {
-    let low = 0;
-    let high = this.begins.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.begins[middle] as string) <= key) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
+    const { begins } = this;
+    return lowerBound(begins.length, (at) => (begins[at] as string) <= key) - 1;
   }
 
   /** Adds all of `other`; linear in both, so that joining many siblings stays far from quadratic. */

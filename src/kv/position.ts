@@ -21,6 +21,11 @@ export const maxRevision = 2 ** (63 - subBits) - 1;
 /** Before the first row. */
 export const beginning: Position = { rev: 0, sub: 0 };
 
+/** The first row of that revision. */
+export function startOf(rev: number): Position {
+  return { rev, sub: 0 };
+}
+
 /** After every row of that revision. */
 export function endOf(rev: number): Position {
   return { rev, sub: lastSub };

@@ -234,7 +234,7 @@ export class StateMachine {
     return this.store.sql.packed?.unsaved ?? 0;
   }
 
-  /** What the quota counts of a database of this size: also unsaved changes, but no copies in pages. */
+  /** The quota counts the database and unsaved changes, but not the copies in pages. */
   countedBytes(databaseBytes: number): number {
     const { packed } = this.store.sql;
     if (!packed) return databaseBytes;

@@ -1,4 +1,4 @@
-/** What packed rows may hold in memory, on disk, and open in SQLite. */
+/** Packed rows take bounded memory and disk, and leave no statement of SQLite open. */
 import { describe, expect, test } from 'vitest';
 import { encodeBatch } from '../../src/kv/batch.ts';
 import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';

@@ -1,4 +1,4 @@
-/** Revisions that a recovery has raised, and what others do while a large change is not finished. */
+/** A store stays right after a recovery has raised its revision, and after a crash within a large change. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';

@@ -1,4 +1,5 @@
 /** The keys of calls and histories, and places in sorted lists of them. */
+import { lowerBound } from '../../api/lower-bound.ts';
 import type { Call, Operation } from './history.ts';
 
 export function writtenKeys({ success, failure }: Call): Set<string> {
@@ -39,11 +40,5 @@ export function firstAtLeast<Item extends string | number>(
   items: readonly Item[],
   bound: Item,
 ): number {
-  let [low, high] = [0, items.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((items[middle] as Item) < bound) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(items.length, (at) => (items[at] as Item) < bound);
 }

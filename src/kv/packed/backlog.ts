@@ -25,7 +25,6 @@ const saveRow = `INSERT INTO kv_backlog VALUES (1, ?1, ?2, ?3, ?4, ?6, coalesce(
 // About so many pages may hold values (PackedLimits.pagesWithValues).
 const selectPageBytes = `SELECT coalesce(sum(bytes), 0)
   FROM (SELECT min(length(data), 16000) AS bytes FROM kv_page LIMIT 1024)`;
-const savePageBytes = 'UPDATE kv_backlog SET page_bytes = ?';
 
 /** An item of the list has 32 bits of the hash and 64 of the position. */
 const itemBytes = 12;
@@ -59,14 +58,14 @@ export class Backlog {
   /** The pages have everything up to the revision. */
   clear(revision: number): void {
     [this.pagedTo, this.listedTo, this.count, this.bytes] = [revision, revision, 0, 0];
-    this.pageBytes = this.sql.first(selectPageBytes)?.[0] as number;
-    this.save(new Uint8Array());
+    this.list = new Uint8Array();
+    this.measurePages();
   }
 
-  /** After the pages have changed in another way. */
+  /** Saves the size of the pages, after they have changed. */
   measurePages(): void {
     this.pageBytes = this.sql.first(selectPageBytes)?.[0] as number;
-    this.sql.run(savePageBytes, this.pageBytes);
+    this.save(this.read());
   }
 
   /** Lists the versions after `listedTo`, which take so many bytes in memory. */

@@ -1,6 +1,6 @@
 /** Reads of the history in its order, with the rows that versions/history.ts tells. */
 import { type Bounds, isIn } from '../bounds.ts';
-import { endOf, type Position } from '../position.ts';
+import { endOf, type Position, startOf } from '../position.ts';
 import type { Row } from '../sql.ts';
 import type { Store } from '../store.ts';
 import { addKeys, type Order, type Stretch } from '../versions/history.ts';
@@ -98,7 +98,7 @@ function* ofOneKey(
 
 /** Null: the revision has no time, or is compacted. */
 export function packedTime(packed: PackedVersions, revision: number): number | null {
-  for (const { time, isReplaced } of packed.between({ rev: revision, sub: 0 }, endOf(revision)))
+  for (const { time, isReplaced } of packed.between(startOf(revision), endOf(revision)))
     if (!isReplaced) return time;
   return null;
 }

@@ -6,7 +6,7 @@
  * of them again.
  */
 import { compareBytes } from '../bounds.ts';
-import { endOf, type Position } from '../position.ts';
+import { endOf, type Position, startOf } from '../position.ts';
 import type { Progress } from '../schema.ts';
 import type { Attachment } from '../versions/attachments.ts';
 import type { PackedVersions } from './packed.ts';
@@ -78,7 +78,7 @@ export class PackedCompaction {
 
   private finish(progress: Progress): void {
     this.places = null;
-    const { rev, sub } = this.end ?? { rev: this.target, sub: 0 };
+    const { rev, sub } = this.end ?? startOf(this.target);
     progress.scanRevision = rev;
     // The tombstones of the target were kept. If the target has been raised since, they may go.
     progress.scanSub = rev === this.target && this.target < progress.compactRevision ? 0 : sub;

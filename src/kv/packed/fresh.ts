@@ -5,8 +5,8 @@
  * Those above the revision of the state belong to a change that is not finished.
  */
 import { binaryString } from '../../api/intervals.ts';
-import type { Position } from '../position.ts';
-import { lowerBound } from './lower-bound.ts';
+import { lowerBound } from '../../api/lower-bound.ts';
+import { type Position, startOf } from '../position.ts';
 import { comparePositions, type Version } from './version.ts';
 
 /** A version takes so much beside its key and its value. */
@@ -21,7 +21,7 @@ let bytesAddedByAll = 0;
 const addedByAllMax = 12 * 1_024 * 1_024;
 const shareBytes = 128 * 1_024;
 
-/** What the version takes in memory. */
+/** Estimates the bytes that the version takes in memory. */
 export function heldBytesOf({ key, value }: Version): number {
   return versionBytes + key.length + (value?.length ?? 0);
 }
@@ -107,7 +107,7 @@ export class FreshVersions {
   }
 
   countAfter(rev: number): number {
-    return this.versions.length - this.indexOf({ rev: rev + 1, sub: 0 });
+    return this.versions.length - this.indexOf(startOf(rev + 1));
   }
 
   /** The version is about to be followed by another one of the same key and revision. */
@@ -123,14 +123,14 @@ export class FreshVersions {
 
   /** Takes out all versions from the revision on. */
   takeBack(rev: number): void {
-    const from = this.indexOf({ rev, sub: 0 });
+    const from = this.indexOf(startOf(rev));
     if (from === this.versions.length) return;
     this.keep(this.versions.slice(0, from));
   }
 
   /** Takes out all versions up to the revision, in their order. */
   take(rev: number): readonly Version[] {
-    const to = this.indexOf({ rev: rev + 1, sub: 0 });
+    const to = this.indexOf(startOf(rev + 1));
     const taken = this.versions.slice(0, to);
     this.keep(this.versions.slice(to));
     this.bytesAddedBefore = bytesAddedByAll;

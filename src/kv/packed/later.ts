@@ -4,7 +4,7 @@
  */
 import { binaryString } from '../../api/intervals.ts';
 import { type Bounds, isIn } from '../bounds.ts';
-import { endOf } from '../position.ts';
+import { endOf, startOf } from '../position.ts';
 import { turnOf } from './fresh.ts';
 import type { PackedVersions } from './packed.ts';
 import type { Version } from './version.ts';
@@ -43,7 +43,7 @@ export class LaterKeys {
     const { versions, rev, reach } = this;
     // Names the keys that one revision has written twice.
     const replaced = new Set<string>();
-    for (const version of versions.pagedTurns({ rev: rev + 1, sub: 0 }, endOf(reach))) {
+    for (const version of versions.pagedTurns(startOf(rev + 1), endOf(reach))) {
       this.looked += 1;
       const { key } = version;
       let by = turnOf(version);

@@ -11,7 +11,7 @@
  */
 import { binaryString } from '../../api/intervals.ts';
 import type { Bounds } from '../bounds.ts';
-import { beginning, endOf, maxRevision, type Position } from '../position.ts';
+import { beginning, endOf, maxRevision, type Position, startOf } from '../position.ts';
 import type { Progress } from '../schema.ts';
 import type { Sql } from '../sql.ts';
 import { Backlog } from './backlog.ts';
@@ -452,10 +452,6 @@ function noValueAt({ rev, sub }: Position): never {
 /** Whether reads of the key see this version. */
 function isOf(key: Uint8Array, version: Version): boolean {
   return !version.isReplaced && isSameKey(version.key, key);
-}
-
-function startOf(rev: number): Position {
-  return { rev, sub: 0 };
 }
 
 function upTo(last: Position, rev: number): Position {

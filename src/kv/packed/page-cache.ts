@@ -4,8 +4,9 @@
  * All members of an isolate share this memory. When it is full, it is dropped as a whole, because nobody is told
  * when the life of an object ends.
  */
+
+import { lowerBound } from '../../api/lower-bound.ts';
 import { compareBytes } from '../bounds.ts';
-import { lowerBound } from './lower-bound.ts';
 import type { Page } from './pages.ts';
 
 /** Three members with 100,000 keys each fit. */

@@ -14,7 +14,7 @@ import { cutVersion, RowReader } from './version.ts';
 const digits = 4;
 /** A row of this length has no index. It holds a single large version. */
 const longRowBytes = 10 ** digits;
-/** What one statement returns must fit into a value of the platform's SQLite, which has 2 MB. */
+/** A statement returns its versions as one value, and the platform limits a value to 2 MB. */
 export const cutAtOnce = 128;
 
 // Each version begins with its length, and a zero stands for a missing one. The inner query reads `data` once.

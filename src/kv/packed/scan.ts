@@ -138,11 +138,10 @@ export class PackedScan {
     const start = this.startOfNext();
     const pages = this.pagesFrom(start, withValues ? keysMax : 0);
     const end = earlier(pages.at(-1)?.end ?? null, this.bounds.end);
-    const entries = stretchesOf(pages, { start, end }, Math.min(keysMax, cutAtOnce));
     const found: Latest[] = [];
     let bytes = 0;
     let looked = 0;
-    for (const [key, version] of keysIn(this.versions, entries, { start, end }, this.rev)) {
+    for (const [key, version] of keysIn(this.versions, pages, { start, end }, this.rev, keysMax)) {
       looked += 1;
       if (version && version.version > 0) {
         found.push(version);
@@ -225,10 +224,8 @@ export class FallingPackedScan {
     const { versions, left: rest, rev } = this;
     const page = versions.pages.before(rest.end);
     const start = page && compareBytes(page.first, rest.start) > 0 ? page.first : rest.start;
-    const interval = { start, end: rest.end };
-    const entries = stretchesOf(page ? [page] : [], interval, cutAtOnce);
     const keys = Array.from(
-      keysIn(versions, entries, interval, rev),
+      keysIn(versions, page ? [page] : [], { start, end: rest.end }, rev),
       ([key, version]) => [key, version && withoutValue(version)] as const,
     );
     keys.reverse();
@@ -252,16 +249,20 @@ export class FallingPackedScan {
   }
 }
 
-/** Each key of the entries, and each key in memory, that lies in the interval, and what it was at the revision. */
+/**
+ * Each key of the pages, and each key in memory, that lies in the interval, and what it was at the revision.
+ * The caller may stop after `keysMax`.
+ */
 function* keysIn(
   versions: PackedVersions,
-  stretches: Iterable<readonly Entry[]>,
+  pages: readonly Page[],
   { start, end }: Pick<Bounds, 'start' | 'end'>,
   rev: number,
+  keysMax = cutAtOnce,
 ): Generator<readonly [Uint8Array, Latest | null], void> {
   const changed = versions.unpagedIn({ start, end }, rev).within(start, end);
   let next = changed.next().value;
-  for (const entries of stretches) {
+  for (const entries of stretchesOf(pages, { start, end }, Math.min(keysMax, cutAtOnce))) {
     const stored = versions.eachAsOf(entries, rev);
     for (const { key } of entries) {
       let order = -1;

@@ -34,7 +34,7 @@ function read(sql: SetSql, query: SetQuery, places: readonly Position[], ...more
   return rows.length < places.length ? null : rows.map(([found]) => found);
 }
 
-/** What `part` takes of each value; null: some of the versions are gone. A tombstone has an empty value. */
+/** Applies `part` to each value; null: some of the versions are gone. A tombstone has an empty value. */
 function ofPacked<T>(sql: SetSql, places: readonly Position[], part: (value: Uint8Array) => T) {
   sql.work += workPerValue * places.length;
   const parts: T[] = [];
