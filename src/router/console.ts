@@ -6,7 +6,7 @@
 import { type PageFile, pages } from '../api/gen/console.ts';
 import type { RouterEnv } from './env.ts';
 import { getOnly, pageNotFound } from './etcd/headers.ts';
-import { prefers } from './http/accept.ts';
+import { prefers, takesGzip } from './http/accept.ts';
 import { packedBytes, unpacked } from './http/packed.ts';
 
 const policy = [
@@ -69,7 +69,7 @@ export function servePage(
   const sent = { ...common, etag, vary: 'accept-encoding' };
   if (headers.get('if-none-match')?.includes(etag))
     return new Response(null, { status: 304, headers: sent });
-  return serveFile(file, sent, /\bgzip\b/.test(headers.get('accept-encoding') ?? ''));
+  return serveFile(file, sent, takesGzip(request));
 }
 
 function serveHtml(html: string, { tenant, console }: PageData): Response {
@@ -89,10 +89,10 @@ function serveHtml(html: string, { tenant, console }: PageData): Response {
 function serveFile(
   { type, gzip }: PageFile,
   sent: Readonly<Record<string, string>>,
-  takesGzip: boolean,
+  isPacked: boolean,
 ): Response {
   const headers = { ...sent, 'content-type': type };
-  if (takesGzip)
+  if (isPacked)
     return new Response(packedBytes(gzip), {
       headers: { ...headers, 'content-encoding': 'gzip' },
       encodeBody: 'manual',

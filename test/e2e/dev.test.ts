@@ -3,6 +3,7 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -81,6 +82,15 @@ it('answers, ends on SIGTERM without leaving a process, and keeps the data', asy
   const second = new Gateway(await startDev());
   expect((await second.range({ key: 'kept' })).kvs[0]?.value.toString()).toBe('yes');
   second.close();
+});
+
+it('compresses nothing for a client that names no encoding, as curl', async () => {
+  const url = await startDev();
+  for (const path of ['/metrics', '/docs/book.json']) {
+    const [answer] = await once(get(url + path), 'response');
+    answer.resume();
+    expect([answer.statusCode, answer.headers['content-encoding']]).toEqual([200, undefined]);
+  }
 });
 
 it('does not take for itself who listens at its port already, and starts nothing', async () => {

@@ -1,4 +1,4 @@
-/** Which of two forms of an answer a client prefers, by the weights of its Accept header. */
+/** The forms of an answer that a client prefers, by the weights in its Accept headers. */
 import { parseAccept } from 'hono/utils/accept';
 
 /**
@@ -13,4 +13,11 @@ export function prefers({ headers }: Request, named: string, usual: string): boo
   const weight = weightOf(named) ?? 0;
   const usualWeight = weightOf(usual) ?? weightOf(`${usual.split('/')[0]}/*`) ?? weightOf('*/*');
   return weight > 0 && weight >= (usualWeight ?? 0);
+}
+
+/** Cloudflare and `wrangler dev` put "br, gzip" into every request, and the client's words into `cf`. */
+export function takesGzip({ cf, headers }: Request): boolean {
+  const sent = cf?.clientAcceptEncoding;
+  const codings = typeof sent === 'string' ? sent : (headers.get('accept-encoding') ?? '');
+  return parseAccept(codings.toLowerCase()).some(({ type, q }) => type === 'gzip' && q > 0);
 }

@@ -7,6 +7,7 @@
 import { defaultTenant, type MemberStatus, type TenantId, withMetrics } from '../../api/member.ts';
 import type { RouterEnv } from '../env.ts';
 import { corsHeaders, getOnly, plainText } from '../etcd/headers.ts';
+import { takesGzip } from '../http/accept.ts';
 import { rawQuery } from '../http/path.ts';
 import { RegistryFault } from '../members/registry.ts';
 import { groupStatus, memberStatus } from '../members/status.ts';
@@ -68,9 +69,7 @@ async function groupMetrics(env: RouterEnv, tenant: TenantId): Promise<string> {
 function page(request: Request, text: string): Response {
   const headers = new Headers({ ...corsHeaders, 'content-type': contentType });
   headers.set('vary', 'accept-encoding');
-  const accepted = request.headers.get('accept-encoding') ?? '';
-  if (!/\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i.test(accepted))
-    return new Response(text, { headers });
+  if (!takesGzip(request)) return new Response(text, { headers });
   headers.set('content-encoding', 'gzip');
   const packed = new Response(text).body?.pipeThrough(new CompressionStream('gzip')) ?? null;
   return new Response(packed, { headers, encodeBody: 'manual' });
