@@ -146,6 +146,17 @@ export class Model {
     this.compacted = revision;
   }
 
+  recover(by: bigint): void {
+    this.revision += by;
+    this.compacted = this.revision;
+  }
+
+  /** The first, each that has a write, and those around the compaction. A recovery skips all others. */
+  get revisions(): bigint[] {
+    const all = [1n, ...this.writes.map(({ rev }) => rev), this.compacted - 1n, this.compacted];
+    return [...new Set(all)].filter((revision) => revision > 0n);
+  }
+
   range(request: RangeRequest, current = this.revision): RangeResponse {
     if (request.revision > current) throw new Refused('FutureRev');
     const rev = request.revision <= 0n ? current : request.revision;

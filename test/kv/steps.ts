@@ -41,7 +41,13 @@ const leaseSteps = [
   },
 ];
 
-/** What may happen to a member: a request, physical compaction, a new life. */
+/** A recovery raises the revision to the time in milliseconds. Small jumps stay within reach of reads. */
+const anyJump = fc.oneof(
+  fc.bigInt({ min: 1n, max: 3n }),
+  fc.bigInt({ min: 1_700_000_000_000n, max: 2_000_000_000_000n }),
+);
+
+/** What may happen to a member: a request, physical compaction, a new life, a recovery. */
 export const anyStep = fc.oneof(
   { weight: 6, arbitrary: anyPut.map((value) => ({ case: 'put' as const, value })) },
   { weight: 2, arbitrary: anyDelete.map((value) => ({ case: 'deleteRange' as const, value })) },
@@ -58,6 +64,7 @@ export const anyStep = fc.oneof(
     arbitrary: fc.integer({ min: 1, max: 4 }).map((rows) => ({ case: 'purge' as const, rows })),
   },
   { weight: 1, arbitrary: fc.constant({ case: 'reopen' as const }) },
+  { weight: 1, arbitrary: anyJump.map((by) => ({ case: 'recover' as const, by })) },
   ...leaseSteps,
 );
 
@@ -160,6 +167,11 @@ export function runStep(
       });
       return [real, expected];
     }
+    case 'recover': {
+      const op = { case: 'bumpRevision' as const, value: { by: step.by } };
+      model.recover(step.by);
+      return [machine.error(toBinary(CommandSchema, create(CommandSchema, { op }))), 'ok'];
+    }
     case 'purge':
       machine.machine.compactStep(step.rows);
       machine.machine.saveProgress();
@@ -187,7 +199,7 @@ export function expectEqualHistory(machine: Machine, model: Model): void {
     );
     expect(keys).toEqual(model.leaseKeys(id));
   }
-  for (let revision = 1n; revision <= model.revision; revision += 1n) {
+  for (const revision of model.revisions) {
     const request = create(RangeRequestSchema, { key: zero, rangeEnd: zero, revision });
     expect(rangeOf(machine, request)).toBe(
       attempt(() => toJsonString(RangeResponseSchema, model.range(request))),
