@@ -85,7 +85,7 @@ export default defineConfig({
           name: 'unit',
           // Half of the time would go into starting a process for each file, and loading the same modules in it.
           isolate: false,
-          setupFiles: ['test/support/real-timers.ts'],
+          setupFiles: ['test/support/real-timers.ts', 'test/support/full-sizes.ts'],
           include: unitFolders.map((folder) => `test/${folder}/**/*.test.ts`),
         },
       },
