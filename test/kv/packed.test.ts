@@ -7,7 +7,7 @@ import { beginning } from '../../src/kv/position.ts';
 import { drain } from '../../src/kv/range.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
-import { anyStepOrCompaction, expectEqualHistory, runStep } from './steps.ts';
+import { anyStepInShortLives, expectEqualHistory, runStep } from './steps.ts';
 import { bytes, del, Machine, PackedMachine, set, txn, zero } from './support.ts';
 
 /** Pages and rows of a few versions, which are written after a few changes. */
@@ -28,7 +28,7 @@ const anySize = fc.record({
 test('every answer is the one that a naive model gives', { tags: 'scaled' }, () => {
   fc.assert(
     fc.property(
-      fc.array(anyStepOrCompaction, { minLength: 1, maxLength: 40 }),
+      fc.array(anyStepInShortLives, { minLength: 1, maxLength: 40 }),
       fc.constantFrom(1, 2, 3, 1000),
       anySize,
       (steps, rowsMax, packed) => {
@@ -60,7 +60,7 @@ test('a store with a row for each version is packed beside all that happens to i
 }, () => {
   fc.assert(
     fc.property(
-      fc.array(fc.tuple(anyStepOrCompaction, fc.nat({ max: 2 })), { minLength: 1, maxLength: 40 }),
+      fc.array(fc.tuple(anyStepInShortLives, fc.nat({ max: 2 })), { minLength: 1, maxLength: 40 }),
       fc.constantFrom(1, 2, 3, 1000),
       anySize,
       (steps, rowsMax, packed) => {

@@ -42,10 +42,12 @@ const leaseSteps = [
 ];
 
 /** A recovery raises the revision to the time in milliseconds. Small jumps stay within reach of reads. */
-const anyJump = fc.oneof(
-  fc.bigInt({ min: 1n, max: 3n }),
-  fc.bigInt({ min: 1_700_000_000_000n, max: 2_000_000_000_000n }),
-);
+const anyRecovery = fc
+  .oneof(
+    fc.bigInt({ min: 1n, max: 3n }),
+    fc.bigInt({ min: 1_700_000_000_000n, max: 2_000_000_000_000n }),
+  )
+  .map((by) => ({ case: 'recover' as const, by }));
 
 /** What may happen to a member: a request, physical compaction, a new life, a recovery. */
 export const anyStep = fc.oneof(
@@ -64,7 +66,7 @@ export const anyStep = fc.oneof(
     arbitrary: fc.integer({ min: 1, max: 4 }).map((rows) => ({ case: 'purge' as const, rows })),
   },
   { weight: 1, arbitrary: fc.constant({ case: 'reopen' as const }) },
-  { weight: 1, arbitrary: anyJump.map((by) => ({ case: 'recover' as const, by })) },
+  { weight: 1, arbitrary: anyRecovery },
   ...leaseSteps,
 );
 
@@ -75,6 +77,13 @@ export const anyStepOrCompaction = fc.oneof(
     weight: 1,
     arbitrary: fc.nat({ max: 2 }).map((behind) => ({ case: 'compact' as const, behind })),
   },
+);
+
+/** The same, with many new lives, in each of which packed rows have to find the versions that were in memory. */
+export const anyStepInShortLives = fc.oneof(
+  { weight: 12, arbitrary: anyStepOrCompaction },
+  { weight: 3, arbitrary: fc.constant({ case: 'reopen' as const }) },
+  { weight: 1, arbitrary: anyRecovery },
 );
 
 /** Without transactions, whose many ways to change too much the model does not know. */
