@@ -60,8 +60,9 @@ export function onAppendReply(state: State, message: Message & AppendReply): voi
     // A refusal without news must not bring the next message forward.
     if (!refuse(progress, message.index, agree.index)) return;
   }
-  // The follower lacks entries and takes none, so they count as unanswered.
-  if (progress.readOnly && progress.match < log.lastIndex && progress.retransmitAt !== null) return;
+  // A read-only follower takes neither entries nor a commit, so both count as unanswered and back off.
+  const lacks = progress.match < log.lastIndex || progress.ackedCommit < progress.sentCommit;
+  if (progress.readOnly && lacks && progress.retransmitAt !== null) return;
   noteReply(state, progress, hasAdvanced);
 }
 

@@ -2,9 +2,10 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import { ChangeMembershipSchema, type MemberRequest } from '../../src/api/gen/member_pb.js';
 import { DeleteRangeRequestSchema, RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
 import { Cluster } from './cluster.ts';
+import { groupOf } from './simulator/oracle.ts';
 import {
   born,
   forms,
@@ -191,6 +192,46 @@ describe('a member whose storage refuses writes', () => {
       expect(revision).toBeGreaterThanOrEqual(4);
       expect(value).toBe(`${revision - 1}`);
     });
+  });
+});
+
+describe('an idle leader whose follower refuses writes calls a few times a minute', () => {
+  async function expectFewCalls(cluster: Cluster): Promise<void> {
+    await cluster.world.pass(30_000);
+    cluster.traffic.length = 0;
+    await cluster.world.pass(600_000);
+    expect(cluster.traffic.length).toBeLessThan(100);
+  }
+
+  it('if the follower has an entry and cannot apply it, and catches up later', async () => {
+    const cluster = await born();
+    await cluster.world.pass(5_000);
+    const allow = refuseAfter(cluster, 1, [2]);
+    await put(cluster, 1, 'a', '2');
+    await expectFewCalls(cluster);
+    const { commitIndex } = cluster.status(1);
+    expect(cluster.status(2)).toMatchObject({
+      lastIndex: commitIndex,
+      appliedIndex: commitIndex - 1,
+    });
+    allow();
+    await cluster.world.pass(600_000);
+    expect(cluster.status(2).appliedIndex).toBe(commitIndex);
+  });
+
+  it('if a change of members needs the follower, and ends the change later', async () => {
+    const cluster = await born();
+    const allow = refuseAfter(cluster, 0, [2]);
+    const value = create(ChangeMembershipSchema, { voters: [1, 2] });
+    const asked = cluster.ask(1, { case: 'changeMembership', value }, { timeoutMs: 5_000 });
+    await cluster.world.settle(asked);
+    await expectFewCalls(cluster);
+    const outgoingAt = (place: number) => groupOf(cluster.life(place))?.core.configuration.outgoing;
+    expect(outgoingAt(1)).toHaveLength(3);
+    allow();
+    await cluster.world.pass(600_000);
+    for (const place of [1, 2])
+      expect([cluster.status(place).voters, outgoingAt(place)]).toEqual([[1, 2], []]);
   });
 });
 
