@@ -281,4 +281,9 @@ export const regressions: readonly { readonly seed: number; readonly found: stri
     found:
       'a member was evicted before it had heard what a watch asked, which then waited for ever',
   },
+  {
+    seed: 1000515875709,
+    found:
+      'a leader rested in a joint configuration whose entry a follower refused to write, and would ask for by its own alarm (oracle)',
+  },
 ];

@@ -799,13 +799,19 @@ export class Oracle implements Watcher {
     // core still takes the storage for one that refuses.
     if (groupOf(life)?.refusal || stateOf(core).readOnly) return;
     const { lastIndex, commitIndex } = core;
-    this.check(core.configuration.outgoing.length === 0, () => `${life.name} rests, and is joint`);
     // Followers that refused writes do not depose it when they go silent, because it can still serve
     // reads. Its repair alarm asks them again. One that refuses them now asks by its own alarm.
     const couldCommit = hasQuorum(core.configuration, (id) => {
       const { onRepairList = false, readOnly = false } = role.progress.get(id) ?? {};
       return !onRepairList && !readOnly;
     });
+    // Rule 11 ends a joint configuration only after its entry, and the leader's barrier, are committed.
+    const jointAt = stateOf(core).configurations.at(-1)?.index ?? 0;
+    const awaitsFollowers = !couldCommit && commitIndex < Math.max(jointAt, role.barrier);
+    this.check(
+      core.configuration.outgoing.length === 0 || awaitsFollowers,
+      () => `${life.name} rests, and is joint`,
+    );
     this.check(
       commitIndex === lastIndex || !couldCommit,
       () => `${life.name} rests with an uncommitted entry`,
@@ -823,7 +829,7 @@ function dataAt(core: RaftCore, index: LogIndex): Uint8Array {
   return entry?.payload.type === 'data' ? entry.payload.data : new Uint8Array();
 }
 
-export function groupOf({ member }: Life): Replica | null {
+export function groupOf({ member }: Pick<Life, 'member'>): Replica | null {
   return (member as unknown as { group: Replica | null }).group;
 }
 
