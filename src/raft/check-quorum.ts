@@ -101,9 +101,9 @@ export function allowForWork(state: State, busyMs: Millis): void {
 export function contactAt(state: State, role: Leader, progress: Progress): number | null {
   const { hasReplied, onRepairList, repliedAt, retransmitAt, state: sends } = progress;
   const isAnswered = hasReplied && !onRepairList && retransmitAt === null && sends === 'replicate';
-  if (!isAnswered || role.quorumSince === null || !needsQuorum(state, role)) return null;
+  if (!isAnswered || !needsQuorum(state, role)) return null;
   // Nobody counts the silence of a rest.
-  const since = Math.max(repliedAt, role.quorumSince);
+  const since = Math.max(repliedAt, role.quorumSince ?? repliedAt);
   return since + state.settings.electionTimeoutMs / 2;
 }
 

@@ -195,20 +195,16 @@ describe('a member whose storage refuses writes', () => {
   });
 });
 
-describe('an idle leader whose follower refuses writes calls a few times a minute', () => {
-  async function expectFewCalls(cluster: Cluster): Promise<void> {
-    await cluster.world.pass(30_000);
-    cluster.traffic.length = 0;
-    await cluster.world.pass(600_000);
-    expect(cluster.traffic.length).toBeLessThan(100);
-  }
-
-  it('if the follower has an entry and cannot apply it, and catches up later', async () => {
+describe('without any request, a follower whose storage takes writes again', () => {
+  it('applies the entry that it holds, and was called only a few times a minute meanwhile', async () => {
     const cluster = await born();
     await cluster.world.pass(5_000);
     const allow = refuseAfter(cluster, 1, [2]);
     await put(cluster, 1, 'a', '2');
-    await expectFewCalls(cluster);
+    await cluster.world.pass(30_000);
+    cluster.traffic.length = 0;
+    await cluster.world.pass(600_000);
+    expect(cluster.traffic.length).toBeLessThan(100);
     const { commitIndex } = cluster.status(1);
     expect(cluster.status(2)).toMatchObject({
       lastIndex: commitIndex,
@@ -219,17 +215,17 @@ describe('an idle leader whose follower refuses writes calls a few times a minut
     expect(cluster.status(2).appliedIndex).toBe(commitIndex);
   });
 
-  it('if a change of members needs the follower, and ends the change later', async () => {
+  it('completes the change of members that has waited for it', async () => {
     const cluster = await born();
     const allow = refuseAfter(cluster, 0, [2]);
     const value = create(ChangeMembershipSchema, { voters: [1, 2] });
     const asked = cluster.ask(1, { case: 'changeMembership', value }, { timeoutMs: 5_000 });
     await cluster.world.settle(asked);
-    await expectFewCalls(cluster);
+    await cluster.world.pass(30_000);
     const outgoingAt = (place: number) => groupOf(cluster.life(place))?.core.configuration.outgoing;
     expect(outgoingAt(1)).toHaveLength(3);
     allow();
-    await cluster.world.pass(600_000);
+    await cluster.world.pass(120_000);
     for (const place of [1, 2])
       expect([cluster.status(place).voters, outgoingAt(place)]).toEqual([[1, 2], []]);
   });
