@@ -141,9 +141,9 @@ test('a large value is read each time', () => {
 test('all members of an isolate share one memory, from which the oldest reads go', () => {
   const [idle, busy] = [new Machine(), new Machine()];
   const value = 'x'.repeat(keptValueBytesMax);
-  /** Enough for a generation. */
+  /** Nearly a generation, so that it ends one at most, whatever other tests have left in the memory. */
   const readMuch = (round: number) => {
-    const names = Array.from({ length: 1_000 }, (_, n) => `${round}/${n}`);
+    const names = Array.from({ length: 800 }, (_, n) => `${round}/${n}`);
     busy.apply(...names.map((name) => set(name, value)));
     for (const name of names) readFrom(busy, name);
   };
@@ -153,7 +153,6 @@ test('all members of an isolate share one memory, from which the oldest reads go
   expect(costOf(idle, 'a')).toBe(0);
   idle.apply(set('a', '2'));
   expect(readFrom(idle, 'a')).toBe('2');
-  readMuch(2);
-  readMuch(3);
+  for (const round of [2, 3, 4]) readMuch(round);
   expect(costOf(idle, 'a')).toBe(1);
 });
