@@ -1,9 +1,8 @@
 /** A store stays right after a recovery has raised its revision, and after a crash within a large change. */
-import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { encodeBatch } from '../../src/kv/batch.ts';
 import {
+  bump,
   bytes,
   compact,
   del,
@@ -22,8 +21,7 @@ describe('after a recovery has raised the revision to the time in milliseconds',
     machine.apply(set('k', 'old'));
     machine.apply(compact(2));
     machine.compactAll();
-    const op = { case: 'bumpRevision' as const, value: { by: 1_798_000_000_000n + more } };
-    machine.apply(toBinary(CommandSchema, create(CommandSchema, { op })));
+    machine.apply(bump(1_798_000_000_000n + more));
     machine.compactAll();
     return machine;
   }

@@ -27,7 +27,7 @@ import {
   anyTxn,
 } from './generate.ts';
 import { type Model, Refused } from './model.ts';
-import { expire, type Machine, zero } from './support.ts';
+import { bump, expire, type Machine, zero } from './support.ts';
 
 const leaseSteps = [
   { weight: 4, arbitrary: anyGrant.map((value) => ({ case: 'leaseGrant' as const, value })) },
@@ -41,6 +41,8 @@ const leaseSteps = [
   },
 ];
 
+const newLife = fc.constant({ case: 'reopen' as const });
+
 /** A recovery raises the revision to the time in milliseconds. Small jumps stay within reach of reads. */
 const anyRecovery = fc
   .oneof(
@@ -49,7 +51,7 @@ const anyRecovery = fc
   )
   .map((by) => ({ case: 'recover' as const, by }));
 
-/** What may happen to a member: a request, physical compaction, a new life, a recovery. */
+/** A member serves a request, compacts its rows, begins a new life or is recovered. */
 export const anyStep = fc.oneof(
   { weight: 6, arbitrary: anyPut.map((value) => ({ case: 'put' as const, value })) },
   { weight: 2, arbitrary: anyDelete.map((value) => ({ case: 'deleteRange' as const, value })) },
@@ -65,7 +67,7 @@ export const anyStep = fc.oneof(
     weight: 2,
     arbitrary: fc.integer({ min: 1, max: 4 }).map((rows) => ({ case: 'purge' as const, rows })),
   },
-  { weight: 1, arbitrary: fc.constant({ case: 'reopen' as const }) },
+  { weight: 1, arbitrary: newLife },
   { weight: 1, arbitrary: anyRecovery },
   ...leaseSteps,
 );
@@ -79,10 +81,10 @@ export const anyStepOrCompaction = fc.oneof(
   },
 );
 
-/** The same, with many new lives, in each of which packed rows have to find the versions that were in memory. */
+/** A member begins many lives, and each has to find the packed versions that the last one had in memory. */
 export const anyStepInShortLives = fc.oneof(
   { weight: 12, arbitrary: anyStepOrCompaction },
-  { weight: 3, arbitrary: fc.constant({ case: 'reopen' as const }) },
+  { weight: 3, arbitrary: newLife },
   { weight: 1, arbitrary: anyRecovery },
 );
 
@@ -91,7 +93,7 @@ export const anyLeaseStep = fc.oneof(
   { weight: 8, arbitrary: anyPut.map((value) => ({ case: 'put' as const, value })) },
   { weight: 1, arbitrary: anyDelete.map((value) => ({ case: 'deleteRange' as const, value })) },
   { weight: 1, arbitrary: fc.constant({ case: 'compact' as const, behind: 0 }) },
-  { weight: 1, arbitrary: fc.constant({ case: 'reopen' as const }) },
+  { weight: 1, arbitrary: newLife },
   ...leaseSteps,
 );
 
@@ -176,11 +178,9 @@ export function runStep(
       });
       return [real, expected];
     }
-    case 'recover': {
-      const op = { case: 'bumpRevision' as const, value: { by: step.by } };
+    case 'recover':
       model.recover(step.by);
-      return [machine.error(toBinary(CommandSchema, create(CommandSchema, { op }))), 'ok'];
-    }
+      return [machine.error(bump(step.by)), 'ok'];
     case 'purge':
       machine.machine.compactStep(step.rows);
       machine.machine.saveProgress();

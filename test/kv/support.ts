@@ -74,6 +74,10 @@ export const compact = (revision: number): Uint8Array =>
     }),
   );
 
+/** A recovery raises the revision with this command. */
+export const bump = (by: bigint): Uint8Array =>
+  toBinary(CommandSchema, create(CommandSchema, { op: { case: 'bumpRevision', value: { by } } }));
+
 /** A put of two texts. */
 export const set = (key: string, value = ''): Uint8Array =>
   put({ key: bytes(key), value: bytes(value) });
