@@ -1,6 +1,6 @@
 /** The tasks that forms.ts gives a tenant. Each task measures its own time. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TimeIsUp } from '../src/router/http/deadline.ts';
+import { TimeIsUp } from '../src/group/deadline.ts';
 import { cpuMs } from './children.ts';
 import { callJson, inParallel } from './http.ts';
 import type { LoadGenerator } from './load.ts';

@@ -9,11 +9,11 @@ import { platform } from './api/spans.ts';
 import type { CountedUse, TenantUsage } from './api/usage.ts';
 import { RaftNode as Node } from './node-do/raft-node.ts';
 import type { RouterEnv } from './router/env.ts';
-import { askToSpread, keepNodes } from './router/nodes/change.ts';
-import { scheduleBackups } from './router/tenants/backups.ts';
-import { finishTenants } from './router/tenants/repair.ts';
-import { reportUsage } from './router/tenants/usage.ts';
-import { reportUse } from './router/tenants/used.ts';
+import { askToSpread, keepNodes } from './control/nodes/change.ts';
+import { scheduleBackups } from './control/backups/round.ts';
+import { finishTenants } from './control/jobs.ts';
+import { reportUsage } from './control/usage/reports.ts';
+import { reportUse } from './control/usage/daily.ts';
 
 // An older runtime has none, and then a named import of it would not load.
 platform.tracing = runtime.tracing;

@@ -4,7 +4,7 @@
  */
 import { PeerDoor as Door } from './node-do/peer-door.ts';
 import type { RouterEnv } from './router/env.ts';
-import { admitNode } from './router/nodes/admit.ts';
+import { admitNode } from './router/admin/admit-node.ts';
 
 export class PeerDoor extends Door<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {

@@ -9,7 +9,7 @@ import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
 import { rawPath, rawQuery } from './router/http/path.ts';
 import { serveRest } from './router/rest/routes.ts';
 import { orSuccessor, restCalls, undecidedOr } from './router/surfaces.ts';
-import { ownIdOf } from './router/tenants/own.ts';
+import { ownIdOf } from './router/admin/own.ts';
 
 /** Bindings and variables; docs/running.md has what the variables mean. */
 export interface QuorateEnv {

@@ -3,7 +3,7 @@
  * it, next to the times that it is made of.
  */
 import { defaultSettings } from '../../src/raft/settings.ts';
-import { patienceMs } from '../../src/router/members/group.ts';
+import { patienceMs } from '../../src/group/group.ts';
 import { quorumRoundTripMs } from './bounds.ts';
 import { Group } from './group.ts';
 import type { Placement } from './placements.ts';

@@ -60,7 +60,7 @@ declare const isId: unique symbol;
 
 /**
  * Names the objects of a tenant, and no other tenant's ever. It is not the tenant's name: the registry
- * knows which id a name stands for (`idOf` in router/tenants/names.ts).
+ * knows which id a name stands for (`idOf` in control/tenants/names.ts).
  */
 export type TenantId = string & { readonly [isId]: true };
 

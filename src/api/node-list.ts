@@ -1,7 +1,7 @@
 /**
  * The nodes of a cluster on one's own machines, and which of them a place lives at. Nodes join and
  * leave while the cluster serves, so each node keeps the newest list that it has heard of. The
- * registry of tenants decides which list comes next (router/nodes/change.ts).
+ * registry of tenants decides which list comes next (control/nodes/change.ts).
  *
  * Places below 1000 go around the ring, which is as long as the cluster had nodes at its founding.
  * A node that joins later has one further place in each tenant: 1000 and its number.

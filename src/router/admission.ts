@@ -11,14 +11,14 @@ import { mayName } from './auth/login-limits.ts';
 import { jwtIn } from './auth/persons.ts';
 import { type ShownToken, shownTexts, tokenOf } from './auth/token-text.ts';
 import type { RouterEnv } from './env.ts';
-import { startDeadline } from './http/deadline.ts';
+import { startDeadline } from '../group/deadline.ts';
 import type { NamedSite } from './http/path.ts';
-import { personHere } from './members/person.ts';
-import { type Claims, openSealed } from './members/token-keys.ts';
+import { personHere } from './auth/person.ts';
+import { type Claims, openSealed } from './auth/token-keys.ts';
 import { type ShownTicket, ticketOf } from './rest/routes.ts';
 import { openTicket, useTicket, useTokenTicket } from './rest/tickets.ts';
 import { type Surface, serveNamed, undecidedOr } from './surfaces.ts';
-import { idOf, standsFor } from './tenants/names.ts';
+import { idOf, standsFor } from '../control/tenants/names.ts';
 
 /** A request on its way through the router. */
 export interface Visit {

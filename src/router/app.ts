@@ -16,7 +16,7 @@ import { isAuthorized } from './auth/gate.ts';
 import { shownTexts, tokenOf } from './auth/token-text.ts';
 import { serveChaos } from './chaos.ts';
 import { hasConsole, isBrowser, type PageName, servePage, toPage } from './console.ts';
-import { countRequest } from './counters.ts';
+import { countRequest } from '../group/counters.ts';
 import { locatedEnv, type RequestLife, type RouterEnv } from './env.ts';
 import { batchPath } from './etcd/batch.ts';
 import { gatewayError } from './etcd/errors.ts';
@@ -43,10 +43,10 @@ import {
   serveNamed,
   undecidedOr,
 } from './surfaces.ts';
-import { followMembers } from './tenants/followed.ts';
-import { idAtHand } from './tenants/names.ts';
-import { restoreAsOperator } from './tenants/restore.ts';
-import { adminRoutes, serveAdmin } from './tenants/table.ts';
+import { followMembers } from './admin/followed.ts';
+import { idAtHand } from '../control/tenants/names.ts';
+import { restoreAsOperator } from './admin/restore.ts';
+import { adminRoutes, serveAdmin } from './admin/table.ts';
 
 export type RouterApp = Hono<{ Bindings: RouterEnv }>;
 type Ctx = Context<{ Bindings: RouterEnv }>;

@@ -20,12 +20,12 @@ import type { Credentials } from './auth/credentials.ts';
 import type { RouterEnv } from './env.ts';
 import { corsHeaders, getOnly, plainText } from './etcd/headers.ts';
 import { countHealth } from './etcd/rpc-counts.ts';
-import { startDeadline } from './http/deadline.ts';
+import { startDeadline } from '../group/deadline.ts';
 import { rawQuery } from './http/path.ts';
-import { askGroup } from './members/ask.ts';
-import { groupOf } from './members/group.ts';
-import { groupStatus } from './members/status.ts';
-import { joiningNodes } from './nodes/standing.ts';
+import { askGroup } from '../group/ask.ts';
+import { groupOf } from '../group/group.ts';
+import { groupStatus } from '../group/status.ts';
+import { joiningNodes } from '../control/nodes/standing.ts';
 
 export interface Probe {
   readonly request: Request;

@@ -7,11 +7,11 @@ import { type TenantId, tenantPattern, tenantRule } from '../api/member.ts';
 import type { RouterEnv } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';
 import { preflight } from './etcd/headers.ts';
-import { refused } from './members/answer.ts';
-import { RegistryFault } from './members/registry.ts';
+import { refused } from '../group/answer.ts';
+import { RegistryFault } from '../control/registry.ts';
 import { restPreflight, withCors } from './rest/cors.ts';
 import { problem } from './rest/problems.ts';
-import { idOf, wasDeleted } from './tenants/names.ts';
+import { idOf, wasDeleted } from '../control/tenants/names.ts';
 
 /** /v3 and /v1 answer the same refusals in different forms. */
 export interface Surface {

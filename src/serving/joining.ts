@@ -1,6 +1,6 @@
 /**
  * A node joins a cluster that serves, after `etcdctl member add`. It asks the other nodes for the secret
- * (src/router/nodes/admit.ts), keeps that, and says that it is ready.
+ * (src/router/admin/admit-node.ts), keeps that, and says that it is ready.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import {

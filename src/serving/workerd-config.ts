@@ -105,7 +105,7 @@ export interface Telemetry {
   readonly samplerArg?: string | undefined;
 }
 
-/** Backups of tenants (src/router/backup/storage.ts). */
+/** Backups of tenants (src/control/backups/storage.ts). */
 export interface BackupSettings {
   /** BACKUP_EVERY and the like. */
   readonly variables: Readonly<Record<string, string>>;

@@ -11,9 +11,9 @@ import {
 import type { TenantId } from '../../src/api/member.ts';
 import { operator } from '../../src/router/auth/credentials.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { startDeadline } from '../../src/router/http/deadline.ts';
-import { askPlan } from '../../src/router/members/ask-plan.ts';
-import { planTenantChange } from '../../src/router/members/plan.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { askPlan } from '../../src/group/ask-plan.ts';
+import { planTenantChange } from '../../src/group/plan.ts';
 import { evict } from '../support/lives.ts';
 
 const tenant = 'late-payer' as TenantId;

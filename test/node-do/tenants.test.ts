@@ -6,10 +6,10 @@ import { steadyMs } from '../../src/api/clock.ts';
 import { memberName, memberPaths } from '../../src/api/member.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { startDeadline } from '../../src/router/http/deadline.ts';
-import { commit, dueKey, tenantKey } from '../../src/router/members/registry.ts';
-import { firstIdOf } from '../../src/router/tenants/names.ts';
-import { textOf } from '../../src/router/tenants/record.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { commit, dueKey, tenantKey } from '../../src/control/registry.ts';
+import { firstIdOf } from '../../src/control/tenants/names.ts';
+import { textOf } from '../../src/control/tenants/record.ts';
 import { crashingAfter } from '../router/tenants/support.ts';
 
 const own = { ...(env as unknown as RouterEnv), API_TOKEN: 's', OPEN_TENANTS: 'false' };

@@ -7,7 +7,7 @@ import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { Redirect_Reason } from '../../src/api/gen/member_pb.js';
 import { signToken } from '../../src/kv/auth/tokens.ts';
 import { createRouter } from '../../src/router/app.ts';
-import { patienceMs } from '../../src/router/members/group.ts';
+import { patienceMs } from '../../src/group/group.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import {
   type Fake,

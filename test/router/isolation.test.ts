@@ -9,7 +9,7 @@ import { rpcs } from '../../src/api/rpcs.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';
-import { adminRoutes } from '../../src/router/tenants/table.ts';
+import { adminRoutes } from '../../src/router/admin/table.ts';
 import { beginIsolate, remember } from '../support/isolate.ts';
 import { withReports } from './support/reports.ts';
 import { nameOf, type Sample, sampleOf, setup } from './support/route-samples.ts';

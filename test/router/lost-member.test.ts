@@ -4,8 +4,8 @@ import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
 import { defaultTenant } from '../../src/api/member.ts';
 import { createRouter } from '../../src/router/app.ts';
-import { patienceMs } from '../../src/router/members/group.ts';
-import { openMemberSocket } from '../../src/router/watch/member-socket.ts';
+import { patienceMs } from '../../src/group/group.ts';
+import { openMemberSocket } from '../../src/group/watch/member-socket.ts';
 import { beginIsolate, remember } from '../support/isolate.ts';
 import {
   answeredBy,

@@ -7,7 +7,7 @@ import type { OpenApi } from '../../src/router/openapi/document.ts';
 import { operations } from '../../src/router/openapi/operations.ts';
 import { finderOf } from '../../src/router/rest/find.ts';
 import { routes } from '../../src/router/rest/table.ts';
-import { adminRoutes } from '../../src/router/tenants/table.ts';
+import { adminRoutes } from '../../src/router/admin/table.ts';
 import { inProcess } from '../client/in-process.ts';
 import { nameOf, sampleOf, setup } from './support/route-samples.ts';
 import { Group } from './watch/group.ts';

@@ -2,7 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
 import { createRouter } from '../../src/router/app.ts';
-import { patienceMs } from '../../src/router/members/group.ts';
+import { patienceMs } from '../../src/group/group.ts';
 import { remember } from '../support/isolate.ts';
 import {
   answeredBy,

@@ -13,7 +13,7 @@ import { drain } from '../../src/kv/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { finishTenants } from '../../src/router/tenants/repair.ts';
+import { finishTenants } from '../../src/control/jobs.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { sentTo } from '../support/message.ts';
 import { Cluster, type Life } from './cluster.ts';

@@ -7,19 +7,19 @@ import type { TenantId } from '../../src/api/member.ts';
 import { forgetPasswords } from '../../src/router/auth/known-passwords.ts';
 import { forgetAttempts } from '../../src/router/auth/login-limits.ts';
 import { forgetPersons } from '../../src/router/auth/persons.ts';
-import { forgetCutOff } from '../../src/router/members/cut-off.ts';
+import { forgetCutOff } from '../../src/group/cut-off.ts';
 import {
   forgetGroups,
   groupOf,
   type Hint,
   noteSilence,
   patienceMs,
-} from '../../src/router/members/group.ts';
-import { forgetRegistry } from '../../src/router/members/registry.ts';
-import { forgetTokenKeys } from '../../src/router/members/token-keys.ts';
+} from '../../src/group/group.ts';
+import { forgetRegistry } from '../../src/control/registry.ts';
+import { forgetTokenKeys } from '../../src/router/auth/token-keys.ts';
 import { forgetUnwell } from '../../src/router/metrics/tenant-metrics.ts';
-import { forgetSchedule } from '../../src/router/tenants/backups.ts';
-import { forgetNames } from '../../src/router/tenants/names.ts';
+import { forgetSchedule } from '../../src/control/backups/round.ts';
+import { forgetNames } from '../../src/control/tenants/names.ts';
 
 export function beginIsolate(): void {
   forgetAttempts();

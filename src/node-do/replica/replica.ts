@@ -440,7 +440,7 @@ export class Replica implements Group {
       if (this.hasGivenWay) return undefined;
       // The core may be ahead of the disk now: nothing of it may be used or seen.
       this.ended = true;
-      // Its text alone might be one by which the platform refuses requests (src/router/platform-errors.ts).
+      // Its text alone might be one by which the platform refuses requests (src/group/platform-errors.ts).
       this.home.platform.abort(`turn: ${String(error)}`);
       throw error;
     }

@@ -1,5 +1,5 @@
 /**
- * Unfinished steps in the life of tenants (src/router/tenants/steps.ts). The registry has a key
+ * Unfinished steps in the life of tenants (src/control/tenants/steps.ts). The registry has a key
  * `due/{wall time}/…` for each, so the first of these keys says when the members of the registry
  * have to wake. Other tenants have no such work.
  *

@@ -1,5 +1,5 @@
 /**
- * Counts what the tenant uses by the day, for the operator's bill (src/router/tenants/used.ts). Each member
+ * Counts what the tenant uses by the day, for the operator's bill (src/control/usage/daily.ts). Each member
  * that serves clients counts what it does itself.
  *
  * The figures are a row of the member, because most lives last seconds. A row is written when a member comes

@@ -8,8 +8,8 @@
 import { Attempts } from '../../api/attempts.ts';
 import { steadyMs } from '../../api/clock.ts';
 import { RecentMap } from '../../api/recent-map.ts';
-import { type Deadline, remainingMs } from '../http/deadline.ts';
-import { UnderWay } from '../http/under-way.ts';
+import { type Deadline, remainingMs } from '../../group/deadline.ts';
+import { UnderWay } from '../../group/under-way.ts';
 
 /** A turn is over by then, since the runtime drops a request without a word when its client has gone. */
 const turnMsMax = 2_000;

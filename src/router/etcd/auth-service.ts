@@ -41,12 +41,12 @@ import { forgive, mayName, mayTry, takeTurn, waitForTurn } from '../auth/login-l
 import { hashPassword, isPassword } from '../auth/passwords.ts';
 import { isJwt } from '../auth/persons.ts';
 import { hashOfToken, seal, unseal } from '../auth/token-text.ts';
-import type { Answer } from '../members/answer.ts';
-import { askPlan } from '../members/ask-plan.ts';
-import { groupOf } from '../members/group.ts';
-import { personHere } from '../members/person.ts';
-import { groupStatus } from '../members/status.ts';
-import { keyAgeMsMax, openSealed, signingKey } from '../members/token-keys.ts';
+import type { Answer } from '../../group/answer.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { groupOf } from '../../group/group.ts';
+import { personHere } from '../auth/person.ts';
+import { groupStatus } from '../../group/status.ts';
+import { keyAgeMsMax, openSealed, signingKey } from '../auth/token-keys.ts';
 import { namedError } from './errors.ts';
 import { planChange } from './plans.ts';
 import { type GatewayCall, passOn, readOr } from './request.ts';

@@ -8,10 +8,10 @@
  */
 import { maxRequestBytes } from '../../api/limits.ts';
 import { smallAnswerBytes } from '../../api/small-answers.ts';
-import { remainingMs } from '../http/deadline.ts';
-import type { Answer, Ask } from '../members/answer.ts';
-import { askDirectly } from '../members/direct.ts';
-import { Together } from '../members/together.ts';
+import { remainingMs } from '../../group/deadline.ts';
+import type { Answer, Ask } from '../../group/answer.ts';
+import { askDirectly } from '../../group/direct.ts';
+import { Together } from '../../group/together.ts';
 import { AnswerMemory } from './answer-memory.ts';
 
 /** 24 MiB: enough for sixteen writes that each return one of the largest records. */

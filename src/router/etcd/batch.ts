@@ -17,7 +17,7 @@ import { BatchRequestSchema } from '../../api/gen/batch_pb.js';
 import { rpcAt } from '../../api/rpcs.ts';
 import { Followed, mayFollow } from '../followed.ts';
 import { streamBytes } from '../http/byte-stream.ts';
-import { startDeadline } from '../http/deadline.ts';
+import { startDeadline } from '../../group/deadline.ts';
 import { BatchAsker } from './batch-asker.ts';
 import { gatewayError } from './errors.ts';
 import { protobufForm, SentProtobuf } from './form.ts';

@@ -3,7 +3,7 @@
  * of every gateway version (v1 reads `error`, v2 reads `code` and `message`).
  */
 import { type ErrorFacts, type EtcdErrorName, etcdErrors, GrpcCode } from '../../api/errors.ts';
-import { rateHeaders } from '../members/rate.ts';
+import { rateHeaders } from '../../group/rate.ts';
 import { gatewayHeaders } from './headers.ts';
 
 const httpStatus: Readonly<Record<GrpcCode, number>> = {

@@ -10,7 +10,7 @@ import type {
 } from '@bufbuild/protobuf';
 import { steadyMs } from '../../api/clock.ts';
 import { etcdErrors, GrpcCode } from '../../api/errors.ts';
-import { parseGrpcTimeout } from '../http/deadline.ts';
+import { parseGrpcTimeout } from '../../group/deadline.ts';
 import { type Caller, Unanswered, WaitOver } from '../locks/caller.ts';
 import { gatewayError, namedError } from './errors.ts';
 import { answer, type GatewayCall, readOr } from './request.ts';

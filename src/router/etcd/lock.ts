@@ -6,7 +6,7 @@ import { ask } from '../locks/caller.ts';
 import { prefixOf } from '../locks/keys.ts';
 import { acquire, headerOf } from '../locks/queue.ts';
 import { withSession } from '../locks/session.ts';
-import { planDelete } from '../members/plan.ts';
+import { planDelete } from '../../group/plan.ts';
 import { unary } from './lock-service.ts';
 
 const value = new Uint8Array();

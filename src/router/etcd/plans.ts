@@ -13,7 +13,7 @@ import {
 } from '../../api/gen/member_pb.js';
 import { maxMessageBytes } from '../../api/limits.ts';
 import type { Methods, Rpc } from '../../api/rpcs.ts';
-import type { AskKind } from '../members/call.ts';
+import type { AskKind } from '../../group/call.ts';
 import {
   type Plan,
   planDelete,
@@ -26,7 +26,7 @@ import {
   planUsualTxn,
   planWrite,
   tooLong,
-} from '../members/plan.ts';
+} from '../../group/plan.ts';
 import { type Sent, SentProtobuf } from './form.ts';
 import { encodedSize } from './json-message.ts';
 

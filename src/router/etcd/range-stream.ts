@@ -18,9 +18,9 @@ import {
 import { joinBytes } from '../../api/join-bytes.ts';
 import { hasPages, type Page, type PageSizes, pagesOf } from '../../api/range-pages.ts';
 import { streamBytes } from '../http/byte-stream.ts';
-import { parseGrpcTimeout, startDeadline } from '../http/deadline.ts';
-import { askPlan } from '../members/ask-plan.ts';
-import { planRange } from '../members/plan.ts';
+import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { planRange } from '../../group/plan.ts';
 import { gatewayError, streamRefusal } from './errors.ts';
 import { bytesOf, type Form } from './form.ts';
 import { type GatewayCall, readOr } from './request.ts';

@@ -9,7 +9,7 @@ import type { RequestLife } from '../env.ts';
 import { ClientSocket } from '../http/client-socket.ts';
 import { noteEnd, type StreamEnd } from '../http/stream-ends.ts';
 import { upgraded } from '../http/web-socket.ts';
-import { type ConnectionOptions, MemberConnection } from '../watch/connection.ts';
+import { type ConnectionOptions, MemberConnection } from '../../group/watch/connection.ts';
 import { streamError } from './errors.ts';
 import { streamRequestsMax } from './stream-body.ts';
 

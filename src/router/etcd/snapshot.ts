@@ -5,7 +5,7 @@
 import { SnapshotRequestSchema, SnapshotResponseSchema } from '../../api/gen/maintenance_pb.js';
 import { joinBytes } from '../../api/join-bytes.ts';
 import { together } from '../../backup/parts.ts';
-import { BackupLost, type OpenBackup, openBackup } from '../backup/read.ts';
+import { BackupLost, type OpenBackup, openBackup } from '../../group/snapshot/read.ts';
 import { streamBytes } from '../http/byte-stream.ts';
 import { streamRefusalOfAuth } from './errors.ts';
 import { bytesOf, type Form } from './form.ts';

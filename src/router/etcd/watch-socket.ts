@@ -21,7 +21,7 @@ import type { RequestLife, RouterEnv } from '../env.ts';
 import { ClientSocket, tooMuch } from '../http/client-socket.ts';
 import { noteEnd, type StreamEnd } from '../http/stream-ends.ts';
 import { offeredProtocols, PacedSocket, upgraded } from '../http/web-socket.ts';
-import { WatchSession } from '../watch/session.ts';
+import { WatchSession } from '../../group/watch/session.ts';
 import { BadMessage } from './bad-message.ts';
 import { badStreamBody, streamError } from './errors.ts';
 import { protobufForm, SentJson, SentProtobuf } from './form.ts';

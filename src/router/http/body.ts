@@ -2,8 +2,8 @@
  * Reads a request's body into memory up to a limit, and never beyond it: all requests of an isolate
  * share 128 MB.
  */
-import { type Deadline, remainingMs, TimeIsUp } from './deadline.ts';
-import { RequestTimer } from './request-timer.ts';
+import { type Deadline, remainingMs, TimeIsUp } from '../../group/deadline.ts';
+import { RequestTimer } from '../../group/request-timer.ts';
 
 export type Body =
   | { readonly kind: 'bytes'; readonly bytes: Uint8Array }

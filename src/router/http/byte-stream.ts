@@ -2,7 +2,7 @@
  * Streams an answer of bytes at the client's pace. The next piece is requested when the client has
  * taken the last one, so only one piece is in memory.
  */
-import { within } from './deadline.ts';
+import { within } from '../../group/deadline.ts';
 import { endOfWriter, noteEnd } from './stream-ends.ts';
 
 /** A client that takes nothing for this long counts as gone. */

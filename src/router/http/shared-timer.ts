@@ -3,7 +3,7 @@
  * and no more once nobody waits, so most requests set no timer at all.
  */
 import { steadyMs } from '../../api/clock.ts';
-import { longestMs, type RequestTimer } from './request-timer.ts';
+import { longestMs, type RequestTimer } from '../../group/request-timer.ts';
 
 interface Wait {
   readonly overMs: number;

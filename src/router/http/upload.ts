@@ -4,7 +4,7 @@
  * would never see the answer if the connection closed before.
  */
 import { steadyMs } from '../../api/clock.ts';
-import { TimeIsUp, within } from './deadline.ts';
+import { TimeIsUp, within } from '../../group/deadline.ts';
 
 /** A client that sends nothing for this long counts as gone. */
 const sentWithinMs = 60_000;

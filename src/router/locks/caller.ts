@@ -10,9 +10,9 @@ import { defaultRequestTimeoutMs, timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
 import type { Credentials } from '../auth/credentials.ts';
 import type { RouterEnv } from '../env.ts';
-import { askPlan } from '../members/ask-plan.ts';
-import type { Plan } from '../members/plan.ts';
-import { WatchSession } from '../watch/session.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import type { Plan } from '../../group/plan.ts';
+import { WatchSession } from '../../group/watch/session.ts';
 
 export interface Caller {
   readonly env: RouterEnv;

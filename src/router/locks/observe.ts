@@ -8,8 +8,8 @@ import {
   type ResponseHeader,
   ResponseHeaderSchema,
 } from '../../api/gen/rpc_pb.js';
-import { planRange } from '../members/plan.ts';
-import type { WatchSession } from '../watch/session.ts';
+import { planRange } from '../../group/plan.ts';
+import type { WatchSession } from '../../group/watch/session.ts';
 import { askPatiently, type Caller, Unanswered } from './caller.ts';
 import { firstOf, type Prefix } from './keys.ts';
 import { headerOf } from './queue.ts';

@@ -22,9 +22,9 @@ import {
   type TxnResponse,
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { planRange, planRead, planWrite } from '../members/plan.ts';
+import { planRange, planRead, planWrite } from '../../group/plan.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
-import type { WatchSession } from '../watch/session.ts';
+import type { WatchSession } from '../../group/watch/session.ts';
 import { ask, askPatiently, type Caller, Unanswered, WaitOver, waiting } from './caller.ts';
 import { firstOf, keyOf, lastBefore, type Prefix } from './keys.ts';
 

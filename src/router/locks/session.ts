@@ -10,8 +10,8 @@ import {
   LeaseRevokeResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { timerMaxMs } from '../../api/limits.ts';
-import { randomLeaseId } from '../members/lease-id.ts';
-import { planGrant, planWrite } from '../members/plan.ts';
+import { randomLeaseId } from '../../group/lease-id.ts';
+import { planGrant, planWrite } from '../../group/plan.ts';
 import { ask, type Caller } from './caller.ts';
 import { ignoreUnanswered, keepAlive } from './queue.ts';
 

@@ -6,7 +6,7 @@ import type { TenantId } from '../../api/member.ts';
 import { spanCounts } from '../../api/otlp.ts';
 import { rpcLabels } from '../../api/rpcs.ts';
 import { etcdVersions } from '../../api/version.ts';
-import { counters, requestCounts } from '../counters.ts';
+import { counters, requestCounts } from '../../group/counters.ts';
 import { countsOf, durationBounds, type RpcCounts } from '../etcd/rpc-counts.ts';
 import { type Distribution, family, histogram, type Labels, type Sample } from './text.ts';
 

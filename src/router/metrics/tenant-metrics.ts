@@ -4,9 +4,9 @@
  */
 import { steadyMs } from '../../api/clock.ts';
 import type { RouterEnv } from '../env.ts';
-import { startDeadline } from '../http/deadline.ts';
-import { lookAt } from '../tenants/list.ts';
-import { attentionReasons } from '../tenants/record.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { lookAt } from '../admin/list.ts';
+import { attentionReasons } from '../../control/tenants/record.ts';
 import { family, type Sample } from './text.ts';
 
 const keptMs = 300_000;

@@ -4,7 +4,7 @@
  */
 import { getOnly, pageNotFound } from '../etcd/headers.ts';
 import { routes } from '../rest/table.ts';
-import { adminRoutes } from '../tenants/table.ts';
+import { adminRoutes } from '../admin/table.ts';
 import { chapterAt, indexOf } from './book.ts';
 import { describeRoutes, type OpenApi } from './document.ts';
 import { pageOf } from './page.ts';

@@ -1,7 +1,7 @@
 /** Reads of the past: `revision=`, or `at=` with a revision or a time. */
 import { dateMs } from '../../api/clock.ts';
 import { RevisionThenSchema } from '../../api/gen/history_pb.js';
-import { planRead } from '../members/plan.ts';
+import { planRead } from '../../group/plan.ts';
 import { ask, type Call, safeNumber } from './call.ts';
 import { type Moment, moment } from './moment.ts';
 import { type QueryOf, revision } from './params.ts';

@@ -12,12 +12,12 @@ import type { TenantId } from '../../api/member.ts';
 import { parentIn } from '../../api/spans.ts';
 import { type Credentials, credentialsOf } from '../auth/credentials.ts';
 import type { KeepGoing, RouterEnv } from '../env.ts';
-import { type Deadline, startDeadline } from '../http/deadline.ts';
+import { type Deadline, startDeadline } from '../../group/deadline.ts';
 import type { Site } from '../http/path.ts';
-import type { RequestTimer } from '../http/request-timer.ts';
-import { askPlan } from '../members/ask-plan.ts';
-import { nameOf } from '../members/call.ts';
-import type { Plan } from '../members/plan.ts';
+import type { RequestTimer } from '../../group/request-timer.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { nameOf } from '../../group/call.ts';
+import type { Plan } from '../../group/plan.ts';
 import { storeRefusal } from './problems.ts';
 import type { ReadOptions } from './read-options.ts';
 

@@ -1,7 +1,7 @@
 /** POST /v1/compact: drops the history below a revision, which cannot be read from then on. */
 import * as v from 'valibot';
 import { CompactionResponseSchema } from '../../api/gen/rpc_pb.js';
-import { planWrite } from '../members/plan.ts';
+import { planWrite } from '../../group/plan.ts';
 import { ask, type Call, json } from './call.ts';
 
 export const compactBody = v.strictObject({

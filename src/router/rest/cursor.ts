@@ -16,7 +16,7 @@ import { equalBytes } from '../../api/constant-time.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
 import { RangeRequestSchema, RangeResponseSchema } from '../../api/gen/rpc_pb.js';
 import { utf8Text } from '../http/query.ts';
-import { planRange } from '../members/plan.ts';
+import { planRange } from '../../group/plan.ts';
 import { ask, type Call } from './call.ts';
 import { hashOf } from './idempotency.ts';
 import { type Interval, overlap, withPrefix } from './interval.ts';

@@ -10,7 +10,7 @@ import {
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { planRange } from '../members/plan.ts';
+import { planRange } from '../../group/plan.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { askWrite } from './fence.ts';
 import { onceMark } from './idempotency.ts';

@@ -7,7 +7,7 @@
  */
 import { KeyCountsSchema } from '../../api/gen/browse_pb.js';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import { planRead } from '../members/plan.ts';
+import { planRead } from '../../group/plan.ts';
 import { ask, type Call, type Data, safeNumber } from './call.ts';
 import { type Cursor, encodeCursor } from './cursor.ts';
 import {

@@ -14,9 +14,9 @@ import {
   LeaseRevokeResponseSchema,
   LeaseTimeToLiveResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { parseDuration } from '../http/deadline.ts';
-import { leaseIdFrom, randomLeaseId } from '../members/lease-id.ts';
-import { type OnceMark, planGrant, planRead, planWrite } from '../members/plan.ts';
+import { parseDuration } from '../../group/deadline.ts';
+import { leaseIdFrom, randomLeaseId } from '../../group/lease-id.ts';
+import { type OnceMark, planGrant, planRead, planWrite } from '../../group/plan.ts';
 import { ask, type Call, type Data, json, safeNumber } from './call.ts';
 import { onceMark } from './idempotency.ts';
 import { keyText } from './item.ts';

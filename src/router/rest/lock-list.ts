@@ -2,7 +2,7 @@
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { LockPageSchema, type LockPlace } from '../../api/gen/browse_pb.js';
 import { utf8Text } from '../http/query.ts';
-import { planRead } from '../members/plan.ts';
+import { planRead } from '../../group/plan.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { keyText, wholeCharacters } from './item.ts';
 import { nextLink } from './list.ts';

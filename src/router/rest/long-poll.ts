@@ -3,7 +3,7 @@
  * waits for another one. This is for shells and cron jobs, which handle no stream.
  */
 import { steadyMs } from '../../api/clock.ts';
-import { WatchSession } from '../watch/session.ts';
+import { WatchSession } from '../../group/watch/session.ts';
 import type { Call } from './call.ts';
 
 const waitMaxSeconds = 60;

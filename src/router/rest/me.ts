@@ -6,8 +6,8 @@ import { TokenScope } from '../../api/gen/tenant_pb.js';
 import { tenantPattern } from '../../api/member.ts';
 import { isCustomer } from '../auth/credentials.ts';
 import { utf8Text } from '../http/query.ts';
-import { planRead } from '../members/plan.ts';
-import { isProduction } from '../members/production.ts';
+import { planRead } from '../../group/plan.ts';
+import { isProduction } from '../../control/tenants/production.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { compareBytes, isOpen, keyAfter, withPrefix } from './interval.ts';
 

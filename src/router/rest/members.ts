@@ -11,9 +11,9 @@ import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import { RangeResponseSchema } from '../../api/gen/rpc_pb.js';
 import { memberPaths, type RecoverRequest } from '../../api/member.ts';
 import { placeMax } from '../../api/peer-urls.ts';
-import { within } from '../http/deadline.ts';
-import { memberStub } from '../members/post.ts';
-import { platformFault } from '../platform-errors.ts';
+import { within } from '../../group/deadline.ts';
+import { memberStub } from '../../group/post.ts';
+import { platformFault } from '../../group/platform-errors.ts';
 import { ask, type Call, json } from './call.ts';
 import { problem, storeRefusal } from './problems.ts';
 

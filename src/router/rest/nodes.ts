@@ -1,6 +1,6 @@
 /** GET /v1/nodes: whether one of one's own machines may be touched now (docs/own-machines.md). */
 import { nodeList } from '../../api/node-list.ts';
-import { standingOf } from '../nodes/standing.ts';
+import { standingOf } from '../../control/nodes/standing.ts';
 import { type Call, json } from './call.ts';
 import { problem } from './problems.ts';
 

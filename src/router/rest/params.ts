@@ -4,7 +4,7 @@
  */
 import { maxRequestTimeoutMs } from '../../api/limits.ts';
 import { decodeBase64 } from '../etcd/base64.ts';
-import { parseDuration } from '../http/deadline.ts';
+import { parseDuration } from '../../group/deadline.ts';
 import { percentDecode, utf8Text } from '../http/query.ts';
 import { Refusal } from './problems.ts';
 

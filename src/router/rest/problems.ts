@@ -3,7 +3,7 @@
  * and the code that each error of the store becomes. No other file maps errors of /v1.
  */
 import { type EtcdErrorName, etcdErrors } from '../../api/errors.ts';
-import { rateHeaders } from '../members/rate.ts';
+import { rateHeaders } from '../../group/rate.ts';
 
 /** Whether the write of a refused request may have taken effect. */
 type Outcome = 'not-applied' | 'unknown';

@@ -3,8 +3,8 @@
  * answer's headers tell what was done (call.ts). An option may come by query or by header; if both
  * are given, they must agree.
  */
-import type { ReadTerms } from '../members/call.ts';
-import { type Via, vias } from '../members/nearest.ts';
+import type { ReadTerms } from '../../group/call.ts';
+import { type Via, vias } from '../../group/nearest.ts';
 import { choice, duration, type QueryOf, revision } from './params.ts';
 import { Refusal } from './problems.ts';
 

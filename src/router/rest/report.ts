@@ -6,7 +6,7 @@
  * member's applied index, so members of a busy group seem to lag.
  */
 import type { MemberStatus } from '../../api/member.ts';
-import { type GroupStatus, groupStatus, type Unreachable } from '../members/status.ts';
+import { type GroupStatus, groupStatus, type Unreachable } from '../../group/status.ts';
 import { type Call, checkCaller, json } from './call.ts';
 import { Refusal } from './problems.ts';
 

@@ -7,7 +7,7 @@
  */
 import * as v from 'valibot';
 import { type Reverted, RevertedSchema } from '../../api/gen/history_pb.js';
-import { planRead, planWrite } from '../members/plan.ts';
+import { planRead, planWrite } from '../../group/plan.ts';
 import { revisionToTake } from './at.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { keyText } from './item.ts';

@@ -8,7 +8,7 @@ import { withClient } from '../auth/client-address.ts';
 import { isCustomer } from '../auth/credentials.ts';
 import type { RequestLife, RouterEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';
-import { RegistryFault } from '../members/registry.ts';
+import { RegistryFault } from '../../control/registry.ts';
 import { parseBody, readText } from './body.ts';
 import { type Call, startCall } from './call.ts';
 import { type Finder, finderOf } from './find.ts';

@@ -7,7 +7,7 @@
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
 import { operator } from '../auth/credentials.ts';
-import { openSealed } from '../members/token-keys.ts';
+import { openSealed } from '../auth/token-keys.ts';
 import { type Call, json } from './call.ts';
 import { isRefusal, Refusal } from './problems.ts';
 import { issueToken, revoke, shown } from './tokens.ts';

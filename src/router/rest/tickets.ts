@@ -19,10 +19,10 @@ import { asIdentity, type Credentials, operator, vouchFor } from '../auth/creden
 import { seal } from '../auth/token-text.ts';
 import type { RouterEnv } from '../env.ts';
 import { decodeBase64 } from '../etcd/base64.ts';
-import { startDeadline } from '../http/deadline.ts';
-import { askPlan } from '../members/ask-plan.ts';
-import { planWrite } from '../members/plan.ts';
-import { type Claims, keyAgeMsMax, signingKey } from '../members/token-keys.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { planWrite } from '../../group/plan.ts';
+import { type Claims, keyAgeMsMax, signingKey } from '../auth/token-keys.ts';
 import { type Call, checkCaller, json } from './call.ts';
 import { hashOf } from './idempotency.ts';
 import { problem, storeRefusal } from './problems.ts';

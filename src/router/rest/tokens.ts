@@ -14,9 +14,9 @@ import {
   TokenScope,
 } from '../../api/gen/tenant_pb.js';
 import { hashOfToken, seal } from '../auth/token-text.ts';
-import { parseDuration } from '../http/deadline.ts';
-import { planTenantChange, planTenantQuery } from '../members/plan.ts';
-import { signingKey } from '../members/token-keys.ts';
+import { parseDuration } from '../../group/deadline.ts';
+import { planTenantChange, planTenantQuery } from '../../group/plan.ts';
+import { signingKey } from '../auth/token-keys.ts';
 import { ask, type Call, json } from './call.ts';
 import { Refusal } from './problems.ts';
 

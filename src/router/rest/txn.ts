@@ -11,7 +11,7 @@ import {
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { decodeBase64 } from '../etcd/base64.ts';
-import { type OnceMark, planTxn } from '../members/plan.ts';
+import { type OnceMark, planTxn } from '../../group/plan.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { askWrite } from './fence.ts';

@@ -19,8 +19,8 @@ import {
 import { maxRequestBytes } from '../../api/limits.ts';
 import { type CountedAnswer, readCountedAnswer } from '../../api/usual-messages.ts';
 import { readBody } from '../http/body.ts';
-import { RequestTimer } from '../http/request-timer.ts';
-import { type OnceMark, planCountedPut, planRange } from '../members/plan.ts';
+import { RequestTimer } from '../../group/request-timer.ts';
+import { type OnceMark, planCountedPut, planRange } from '../../group/plan.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
 import { ask, askAndRead, type Call, type Data, json } from './call.ts';
 import { askWrite } from './fence.ts';

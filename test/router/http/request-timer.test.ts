@@ -1,7 +1,7 @@
 /** One timer serves all that a request waits for, one thing after another. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { TimeIsUp } from '../../../src/router/http/deadline.ts';
-import { RequestTimer } from '../../../src/router/http/request-timer.ts';
+import { TimeIsUp } from '../../../src/group/deadline.ts';
+import { RequestTimer } from '../../../src/group/request-timer.ts';
 
 /** Later for each test: the router's clock does not go back. */
 let now = Date.now();

@@ -2,8 +2,8 @@
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../../src/api/clock.ts';
-import { Batches } from '../../../src/router/members/batches.ts';
-import type { Address } from '../../../src/router/members/post.ts';
+import { Batches } from '../../../src/group/batches.ts';
+import type { Address } from '../../../src/group/post.ts';
 
 /** Later for each test: the router's clock does not go back. */
 let now = Date.now();

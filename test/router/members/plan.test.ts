@@ -13,7 +13,7 @@ import {
   systemTenant,
   tenantPattern,
 } from '../../../src/api/member.ts';
-import { planTenantChange, planTenantQuery } from '../../../src/router/members/plan.ts';
+import { planTenantChange, planTenantQuery } from '../../../src/group/plan.ts';
 
 test('what changes the state of a tenant is sent once, as a write', () => {
   const writes = [

@@ -4,10 +4,10 @@ import { steadyMs } from '../../../src/api/clock.ts';
 import type { MemberStatus, TenantId } from '../../../src/api/member.ts';
 import { adoptList, type NodeList } from '../../../src/api/node-list.ts';
 import { groupSize, type RouterEnv } from '../../../src/router/env.ts';
-import { startDeadline } from '../../../src/router/http/deadline.ts';
-import { loneTenants } from '../../../src/router/nodes/sizes.ts';
-import { wanted } from '../../../src/router/nodes/spread.ts';
-import { reportUsage } from '../../../src/router/tenants/usage.ts';
+import { startDeadline } from '../../../src/group/deadline.ts';
+import { loneTenants } from '../../../src/control/nodes/sizes.ts';
+import { wanted } from '../../../src/control/nodes/spread.ts';
+import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { asker, deployment } from '../tenants/support.ts';
 

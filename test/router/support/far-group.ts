@@ -5,7 +5,7 @@
  */
 import { type MemberReply, Redirect_Reason as Reason } from '../../../src/api/gen/member_pb.js';
 import { foundingPlaces } from '../../../src/api/limits.ts';
-import type { AskKind } from '../../../src/router/members/call.ts';
+import type { AskKind } from '../../../src/group/call.ts';
 import type { Belief } from '../../support/isolate.ts';
 import { Random } from '../../support/random.ts';
 import { failure, hang, lost, passing, redirect, reply, type Sent } from './members.ts';

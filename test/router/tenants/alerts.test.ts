@@ -2,8 +2,8 @@
 import { createHmac } from 'node:crypto';
 import { beforeEach, expect, test, vi } from 'vitest';
 import type { TenantUsage } from '../../../src/api/usage.ts';
-import { finishTenants } from '../../../src/router/tenants/repair.ts';
-import { reportUsage } from '../../../src/router/tenants/usage.ts';
+import { finishTenants } from '../../../src/control/jobs.ts';
+import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { type CountedDay, dayMs } from '../../../src/api/usage.ts';
 import { createRouter } from '../../../src/router/app.ts';
-import { finishTenants } from '../../../src/router/tenants/repair.ts';
-import { reportUse } from '../../../src/router/tenants/used.ts';
+import { finishTenants } from '../../../src/control/jobs.ts';
+import { reportUse } from '../../../src/control/usage/daily.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { storeLeader } from '../support/store.ts';
 import { asker, type Deployment, deployment } from './support.ts';

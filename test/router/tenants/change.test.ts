@@ -1,7 +1,7 @@
 /** PATCH /admin/tenants/{name}: the registry holds what is wanted, and the group enforces it. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { TenantSettings_State as State } from '../../../src/api/gen/tenant_pb.js';
-import { finishTenants } from '../../../src/router/tenants/repair.ts';
+import { finishTenants } from '../../../src/control/jobs.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { failure } from '../support/members.ts';
 import { asker, crashingAfter, type Deployment, deployment } from './support.ts';

@@ -2,7 +2,7 @@
 import { beforeEach, expect, test, vi } from 'vitest';
 import type { TenantUsage } from '../../../src/api/usage.ts';
 import { createRouter } from '../../../src/router/app.ts';
-import { reportUsage } from '../../../src/router/tenants/usage.ts';
+import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { readMetrics, sampleValue } from '../../support/prometheus.ts';
 import { asker, type Deployment, deployment } from './support.ts';

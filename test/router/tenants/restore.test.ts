@@ -10,7 +10,7 @@ import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
 import { SnapshotWriter } from '../../../src/backup/format.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
-import { finishTenants } from '../../../src/router/tenants/repair.ts';
+import { finishTenants } from '../../../src/control/jobs.ts';
 import { set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { failure } from '../support/members.ts';

@@ -1,7 +1,7 @@
 /** Records show what each tenant's leader last reported, and follow a change of members. */
 import { beforeEach, expect, test } from 'vitest';
 import type { TenantUsage } from '../../../src/api/usage.ts';
-import { reportUsage } from '../../../src/router/tenants/usage.ts';
+import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 

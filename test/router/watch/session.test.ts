@@ -1,9 +1,9 @@
-/** The watches of one client in the Worker (src/router/watch/session.ts). */
+/** The watches of one client in the Worker (src/group/watch/session.ts). */
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { defaultTenant } from '../../../src/api/member.ts';
 import { nobody } from '../../../src/router/auth/credentials.ts';
-import { WatchSession } from '../../../src/router/watch/session.ts';
+import { WatchSession } from '../../../src/group/watch/session.ts';
 import type { WatchMessage } from '../../../src/watch/message.ts';
 import type { SessionOptions } from '../../../src/watch/session.ts';
 import { bytes, compact, del, Machine, set, text } from '../../kv/support.ts';

@@ -13,7 +13,7 @@ import { defaultTenant } from '../../../src/api/member.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { nobody } from '../../../src/router/auth/credentials.ts';
 import { notifyEveryMs, notifyHeader } from '../../../src/router/etcd/watch-interval.ts';
-import { WatchSession } from '../../../src/router/watch/session.ts';
+import { WatchSession } from '../../../src/group/watch/session.ts';
 import { EtcdWatchStream } from '../../../src/watch/etcd-stream.ts';
 import { bytes, del, set } from '../../kv/support.ts';
 import { Group } from './group.ts';

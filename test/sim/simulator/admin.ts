@@ -3,7 +3,7 @@
 import { memberId, placeOf } from '../../../src/node-do/ids.ts';
 import { allMembers, type Configuration } from '../../../src/raft/configuration.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
-import type { MemberOp } from '../../../src/router/members/call.ts';
+import type { MemberOp } from '../../../src/group/call.ts';
 import { Client, type Outcome } from './clients.ts';
 import { add, callOf, idIn, remove } from './member-calls.ts';
 import { type Admin as AdminDecision, type ChangeKind, placesMax } from './plan.ts';

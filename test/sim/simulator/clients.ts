@@ -1,5 +1,5 @@
 /**
- * A simulated client behind a router of its own: the real one (src/router/members/ask.ts) over the
+ * A simulated client behind a router of its own: the real one (src/group/ask.ts) over the
  * simulated network. It does one thing at a time, and everything it asks and hears is recorded.
  *
  * Reads at a follower, a learner or without a quorum go straight to a member.
@@ -23,10 +23,10 @@ import {
 } from '../../../src/cli/linearizability/history.ts';
 import { type Credentials, nobody } from '../../../src/router/auth/credentials.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
-import { startDeadline } from '../../../src/router/http/deadline.ts';
-import type { Answer } from '../../../src/router/members/answer.ts';
-import { askGroup } from '../../../src/router/members/ask.ts';
-import type { AskKind, MemberOp } from '../../../src/router/members/call.ts';
+import { startDeadline } from '../../../src/group/deadline.ts';
+import type { Answer } from '../../../src/group/answer.ts';
+import { askGroup } from '../../../src/group/ask.ts';
+import type { AskKind, MemberOp } from '../../../src/group/call.ts';
 import { remember } from '../../support/isolate.ts';
 import { sentTo } from '../../support/message.ts';
 import { Random } from '../../support/random.ts';

@@ -20,7 +20,7 @@ import type { LeaseGrantRequest } from '../../../src/api/gen/rpc_pb.js';
 import { decodeBatch } from '../../../src/kv/batch.ts';
 import { skewAllowanceMs } from '../../../src/node-do/leases/clock.ts';
 import type { Entry } from '../../../src/raft/types.ts';
-import type { MemberOp } from '../../../src/router/members/call.ts';
+import type { MemberOp } from '../../../src/group/call.ts';
 import type { Client } from './clients.ts';
 import { LeaseKeys } from './lease-keys.ts';
 import type { LeaseOp } from './plan.ts';

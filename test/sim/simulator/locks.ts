@@ -23,7 +23,7 @@ import {
   TxnResponseSchema,
 } from '../../../src/api/gen/rpc_pb.js';
 import { type Pending, put, remove } from '../../../src/cli/linearizability/history.ts';
-import { startDeadline } from '../../../src/router/http/deadline.ts';
+import { startDeadline } from '../../../src/group/deadline.ts';
 import { Unanswered, WaitOver } from '../../../src/router/locks/caller.ts';
 import { keyOf, prefixOf } from '../../../src/router/locks/keys.ts';
 import { acquire, acquireFree, leave, type Place } from '../../../src/router/locks/queue.ts';

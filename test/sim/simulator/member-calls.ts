@@ -5,7 +5,7 @@ import { type Cluster, ClusterSchema } from '../../../src/api/gen/member_pb.js';
 import { urlOfPlace } from '../../../src/api/peer-urls.ts';
 import { incarnationOf, numericId, placeOf } from '../../../src/node-do/ids.ts';
 import { allMembers, type Configuration } from '../../../src/raft/configuration.ts';
-import type { MemberOp } from '../../../src/router/members/call.ts';
+import type { MemberOp } from '../../../src/group/call.ts';
 import type { Wanted } from './admin.ts';
 import type { ChangeKind } from './plan.ts';
 

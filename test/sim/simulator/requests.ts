@@ -28,7 +28,7 @@ import {
   type Success,
   type Version,
 } from '../../../src/cli/linearizability/history.ts';
-import type { MemberOp } from '../../../src/router/members/call.ts';
+import type { MemberOp } from '../../../src/group/call.ts';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();

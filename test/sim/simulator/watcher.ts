@@ -3,7 +3,7 @@
  * happens to the members that serve it, it is told the history, whole and in order, each change once.
  */
 import { Event_EventType as EventType } from '../../../src/api/gen/mvcc_pb.js';
-import { WatchSession } from '../../../src/router/watch/session.ts';
+import { WatchSession } from '../../../src/group/watch/session.ts';
 import type { WatchMessage } from '../../../src/watch/message.ts';
 import type { Change } from '../../support/changes.ts';
 import { Random } from '../../support/random.ts';

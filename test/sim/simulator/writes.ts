@@ -6,7 +6,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { CommandSchema } from '../../../src/api/gen/command_pb.js';
 import type { Call } from '../../../src/cli/linearizability/history.ts';
-import { planWrite } from '../../../src/router/members/plan.ts';
+import { planWrite } from '../../../src/group/plan.ts';
 import type { Change } from '../../support/changes.ts';
 import { Random } from '../../support/random.ts';
 import type { LogJudge } from './replay.ts';

@@ -1,0 +1,98 @@
+/**
+ * Tells the operator's webhook (ALERT_URL) when a tenant begins to need somebody, and when that is
+ * over. The registry keeps a step for each message until the webhook has taken it, so a message may
+ * come twice. Headers and signature are those of Standard Webhooks, for which most languages have a
+ * library.
+ */
+import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
+import { dateMs } from '../api/clock.ts';
+import type { RouterEnv } from '../router/env.ts';
+import { type Asker, commit, dueKey, type Row, tenantKey } from './registry.ts';
+import type { attentionTo } from './tenants/attention.ts';
+import type { Kept, Tenant } from './tenants/record.ts';
+import { readRecord } from './tenants/records.ts';
+
+const takenWithinMs = 10_000;
+const pauseMinMs = 60_000;
+const pauseMaxMs = 3_600_000;
+
+type Reasons = ReturnType<typeof attentionTo>;
+
+/** What the step of a message says. */
+interface Step {
+  readonly name: string;
+  /** The same in each attempt. */
+  readonly message: string;
+  readonly pauseMs: number;
+}
+
+/** No tenant's id has a slash. */
+const stepKey = (atMs: number, id: string) => dueKey(atMs, `alert/${id}`);
+export const isAlert = ({ key }: Row) => key.split('/')[2] === 'alert';
+
+/** The steps to write with a change from some reasons to others. */
+export function alertsOf(
+  { ALERT_URL: url }: RouterEnv,
+  { tenant: { id, name } }: Kept,
+  before: Reasons,
+  after: Reasons,
+): [key: string, text: string][] {
+  if (!url || before.join() === after.join()) return [];
+  const step: Step = { name, message: `msg_${crypto.randomUUID()}`, pauseMs: 0 };
+  return [[stepKey(dateMs(), id), JSON.stringify(step)]];
+}
+
+/** `shown`: the record as the operator's API shows it. */
+export async function tell(
+  asker: Asker,
+  { key, text, modRevision }: Row,
+  shown: (kept: Kept) => Promise<Tenant>,
+): Promise<void> {
+  const step = JSON.parse(text) as Step;
+  const kept = await readRecord(asker, tenantKey(step.name));
+  const id = key.slice(key.lastIndexOf('/') + 1);
+  const isTaken =
+    kept?.tenant.id !== id || (await isTakenBy(asker.env, step.message, await shown(kept)));
+  const pauseMs = Math.min(pauseMaxMs, Math.max(pauseMinMs, 2 * step.pauseMs));
+  const next = [stepKey(dateMs() + pauseMs, id), JSON.stringify({ ...step, pauseMs })] as const;
+  await commit(asker, { unchanged: [[key, modRevision]], put: isTaken ? [] : [next], drop: [key] });
+}
+
+async function isTakenBy(env: RouterEnv, message: string, tenant: Tenant): Promise<boolean> {
+  const { ALERT_URL: url, ALERT_SECRET: secret, ALERTS: network = globalThis } = env;
+  // The operator wants no alerts any more.
+  if (!url) return true;
+  const time = new Date(dateMs());
+  const seconds = String(Math.floor(time.getTime() / 1_000));
+  const data = { attention: [], ...tenant };
+  const body = JSON.stringify({ type: 'tenant.attention', timestamp: time.toISOString(), data });
+  const headers = new Headers({
+    'content-type': 'application/json',
+    'webhook-id': message,
+    'webhook-timestamp': seconds,
+  });
+  try {
+    if (secret)
+      headers.set('webhook-signature', await signatureOf(`${message}.${seconds}.${body}`, secret));
+    const signal = AbortSignal.timeout(takenWithinMs);
+    const init = { method: 'POST', headers, body, signal, redirect: 'manual' } as const;
+    const answer = await network.fetch(url, init);
+    await answer.body?.cancel();
+    if (answer.ok) return true;
+    console.error(`ALERT_URL answered with status ${answer.status}`);
+  } catch (error) {
+    console.error(`ALERT_URL: ${error}`);
+  }
+  return false;
+}
+
+/** `secret`: base64, behind `whsec_`. */
+async function signatureOf(text: string, secret: string): Promise<string> {
+  const bytes = base64Decode(secret.trim().replace(/^whsec_/, ''));
+  const algorithm = { name: 'HMAC', hash: 'SHA-256' };
+  const key = await crypto.subtle.importKey('raw', bytes as BufferSource, algorithm, false, [
+    'sign',
+  ]);
+  const signature = await crypto.subtle.sign('HMAC', key, new TextEncoder().encode(text));
+  return `v1,${base64Encode(new Uint8Array(signature))}`;
+}

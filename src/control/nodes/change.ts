@@ -1,0 +1,163 @@
+/**
+ * Changes of the list of nodes (api/node-list.ts). The registry of tenants has the newest list, so two
+ * changes cannot be made at once. Most nodes have to have a list before the next one is made: then no
+ * two lists, however old one is, let two groups of nodes found tenants without each other.
+ */
+import { dateMs, steadyMs } from '../../api/clock.ts';
+import {
+  adoptList,
+  hasChanged,
+  joined,
+  type ListedNode,
+  type NodeList,
+  nodeList,
+} from '../../api/node-list.ts';
+import { greetAll } from '../../api/nodes.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { refused } from '../../group/answer.ts';
+import { type Asker, commit, dueKey, RegistryFault, readRow } from '../registry.ts';
+
+const nodesKey = 'nodes';
+/** In place of a tenant's id, which has no such character: members are to be spread (spread.ts). */
+export const spreadId = '*nodes';
+const roundsMax = 4;
+/** A node that has joined needs a moment until it serves. */
+const spreadAfterMs = 1_000;
+const workMs = 10_000;
+
+/** The newest list. Throws RegistryFault, as the next two. */
+export async function newestNodes(asker: Asker): Promise<NodeList> {
+  return (await readNodes(asker)).list;
+}
+
+async function readNodes(asker: Asker) {
+  const { env } = asker;
+  const row = await readRow(asker, nodesKey);
+  if (row !== null) adoptList(env, JSON.parse(row.text) as NodeList);
+  return { list: nodeList(env) as NodeList, modRevision: row?.modRevision ?? 0n };
+}
+
+/** Unless the nodes are ready for a change. */
+export async function refuseUnready(asker: Asker): Promise<void> {
+  await readNodes(asker);
+  const { areMost, areAllNew } = await greetAll(asker.env);
+  if (!areMost) throw new RegistryFault(refused('Unhealthy', false, 'most nodes are silent'));
+  if (!areAllNew)
+    throw new RegistryFault(refused('NotCapable', false, 'some nodes run an older version'));
+}
+
+export async function changeNodes(
+  asker: Asker,
+  change: (list: NodeList) => Omit<NodeList, 'version'>,
+): Promise<NodeList> {
+  const { env } = asker;
+  for (let round = 0; round < roundsMax; round += 1) {
+    await refuseUnready(asker);
+    const { list, modRevision } = await readNodes(asker);
+    const next = { ...change(list), version: list.version + 1 };
+    const committed = await commit(asker, {
+      unchanged: [[nodesKey, modRevision]],
+      put: [
+        [nodesKey, JSON.stringify(next)],
+        [dueKey(dateMs() + spreadAfterMs, spreadId), ''],
+      ],
+      drop: [],
+    });
+    if (committed === null) continue;
+    adoptList(env, next);
+    await greetAll(env);
+    return next;
+  }
+  throw new RegistryFault(refused('TooManyRequests', false, 'others change the nodes, too'));
+}
+
+/** A node that may join now. What another node had at this URL is gone. */
+export function expecting(url: string): (list: NodeList) => Omit<NodeList, 'version'> {
+  return (list) => {
+    const former = list.nodes.find((node) => node.url === url);
+    const { nodes, next, ring } = former ? without(former.number)(list) : list;
+    return { next: next + 1, ring, nodes: [...nodes, { number: next, name: '', url }] };
+  };
+}
+
+/** The expected node takes part, and gets the founding places that no node has. */
+export function joining(
+  { number, url }: ListedNode,
+  name: string,
+): (list: NodeList) => Omit<NodeList, 'version'> {
+  return ({ next, nodes, ring, version }) => ({
+    next,
+    nodes: nodes.map((node) => (node.number === number ? { number, name, url } : node)),
+    ring: ring.map((slot) => (slot.node === 0 ? { node: number, since: version + 1 } : slot)),
+  });
+}
+
+/**
+ * Founding places go to a node that has none of them. If there is none, they wait for the next node that
+ * is added: at a node that has some already, one failure would cost a new tenant two members.
+ */
+export function without(number: number): (list: NodeList) => Omit<NodeList, 'version'> {
+  return ({ next, nodes, ring, version }) => {
+    const left = nodes.filter((node) => node.number !== number);
+    const heir = left.find(
+      (node) => node.name !== '' && !ring.some((slot) => slot.node === node.number),
+    );
+    const since = version + 1;
+    return {
+      next,
+      nodes: left,
+      ring: ring.map((slot) => (slot.node === number ? { node: heir?.number ?? 0, since } : slot)),
+    };
+  };
+}
+
+/** Tenants that become known within this time are looked at together. */
+const periodMs = 10_000;
+let askedFor = 0;
+
+/**
+ * This node has got to know a tenant. Nobody may have known it when the nodes changed, or it was born just
+ * now, with several members at one node.
+ */
+export async function askToSpread(env: RouterEnv): Promise<void> {
+  const now = dateMs();
+  const at = Math.ceil((now + spreadAfterMs) / periodMs) * periodMs;
+  if (!hasChanged(env) || at === askedFor) return;
+  askedFor = at;
+  try {
+    const put = [[dueKey(at, spreadId), '']] as const;
+    await commit(
+      { env, deadline: startDeadline(workMs, steadyMs()) },
+      { unchanged: [], put, drop: [] },
+    );
+  } catch (error) {
+    if (!(error instanceof RegistryFault)) throw error;
+    askedFor = 0;
+  }
+}
+
+let isKept = false;
+
+/**
+ * The registry has to exist before a node is lost, because a tenant is born only while all founding places
+ * answer. Called at each life of a member; writes once in the life of a cluster. The nodes may have taken over
+ * tenants of a single process, which have to grow.
+ */
+export async function keepNodes(env: RouterEnv): Promise<void> {
+  const list = nodeList(env);
+  if (isKept || list === null || joined(list).length < 2) return;
+  isKept = true;
+  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
+  try {
+    if ((await readRow(asker, nodesKey)) !== null) return;
+    const put = [
+      [nodesKey, JSON.stringify(list)],
+      [dueKey(dateMs() + spreadAfterMs, spreadId), ''],
+    ] as const;
+    await commit(asker, { unchanged: [[nodesKey, 0n]], put, drop: [] });
+  } catch (error) {
+    if (!(error instanceof RegistryFault)) throw error;
+    isKept = false;
+  }
+}

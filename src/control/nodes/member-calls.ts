@@ -1,0 +1,96 @@
+/**
+ * `etcdctl member add` and `member remove` in a cluster of nodes. For the default tenant they concern whole
+ * nodes, as in etcd: the group's member comes first, with etcd's checks and errors, and the list of nodes
+ * follows. All other tenants follow that (spread.ts). A URL that names a place is about one member only.
+ */
+import { steadyMs } from '../../api/clock.ts';
+import type { Member } from '../../api/gen/cluster_pb.js';
+import type { Cluster } from '../../api/gen/member_pb.js';
+import { defaultTenant } from '../../api/member.ts';
+import { type ListedNode, type NodeList, nodeList, nodeOf } from '../../api/node-list.ts';
+import { parsePeerUrls, placeOfName } from '../../api/peer-urls.ts';
+import { type Deadline, remainingMs, startDeadline } from '../../group/deadline.ts';
+import { type Answer, type Ask, refused } from '../../group/answer.ts';
+import { askGroup } from '../../group/ask.ts';
+import { RegistryFault } from '../registry.ts';
+import { memberStatus } from '../../group/status.ts';
+import { changeNodes, expecting, refuseUnready, without } from './change.ts';
+import { needOf } from './needed.ts';
+import { listedMembers } from './tenants.ts';
+
+type Change = Parameters<typeof changeNodes>[1];
+
+/** `ask`: the request as the group gets it. */
+export function askMembers(ask: Ask, request: Cluster['request']): Promise<Answer> {
+  if (nodeList(ask.env) === null || ask.tenant !== defaultTenant) return askGroup(ask);
+  if (request.case === 'add') return addNode(ask, request.value.peerURLs);
+  return request.case === 'remove' ? removeNode(ask, request.value.ID) : askGroup(ask);
+}
+
+async function addNode(ask: Ask, urls: readonly string[]): Promise<Answer> {
+  const named = parsePeerUrls(urls);
+  const url = URL.parse(named?.urls[0] ?? '')?.origin ?? '';
+  if (!named || named.place !== null || url === '') return askGroup(ask);
+  const { nodes } = nodeList(ask.env) as NodeList;
+  if (nodes.some((node) => new URL(node.url).protocol !== new URL(url).protocol))
+    return refused('MemberBadURLs', false, 'nodes talk either all in http, or all in https');
+  const taken = nodes.find((node) => node.url === url);
+  const members = await listedMembers(ask);
+  if (taken && members?.some((member) => nodeOfMember(ask, member) === taken))
+    return refused('PeerURLExist', false, '');
+  // What keeps the nodes from a change is to be known before the group has the member.
+  const obstacle = await faultOf(refuseUnready({ env: ask.env, deadline: ask.deadline }));
+  if (obstacle) return obstacle;
+  const answer = await askGroup(ask);
+  return answer.ok ? ((await changed(ask, expecting(url))) ?? answer) : answer;
+}
+
+async function removeNode(ask: Ask, id: bigint): Promise<Answer> {
+  const { env, tenant } = ask;
+  const members = (await listedMembers(ask)) ?? [];
+  const member = members.find(({ ID }) => ID === id);
+  const node = member && nodeOfMember(ask, member);
+  if (!member || !node) return askGroup(ask);
+  if (members.some((one) => one !== member && nodeOfMember(ask, one) === node))
+    return askGroup(ask);
+  if (member.name !== '') {
+    // The node has come back without its data. It gets the member again.
+    const status = await memberStatus(env, tenant, placeOfName(member.name), {});
+    if ('born' in status && !status.born) return askGroup(ask);
+    // A silent node may be lost for good. Without it, nothing gets worse.
+    const need = 'born' in status ? await needOf(env, node.number, halfOf(ask.deadline)) : null;
+    if (need !== null) return refused('Unhealthy', false, need);
+  }
+  const answer = await askGroup(ask);
+  if (answer.ok) return (await changed(ask, without(node.number))) ?? answer;
+  // All founding places were at that node, and they have to know of the change.
+  if (answer.error !== 'MemberUnreachable') return answer;
+  return (await changed(ask, without(node.number))) ?? askGroup(ask);
+}
+
+/** The removal itself needs time, too: half done, it leaves a node without its member. */
+function halfOf(deadline: Deadline): Deadline {
+  return startDeadline(remainingMs(deadline) / 2, steadyMs());
+}
+
+/** Null: the nodes are as they should be. */
+function changed({ env, deadline }: Ask, change: Change): Promise<Answer | null> {
+  return faultOf(changeNodes({ env, deadline }, change));
+}
+
+async function faultOf(work: Promise<unknown>): Promise<Answer | null> {
+  try {
+    await work;
+    return null;
+  } catch (error) {
+    if (error instanceof RegistryFault) return error.refused;
+    throw error;
+  }
+}
+
+function nodeOfMember({ env, tenant }: Ask, { name, peerURLs }: Member): ListedNode | undefined {
+  const number = name === '' ? null : nodeOf(env, tenant, placeOfName(name));
+  return nodeList(env)?.nodes.find((node) =>
+    name === '' ? peerURLs.includes(node.url) : node.number === number,
+  );
+}

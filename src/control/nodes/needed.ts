@@ -1,0 +1,42 @@
+/**
+ * Tenants that would lose their quorum with a node. `member remove` looks after the default tenant alone,
+ * as in etcd, while the others may have members at nodes that are silent, or have left just now.
+ */
+import type { TenantId } from '../../api/member.ts';
+import { nodeOf } from '../../api/node-list.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import { type Deadline, isOver } from '../../group/deadline.ts';
+import { groupStatus } from '../../group/status.ts';
+import { tenantsOf } from './spread.ts';
+import { forEachOf, isBorn, newestOf } from './tenants.ts';
+
+/** At the same time. */
+const tenantsMax = 32;
+
+/** Why the node cannot be removed yet; null: every tenant goes on without it. */
+export async function needOf(
+  env: RouterEnv,
+  node: number,
+  deadline: Deadline,
+): Promise<string | null> {
+  const tenants = await tenantsOf(env);
+  if (tenants === null) return 'no node says which tenants it has';
+  let need: string | null = null;
+  await forEachOf(tenants, tenantsMax, async (tenant) => {
+    if (need !== null) return;
+    if (isOver(deadline)) need = 'there was no time to ask all tenants';
+    else if (!(await goesOn(env, tenant, node)))
+      need = `the tenant ${tenant} would lose its quorum`;
+  });
+  return need;
+}
+
+async function goesOn(env: RouterEnv, tenant: TenantId, node: number): Promise<boolean> {
+  const status = await groupStatus(env, tenant);
+  const newest = newestOf(status);
+  if (!newest) return true;
+  const left = status.members
+    .filter(isBorn)
+    .filter(({ place }) => newest.voters.includes(place) && nodeOf(env, tenant, place) !== node);
+  return 2 * left.length > newest.voters.length;
+}

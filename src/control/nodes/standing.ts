@@ -1,0 +1,173 @@
+/**
+ * Whether the cluster can lose a node. A node that has joined answers at once, but each tenant copies its data
+ * there before its new member votes. Until then, one more lost disk may end a tenant for good.
+ */
+import { steadyMs } from '../../api/clock.ts';
+import { defaultTenant, type TenantId } from '../../api/member.ts';
+import {
+  hasChanged,
+  joined,
+  type ListedNode,
+  type NodeList,
+  nodeList,
+  nodeOf,
+} from '../../api/node-list.ts';
+import { greetAll } from '../../api/nodes.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import { isOver, startDeadline } from '../../group/deadline.ts';
+import { type GroupStatus, groupStatus } from '../../group/status.ts';
+import { loneTenants } from './sizes.ts';
+import { tenantsOf, wanted } from './spread.ts';
+import { forEachOf, isBorn, isSame, listedMembers, newestOf } from './tenants.ts';
+
+/**
+ * `ready`: it has all the votes that it should have. `joining`: some tenants have no vote there yet. `silent`:
+ * it does not answer. `expected`: it was added, and has not been started yet.
+ */
+type NodeState = 'ready' | 'joining' | 'silent' | 'expected';
+
+interface Standing {
+  /** Why no node may be lost now; null: any one of them may. */
+  readonly risk: string | null;
+  readonly nodes: readonly {
+    readonly name: string;
+    readonly url: string;
+    readonly state: NodeState;
+  }[];
+}
+
+/** At the same time. */
+const tenantsMax = 32;
+const standingMs = 60_000;
+const joiningMs = 2_000;
+const namesMax = 3;
+/** With fewer nodes, one that is lost takes the majority with it. */
+const nodesMin = 3;
+/** A group without a leader would look for one until then. */
+const listingMs = 2_000;
+
+/** Asks all members of all tenants. */
+export async function standingOf(env: RouterEnv): Promise<Standing> {
+  const deadline = startDeadline(standingMs, steadyMs());
+  const { silent, areMost } = await greetAll(env);
+  const tenants = await tenantsOf(env);
+  const lone = (await loneTenants({ env, deadline })) ?? new Set();
+  const joining = new Set<number>();
+  const fragile: string[] = [];
+  let isWhole = tenants !== null;
+  await forEachOf(tenants ?? [], tenantsMax, async (tenant) => {
+    if (isOver(deadline)) {
+      isWhole = false;
+      return;
+    }
+    const status = await groupStatus(env, tenant);
+    const awaited = await awaitedVotes(env, tenant, status, lone);
+    for (const node of awaited ?? []) joining.add(node);
+    if (awaited === null || !survivesAnyNode(env, tenant, status)) fragile.push(tenant);
+  });
+  const stateOf = ({ number, name }: ListedNode): NodeState => {
+    if (name === '') return 'expected';
+    if (silent.includes(number)) return 'silent';
+    return joining.has(number) ? 'joining' : 'ready';
+  };
+  const nodes = (nodeList(env) as NodeList).nodes.map((node) => {
+    return { name: node.name, url: node.url, state: stateOf(node) };
+  });
+  const inState = (state: NodeState) =>
+    nodes.filter((node) => node.state === state).map(({ name, url }) => name || url);
+  const risks: readonly (readonly [string, readonly string[]])[] = [
+    [`${areMost ? '' : 'there is no majority, and '}no answer from`, inState('silent')],
+    ['nobody has started the new node at', inState('expected')],
+    ['some tenants have no vote yet at', inState('joining')],
+    [
+      'a cluster can lose a node once it has three; so far it has',
+      nodes.length < nodesMin ? inState('ready') : [],
+    ],
+    ['a majority would be lost with one node, for the tenant', fragile.sort()],
+    ['there was no time to ask', isWhole ? [] : ['all tenants']],
+  ];
+  const [what, names = []] = risks.find(([, found]) => found.length > 0) ?? [];
+  const more = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';
+  return { risk: what ? `${what} ${names.slice(0, namesMax).join(', ')}${more}` : null, nodes };
+}
+
+/** The nodes at which the tenant is to get a vote. Null: nobody can say. */
+async function awaitedVotes(
+  env: RouterEnv,
+  tenant: TenantId,
+  status: GroupStatus,
+  lone: ReadonlySet<TenantId>,
+): Promise<number[] | null> {
+  const newest = newestOf(status);
+  if (!newest) return status.members.some((member) => 'error' in member) ? null : [];
+  const votes = (place: number) => {
+    const said = status.members.find((member) => member.place === place);
+    // A member that has not heard of its vote yet does not vote.
+    const knows = !said || !('born' in said) || said.voters.includes(place);
+    return newest.voters.includes(place) && knows;
+  };
+  const awaited = wanted(env, tenant, newest, status, lone)
+    .filter((place) => !votes(place))
+    .map((place) => nodeOf(env, tenant, place) ?? 0);
+  if (tenant !== defaultTenant) return awaited;
+  // `member add` has given the node a member that has no place yet.
+  const deadline = startDeadline(listingMs, steadyMs());
+  const members = await listedMembers({ env, tenant, deadline });
+  if (members === null) return null;
+  const added = members.filter(({ name }) => name === '').flatMap(({ peerURLs }) => peerURLs);
+  const started = joined(nodeList(env) as NodeList).filter(({ url }) => added.includes(url));
+  return [...awaited, ...started.map(({ number }) => number)];
+}
+
+/** A tenant with one member was meant to depend on its node. */
+function survivesAnyNode(env: RouterEnv, tenant: TenantId, status: GroupStatus): boolean {
+  const newest = newestOf(status);
+  if (!newest || newest.voters.length === 1) return true;
+  const { voters } = newest;
+  const living = status.members.filter(isBorn).filter(({ place }) => voters.includes(place));
+  const nodes = living.map(({ place }) => nodeOf(env, tenant, place));
+  const most = Math.max(...nodes.map((node) => nodes.filter((one) => one === node).length));
+  // Until a majority knows the newest members, the former ones may decide.
+  const knowing = living.filter((member) => isSame(member.voters, voters));
+  return 2 * (living.length - most) > voters.length && 2 * knowing.length > voters.length;
+}
+
+interface Joining {
+  /** Tenants that had a vote to get when they were last asked. */
+  readonly open: Set<TenantId>;
+  nodes: ReadonlySet<number>;
+  askedAtMs: number;
+}
+
+const repeatMs = 1_000;
+const known = new WeakMap<NodeList, Joining>();
+
+/**
+ * The nodes that wait for a vote somewhere. Load balancers ask often, so a tenant that has its votes is not
+ * asked again until the nodes change.
+ */
+export async function joiningNodes(env: RouterEnv): Promise<ReadonlySet<number>> {
+  const list = nodeList(env);
+  if (list === null || !hasChanged(env)) return new Set();
+  const own = known.get(list);
+  if (own && (own.open.size === 0 || steadyMs() - own.askedAtMs < repeatMs)) return own.nodes;
+  const tenants = own?.open ?? (await tenantsOf(env));
+  const open = new Set(tenants);
+  const nodes = new Set<number>();
+  const deadline = startDeadline(joiningMs, steadyMs());
+  const lone = await loneTenants({ env, deadline });
+  let isWhole = tenants !== null && lone !== null;
+  await forEachOf([...open], tenantsMax, async (tenant) => {
+    const awaited = isOver(deadline)
+      ? null
+      : await awaitedVotes(env, tenant, await groupStatus(env, tenant), lone ?? new Set());
+    if (awaited === null) isWhole = false;
+    else if (awaited.length === 0) open.delete(tenant);
+    for (const node of awaited ?? []) nodes.add(node);
+  });
+  // The nodes of the founding had their votes from the beginning.
+  if (!isWhole)
+    for (const { number } of list.nodes) if (number > list.ring.length) nodes.add(number);
+  if (tenants !== null) known.set(list, { open, nodes, askedAtMs: steadyMs() });
+  return nodes;
+}

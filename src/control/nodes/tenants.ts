@@ -1,0 +1,53 @@
+/** Changes of nodes look up the members of tenants here, and work through many tenants at a time. */
+import { create, fromBinary } from '@bufbuild/protobuf';
+import {
+  type Member,
+  MemberListRequestSchema,
+  MemberListResponseSchema,
+} from '../../api/gen/cluster_pb.js';
+import { ClusterSchema } from '../../api/gen/member_pb.js';
+import type { MemberStatus, TenantId } from '../../api/member.ts';
+import { operator } from '../../router/auth/credentials.ts';
+import type { Ask } from '../../group/answer.ts';
+import { askGroup } from '../../group/ask.ts';
+import type { GroupStatus } from '../../group/status.ts';
+
+/** As `etcdctl member list` shows them. Null: the group does not answer. */
+export async function listedMembers({
+  env,
+  tenant,
+  deadline,
+}: Pick<Ask, 'env' | 'tenant' | 'deadline'>): Promise<Member[] | null> {
+  const listing = { case: 'list', value: create(MemberListRequestSchema) } as const;
+  const op = { case: 'cluster', value: create(ClusterSchema, { request: listing }) } as const;
+  const asked = { env, tenant, deadline, credentials: operator, kind: 'read', op } as const;
+  const answer = await askGroup(asked);
+  return answer.ok ? fromBinary(MemberListResponseSchema, answer.response).members : null;
+}
+
+export function isBorn(member: GroupStatus['members'][number]): member is MemberStatus {
+  return 'born' in member && member.born;
+}
+
+/** The member that knows of the latest changes. */
+export function newestOf({ members }: GroupStatus): MemberStatus | undefined {
+  return members.filter(isBorn).toSorted((a, b) => b.commitIndex - a.commitIndex)[0];
+}
+
+export function isSame(a: readonly number[], b: readonly number[]): boolean {
+  return a.length === b.length && a.every((place) => b.includes(place));
+}
+
+/** Does the work for each tenant, for `atOnce` of them at the same time. */
+export async function forEachOf(
+  tenants: readonly TenantId[],
+  atOnce: number,
+  work: (tenant: TenantId) => Promise<void>,
+): Promise<void> {
+  const waiting = [...tenants];
+  const line = async () => {
+    for (let tenant = waiting.shift(); tenant !== undefined; tenant = waiting.shift())
+      await work(tenant);
+  };
+  await Promise.all(Array.from({ length: atOnce }, line));
+}

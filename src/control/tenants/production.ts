@@ -1,0 +1,27 @@
+/**
+ * Whether people should think twice before they change much of a tenant. The console then asks for the
+ * tenant's name. Only labels say so, and the answer tells nobody what the labels are.
+ */
+import { type Asker, glance, tenantKey } from '../registry.ts';
+
+/** The part of a tenant's record that counts here. */
+interface Labelled {
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** Throws RegistryFault. */
+export async function isProduction({ env, deadline }: Asker, name: string): Promise<boolean> {
+  const row = await glance({ env, deadline }, tenantKey(name));
+  return row !== null && saysProduction((JSON.parse(row.text) as Labelled).labels);
+}
+
+/** `confirm` is the operator's word. Otherwise `production` counts as a label's name or value. */
+export function saysProduction(labels: Readonly<Record<string, string>>): boolean {
+  const { confirm, production } = labels;
+  if (confirm !== undefined) return isYes(confirm);
+  return (
+    (production !== undefined && isYes(production)) || Object.values(labels).includes('production')
+  );
+}
+
+const isYes = (text: string): boolean => !/^(no|false|0)$/i.test(text);

@@ -1,0 +1,73 @@
+/** Reads and writes the records of tenants, each with the key of its unfinished step (record.ts). */
+import { dateMs } from '../../api/clock.ts';
+import {
+  type Asker,
+  type Change,
+  commit,
+  dueKey,
+  type Row,
+  readRow,
+  readRows,
+  tenantKey,
+} from '../registry.ts';
+import { deletedKey, firstLookMs, type Kept, keptOf, type Tenant, textOf } from './record.ts';
+
+const pageMax = 1_000;
+
+/** Null: there is none. */
+export async function readRecord(asker: Asker, key: string): Promise<Kept | null> {
+  const row = await readRow(asker, key);
+  return row && keptOf(row);
+}
+
+/** The key of a step that a request begins now. */
+export function firstDue({ id }: Tenant): string {
+  return dueKey(dateMs() + firstLookMs, id);
+}
+
+/**
+ * Writes `after` in place of `before`. `more`: what changes with it. Null: another request has changed
+ * the record meanwhile.
+ */
+export async function writeRecord(
+  asker: Asker,
+  before: Pick<Kept, 'tenant' | 'due' | 'modRevision'>,
+  after: Omit<Kept, 'modRevision'>,
+  { unchanged = [], put = [], drop = [], ...more }: Partial<Change> = {},
+): Promise<Kept | null> {
+  const { tenant, due } = after;
+  const [from, to] = [keyOf(before.tenant), keyOf(tenant)];
+  const [former, next] = due === before.due ? [null, null] : [before.due, due];
+  const modRevision = await commit(asker, {
+    unchanged: [[from, before.modRevision], ...unchanged],
+    put: [[to, textOf(after)], ...(next === null ? [] : [[next, tenant.name] as const]), ...put],
+    drop: [...(from === to ? [] : [from]), ...(former === null ? [] : [former]), ...drop],
+    ...more,
+  });
+  return modRevision === null ? null : { ...after, modRevision };
+}
+
+/** A deleted tenant has given its name up. */
+function keyOf({ name, id, state }: Tenant): string {
+  return state === 'deleted' || state === 'purging' ? deletedKey(id) : tenantKey(name);
+}
+
+/** What else the registry has of these tenants, which are in the order of their names. */
+export async function rowsBeside(
+  asker: Asker,
+  keyOf: (name: string) => string,
+  records: readonly Kept[],
+): Promise<Row[]> {
+  const [first, last] = [records[0], records.at(-1)];
+  const found: Row[] = [];
+  if (first === undefined || last === undefined) return found;
+  // No name has a character that stands before a hyphen, so this is the key after the last one.
+  const end = `${keyOf(last.tenant.name)} `;
+  for (let from = keyOf(first.tenant.name); ; ) {
+    const rows = await readRows(asker, from, end, pageMax);
+    found.push(...rows);
+    const next = rows.at(-1);
+    if (next === undefined || rows.length < pageMax) return found;
+    from = `${next.key} `;
+  }
+}

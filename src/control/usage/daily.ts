@@ -1,0 +1,134 @@
+/**
+ * What each tenant has used by the day, as its members have counted it (src/node-do/upkeep/meter.ts).
+ *
+ * `used/{id}` has all days of one tenant. It outlives the tenant's record, until `keptDays` after the
+ * tenant's data are wiped. A day keeps the largest figures of each life that counted on it, so a report that
+ * comes twice counts once.
+ */
+import { dateMs, steadyMs } from '../../api/clock.ts';
+import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import {
+  type Asker,
+  type Change,
+  commit,
+  dueKey,
+  type Row,
+  readRow,
+  tenantKey,
+} from '../registry.ts';
+import { deletedKey } from '../tenants/record.ts';
+import { readRecord } from '../tenants/records.ts';
+
+export const usedKey = (id: string) => `used/${id}`;
+
+export const keptDays = 400;
+const workMs = 10_000;
+const roundsMax = 4;
+/** Each membership draws a life for each day, and few members come and go on one day. */
+const livesMax = 30;
+
+type Figures = readonly [requests: number, rowsWritten: number, awakeMs: number];
+
+export interface UsedDay {
+  readonly day: number;
+  /** The database without the log, at the last report of the day. */
+  readonly bytes: number;
+  readonly lives: Readonly<Record<string, Figures>>;
+}
+
+export interface Used {
+  readonly name: string;
+  /** The day on which the last data were wiped. Absent: there are some. */
+  readonly wipedOn?: number;
+  /** Those with a report, in their order. */
+  readonly days: readonly UsedDay[];
+}
+
+export const usedOf = ({ text }: Row) => JSON.parse(text) as Used;
+export const dayOf = (atMs: number) => Math.floor(atMs / dayMs);
+
+/** Called at the member that has counted. False: the report has to come again. */
+export async function reportUse(env: RouterEnv, use: CountedUse): Promise<boolean> {
+  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
+  const key = usedKey(use.id);
+  for (let round = 0; round < roundsMax; round += 1) {
+    const record = await recordOf(asker, use);
+    // The registry does not know the tenant, or has wiped it.
+    if (record === null) return true;
+    const row = await readRow(asker, key);
+    const text = JSON.stringify(withReport(row && usedOf(row), use, dayOf(dateMs())));
+    if (text === row?.text) return true;
+    const unchanged = [record, [key, row?.modRevision ?? 0n]] as const;
+    if ((await commit(asker, { unchanged, put: [[key, text]], drop: [] })) !== null) return true;
+  }
+  return false;
+}
+
+async function recordOf(
+  asker: Asker,
+  { id, name }: CountedUse,
+): Promise<readonly [key: string, modRevision: bigint] | null> {
+  for (const key of [tenantKey(name), deletedKey(id)]) {
+    const kept = await readRecord(asker, key);
+    if (kept?.tenant.id === id) return [key, kept.modRevision];
+  }
+  return null;
+}
+
+function withReport(known: Used | null, { name, bytes, days }: CountedUse, today: number): Used {
+  const all = new Map(known?.days.map((one) => [one.day, one]));
+  const last = Math.max(...days.map(({ day }) => day));
+  for (const counted of days) {
+    const { day } = counted;
+    // The clock of that member was wrong.
+    if (day > today + 1) continue;
+    const before = all.get(day);
+    all.set(day, {
+      day,
+      bytes: before === undefined || day === last ? bytes : before.bytes,
+      lives: withLife(before?.lives ?? {}, counted),
+    });
+  }
+  const sorted = [...all.values()].sort((a, b) => a.day - b.day);
+  // One older day tells the size of the data until the next report.
+  const first = sorted.findLastIndex(({ day }) => day <= today - keptDays);
+  return { name, days: sorted.slice(Math.max(0, first)) };
+}
+
+function withLife(
+  lives: UsedDay['lives'],
+  { life, requests, rowsWritten, awakeMs }: CountedDay,
+): UsedDay['lives'] {
+  const known = lives[life];
+  if (known === undefined && Object.keys(lives).length >= livesMax) return lives;
+  const [a, b, c] = known ?? [0, 0, 0];
+  return {
+    ...lives,
+    [life]: [Math.max(a, requests), Math.max(b, rowsWritten), Math.max(c, awakeMs)],
+  };
+}
+
+/** What changes with the record of a tenant whose data have been wiped. */
+export async function endOfUse(
+  asker: Asker,
+  id: string,
+): Promise<Pick<Change, 'unchanged' | 'put'>> {
+  const key = usedKey(id);
+  const row = await readRow(asker, key);
+  if (row === null) return { unchanged: [], put: [] };
+  const now = dateMs();
+  const ended: Used = { ...usedOf(row), wipedOn: dayOf(now) };
+  const forget = [dueKey(now + keptDays * dayMs, key), ''] as const;
+  return {
+    unchanged: [[key, row.modRevision]],
+    put: [[key, JSON.stringify(ended)], forget],
+  };
+}
+
+/** Null: the step is another one. Otherwise the keys that it deletes. */
+export function forgottenBy({ key }: Row): readonly string[] | null {
+  const used = /^due\/\d+\/(used\/.+)$/.exec(key)?.[1];
+  return used === undefined ? null : [used];
+}

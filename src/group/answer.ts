@@ -1,0 +1,102 @@
+/** What is asked of a tenant's group, and how it ends. */
+import { type EtcdErrorName, isEtcdErrorName } from '../api/errors.ts';
+import type { Failure, Server } from '../api/gen/member_pb.js';
+import type { Deadline } from './deadline.ts';
+import type { RequestTimer } from './request-timer.ts';
+import type { Question } from './call.ts';
+import type { Via } from './nearest.ts';
+
+export interface Ask extends Question {
+  readonly deadline: Deadline;
+  /** A write that takes effect once, however often it is sent (src/kv/once.ts). */
+  readonly repeatable?: boolean;
+  /** The most that the answer may have, whatever the store holds (api/small-answers.ts). */
+  readonly answerBytesMax?: number;
+  /** Which member a read is sent to before the leader is asked. A place: that member alone. */
+  readonly via?: Via | number | undefined;
+  /** Of the whole request, which waits for one thing at a time and stops it. */
+  readonly timer?: Pick<RequestTimer, 'wait' | 'stop'> | undefined;
+}
+
+export type Answer = Served | Refused;
+
+export interface Served {
+  readonly ok: true;
+  readonly response: Uint8Array;
+  readonly servedBy: Server | undefined;
+  /** How long the members took, all attempts together. */
+  readonly membersMs: number;
+}
+
+export interface Refused {
+  readonly ok: false;
+  readonly error: EtcdErrorName;
+  /** True only for a write that may or may not have been applied, now or later. */
+  readonly outcomeUnknown: boolean;
+  readonly detail: string;
+  readonly servedBy: Server | undefined;
+  /** With Compacted, if a member said it. */
+  readonly compactRevision?: number;
+  /** With RateLimited, if a member said it. */
+  readonly retryAfterMs?: number;
+  /** Set if nobody was asked because the request is longer than gRPC takes: its size. */
+  readonly messageBytes?: number;
+}
+
+export function refused(error: EtcdErrorName, outcomeUnknown: boolean, detail: string): Refused {
+  return { ok: false, error, outcomeUnknown, detail, servedBy: undefined };
+}
+
+export function refusedBy(
+  servedBy: Server | undefined,
+  { error: said, detail, compactRevision, retryAfterMs }: Failure,
+  outcomeUnknown: boolean,
+): Refused {
+  // A member of a newer version may name an error that this router has no words for.
+  const unnamed = outcomeUnknown ? 'OutcomeUnknown' : 'Stopped';
+  const error = isEtcdErrorName(said) ? said : unnamed;
+  return {
+    ...{ ok: false, error, outcomeUnknown, detail, servedBy },
+    ...(compactRevision === undefined ? {} : { compactRevision: Number(compactRevision) }),
+    ...(retryAfterMs > 0 && { retryAfterMs }),
+  };
+}
+
+/**
+ * Failures of one member, not of the request: another member may serve it. A write may go to
+ * another member only if this one is sure that nothing was applied.
+ */
+export const ownFailures: ReadonlySet<string> = new Set<EtcdErrorName>([
+  'LeaderChanged',
+  'NotCapable',
+  'Stopped',
+  'Timeout',
+]);
+
+/**
+ * Refusals that say nothing about the other copies of a write with an idempotency key. They come
+ * from the router, from the member's host, or from the state machine before it looks the key up or
+ * without storing the refusal (src/kv/once.ts).
+ */
+export const unsettled: ReadonlySet<EtcdErrorName> = new Set([
+  'Corrupt',
+  'DeadlineExceeded',
+  'InvalidAuthToken',
+  'LeaderChanged',
+  'NoLeader',
+  'NoSpace',
+  'NotCapable',
+  'OutcomeUnknown',
+  'PermissionDenied',
+  'RateLimited',
+  'Stopped',
+  'Timeout',
+  'TenantDeleted',
+  'TenantSuspended',
+  'TooManyLeases',
+  'TooManyRequests',
+  'TooManyVisits',
+  'TooMuchHistory',
+  'UserEmpty',
+  'WritesRefused',
+]);

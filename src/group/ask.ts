@@ -1,0 +1,68 @@
+/** Gets one request served by the tenant's group, within its deadline. */
+import { steadyMs } from '../api/clock.ts';
+import { countedAs } from '../api/counted.ts';
+import { greetWithinMs } from '../api/nodes.ts';
+import { type Deadline, isOver, remainingMs } from './deadline.ts';
+import { type Answer, type Ask, refused } from './answer.ts';
+import { isCutOff, wasCutOff } from './cut-off.ts';
+import { type Group, groupOf, type Hint } from './group.ts';
+import { askNear, type Via } from './nearest.ts';
+import { isFull, learnRate, refuseSlowly } from './rate.ts';
+import { type Begun, Search } from './search.ts';
+
+/** `begun`: the request has been sent to the leader already. */
+export async function askGroup(ask: Ask, begun?: Begun): Promise<Answer> {
+  const group = groupOf(ask.tenant);
+  const counted = countedAs(ask.op);
+  if (!begun && counted !== null && isFull(group, counted)) return refuseSlowly(ask.deadline);
+  const { via = 'leader' } = ask;
+  const answer = await (via === 'leader' ? askLeader(ask, group, begun) : askVia(ask, group, via));
+  if (answer.ok) return answer;
+  if (answer.error === 'TenantDeleted') group.isDeleted = true;
+  if (counted !== null) learnRate(group, answer, counted);
+  return answer;
+}
+
+async function askVia(ask: Ask, group: Group, via: Via | number): Promise<Answer> {
+  const startedMs = steadyMs();
+  const near = await askNear(ask, group);
+  if (near !== null) return near;
+  if (typeof via === 'number')
+    return refused('Stopped', false, `no member at place ${via} can serve it`);
+  const answer = await askLeader(ask, group);
+  return answer.ok ? { ...answer, membersMs: steadyMs() - startedMs } : answer;
+}
+
+async function askLeader(ask: Ask, group: Group, begun?: Begun): Promise<Answer> {
+  // Without a question to other nodes the request leaves in this turn. The simulator relies on that.
+  const isDoubtful = !begun && (group.hint?.suspect ?? wasCutOff());
+  const inVain = isDoubtful && isInVain(ask);
+  if (inVain && (await inVain))
+    return refused('NoLeader', false, 'no other node answers; nothing was proposed');
+  return new Search(ask, group, begun).answer();
+}
+
+/** Only the leader could serve it, and this node cannot reach any. */
+function isInVain({ env, tenant, kind, deadline }: Ask): boolean | Promise<boolean> {
+  // A shorter request fails as soon by itself.
+  if (kind === 'serializable' || remainingMs(deadline) <= greetWithinMs) return false;
+  return isCutOff(env, tenant);
+}
+
+/**
+ * Goes on with a request that is under way, as if it had been sent here. Further questions are asked
+ * as usual.
+ */
+export function askerOf(begun: Begun): typeof askGroup {
+  let isFirst = true;
+  return (ask) => {
+    if (!isFirst) return askGroup(ask);
+    isFirst = false;
+    return askGroup({ ...ask, deadline: begun.deadline }, begun);
+  };
+}
+
+/** This member led when it last answered, nobody suspects it, and there is time to ask it. */
+export function isTrusted({ suspect }: Hint, deadline: Deadline): boolean {
+  return !suspect && !isOver(deadline);
+}

@@ -1,0 +1,242 @@
+/**
+ * One attempt at one member: encode, call, decode. Everything that can go wrong comes back as a
+ * value. Whether to try again is decided elsewhere (search.ts).
+ */
+
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { steadyMs } from '../api/clock.ts';
+import {
+  type Failure,
+  type MemberReply,
+  MemberReplySchema,
+  type MemberRequest,
+  MemberRequestSchema,
+  type Redirect,
+  type Server,
+} from '../api/gen/member_pb.js';
+import { ShownTokenSchema } from '../api/gen/tenant_pb.js';
+import { joinBytes } from '../api/join-bytes.ts';
+import { protocolVersion } from '../api/limits.ts';
+import type { TenantId } from '../api/member.ts';
+import { joinRequest, RestReader, splitReply } from '../api/member-messages.ts';
+import { encodeRange } from '../api/usual-messages.ts';
+import type { Credentials } from '../router/auth/credentials.ts';
+import { groupSize, type KeepGoing, type RouterEnv } from '../router/env.ts';
+import { type Expiry, TimeIsUp, within } from './deadline.ts';
+import { type PlatformFault, platformFault } from './platform-errors.ts';
+import { sendInBatch } from './batches.ts';
+import { postRequest } from './post.ts';
+import type { Together } from './together.ts';
+
+/** What a member is asked to do. */
+export type MemberOp = Exclude<MemberRequest['op'], { case: undefined }>;
+
+/** A write changes state, so it is sent once. A serializable read is for any member. */
+export type AskKind = 'write' | 'read' | 'serializable';
+
+export type MemberAnswer =
+  | { readonly kind: 'response'; readonly response: Uint8Array; readonly servedBy?: Server }
+  | { readonly kind: 'failure'; readonly failure: Failure; readonly servedBy?: Server }
+  | { readonly kind: 'redirect'; readonly redirect: Redirect }
+  /** No answer within the attempt's time. The member may be well and busy. */
+  | { readonly kind: 'timeout'; readonly reason: string }
+  | { readonly kind: 'fault'; readonly fault: PlatformFault };
+
+/** How new the state has to be that a read sees. */
+export interface ReadTerms {
+  /** For a serializable read: the member has to prove this age. Null: any age will do. */
+  readonly maxStalenessMs: number | null;
+  /** The read waits for this revision. Null: for none. */
+  readonly minRevision: number | null;
+}
+
+export function hasTerms({ terms }: Pick<Question, 'terms'>): boolean {
+  return (terms?.maxStalenessMs ?? terms?.minRevision ?? null) !== null;
+}
+
+/** What is asked of members, and for which client. */
+export interface Question {
+  readonly env: RouterEnv;
+  readonly tenant: TenantId;
+  readonly kind: AskKind;
+  readonly op: MemberOp;
+  /** The client's own. */
+  readonly credentials: Credentials;
+  /** Nobody needs the count of a range. */
+  readonly withoutCount?: boolean | undefined;
+  readonly terms?: ReadTerms | undefined;
+  /** The request may share a batch. If it sends that batch itself, this keeps the call going. */
+  readonly keepBatch?: KeepGoing | null;
+  /** The request shares a call with others of the same turn instead. */
+  readonly together?: Together | null;
+  /** A read with a longer answer is refused: ReplyTooLarge. */
+  readonly replyBytesMax?: number;
+  /** A range is answered with a KeyList, whose values have at most so many bytes. */
+  readonly valueBytes?: number | undefined;
+}
+
+export interface Attempt extends Question {
+  readonly place: number;
+  readonly timeoutMs: number;
+  /** This member serves a linearizable read itself, whoever leads. */
+  readonly readHere?: boolean;
+  /** The term whose leader is suspected; null: none is. */
+  readonly suspectTerm?: bigint | null;
+  /** The span that the call belongs to (src/api/spans.ts). */
+  readonly traceparent?: string;
+}
+
+/** As `KV-Served-By` has it. */
+export function nameOf({ role, place }: Server): string {
+  return `${role};place=${place}`;
+}
+
+/** The member's own deadline ends this much earlier, so that its last word arrives in time. */
+export function replyMarginMs(timeoutMs: number): number {
+  return Math.min(250, timeoutMs / 8);
+}
+
+/** `early` ends the wait for the answer, and the timer of that wait. */
+export async function callMember(attempt: Attempt, early?: Expiry): Promise<MemberAnswer> {
+  const { env, place, op } = attempt;
+  if (env.followed === undefined) return exchange(attempt, early);
+  const asked = env.followed.ask(place, op.case, steadyMs());
+  const { traceparent } = asked;
+  // The platform's tracing puts a member's spans below the call that has come, so nobody shares it.
+  const isAlone = traceparent !== '' && env.OTEL_TRACES_EXPORTER === 'cloudflare';
+  const traced = { ...attempt, traceparent, ...(isAlone && { keepBatch: null, together: null }) };
+  const answer = await exchange(traced, early);
+  asked.heard(answer);
+  return answer;
+}
+
+/** The member has certainly not proposed the write, and will not. */
+export function wasNotTaken(answer: MemberAnswer): boolean {
+  switch (answer.kind) {
+    case 'redirect':
+      return true;
+    case 'failure':
+      return !answer.failure.outcomeUnknown;
+    case 'fault':
+      return !answer.fault.maybeDelivered;
+    case 'response':
+    case 'timeout':
+      return false;
+    default:
+      return answer satisfies never;
+  }
+}
+
+async function exchange(attempt: Attempt, early?: Expiry): Promise<MemberAnswer> {
+  try {
+    return await within(attempt.timeoutMs, () => send(attempt), early);
+  } catch (error) {
+    if (error instanceof TimeIsUp) return { kind: 'timeout', reason: error.message };
+    throw error;
+  }
+}
+
+/** As `callMember`, but the answer comes when it comes. */
+export async function send(attempt: Attempt): Promise<MemberAnswer> {
+  try {
+    return readReply(await post(attempt, encode(attempt)));
+  } catch (error) {
+    return { kind: 'fault', fault: platformFault(error) };
+  }
+}
+
+function post(attempt: Attempt, body: Uint8Array<ArrayBuffer>): Promise<Uint8Array> {
+  const { keepBatch, together, kind, timeoutMs, suspectTerm = null } = attempt;
+  // A member that has to look for the leader first may take half of the request's time.
+  const name = suspectTerm === null ? kind : `${kind} suspecting`;
+  if (together) return together.send(attempt, name, body);
+  if (keepBatch) return sendInBatch(attempt, name, body, timeoutMs, keepBatch);
+  return postRequest(attempt, body);
+}
+
+function encode(attempt: Attempt): Uint8Array<ArrayBuffer> {
+  const { op, timeoutMs } = attempt;
+  const leftMs = Math.max(1, Math.floor(timeoutMs - replyMarginMs(timeoutMs)));
+  const rest = restOf(attempt);
+  if (op.case === 'command')
+    return joinRequest({ kind: op.case, op: op.value, timeoutMs: leftMs, rest });
+  if (op.case === 'range') {
+    return joinRequest({ kind: op.case, op: encodeRange(op.value), timeoutMs: leftMs, rest });
+  }
+  const question = create(MemberRequestSchema, { timeoutMs: leftMs });
+  question.op = op;
+  // The fields of a message may come in any number of parts.
+  return joinBytes([toBinary(MemberRequestSchema, question), rest]) as Uint8Array<ArrayBuffer>;
+}
+
+/** What many requests have in common that show the same credentials. */
+const usualRests = new WeakMap<Credentials, Map<string, Uint8Array>>();
+
+/** Everything but the question and its time. */
+function restOf(attempt: Attempt): Uint8Array {
+  const { credentials, kind, suspectTerm = null, valueBytes } = attempt;
+  const isUsual = !(hasTerms(attempt) || attempt.readHere || attempt.traceparent);
+  if (!isUsual || suspectTerm !== null || valueBytes !== undefined) return encodeRest(attempt);
+  const { replyBytesMax = 0, withoutCount = false } = attempt;
+  const name = `${kind} ${groupSize(attempt.env)} ${replyBytesMax} ${withoutCount}`;
+  const known = usualRests.get(credentials);
+  const rest = known?.get(name) ?? encodeRest(attempt);
+  if (known === undefined) usualRests.set(credentials, new Map([[name, rest]]));
+  else if (!known.has(name)) known.set(name, rest);
+  return rest;
+}
+
+function encodeRest(attempt: Attempt): Uint8Array {
+  const request = create(MemberRequestSchema);
+  const { kind, op, credentials, terms, suspectTerm = null } = attempt;
+  request.protocol = protocolVersion;
+  if (suspectTerm !== null) request.suspectTerm = suspectTerm;
+  request.groupSize = groupSize(attempt.env);
+  request.token = credentials.token;
+  request.operator = credentials.operator;
+  request.user = credentials.user;
+  request.client = credentials.client ?? '';
+  request.needsAuth = credentials.needsAuth ?? false;
+  request.traceparent = attempt.traceparent ?? '';
+  if (credentials.apiToken) request.apiToken = create(ShownTokenSchema, credentials.apiToken);
+  request.withoutCount = attempt.withoutCount ?? false;
+  // Every write that is sent may be proposed: one that a member may already have proposed is not
+  // sent again.
+  request.mayPropose = kind === 'write';
+  request.serializable = kind === 'serializable';
+  // A ping asks who leads, and a member that answers it by itself would not say.
+  request.readHere = attempt.readHere === true && op.case !== 'ping';
+  request.replyBytesMax = attempt.replyBytesMax ?? 0;
+  if (attempt.valueBytes !== undefined) request.valueBytes = attempt.valueBytes;
+  const { maxStalenessMs = null, minRevision = null } = terms ?? {};
+  if (maxStalenessMs !== null) request.maxStalenessMs = maxStalenessMs;
+  if (minRevision !== null) request.minRevision = BigInt(minRevision);
+  return toBinary(MemberRequestSchema, request);
+}
+
+const servers = new RestReader((rest) => fromBinary(MemberReplySchema, rest).servedBy);
+
+function readReply(reply: Uint8Array): MemberAnswer {
+  const parts = splitReply(reply);
+  if (parts === null) return answerOf(fromBinary(MemberReplySchema, reply));
+  const servedBy = servers.read(parts.rest);
+  return { kind: 'response', response: parts.response, ...(servedBy && { servedBy }) };
+}
+
+/** Throws if the reply says nothing. */
+function answerOf(reply: MemberReply): MemberAnswer {
+  const by = reply.servedBy === undefined ? {} : { servedBy: reply.servedBy };
+  const { outcome } = reply;
+  switch (outcome.case) {
+    case 'response':
+      return { kind: 'response', response: outcome.value, ...by };
+    case 'failure':
+      return { kind: 'failure', failure: outcome.value, ...by };
+    case 'redirect':
+      return { kind: 'redirect', redirect: outcome.value };
+    case undefined:
+      throw new Error('member answered with an empty reply');
+    default:
+      return outcome satisfies never;
+  }
+}

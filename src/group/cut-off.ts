@@ -1,0 +1,75 @@
+/**
+ * A node that reaches no other node finds no leader, however long it looks. So a request that begins
+ * while the leader is suspected greets the other nodes first, and is refused if none answers. Each
+ * request greets anew, so a node that is connected again serves at once.
+ *
+ * What one tenant's request finds out counts for all tenants: their leaders are suspected, too.
+ */
+import { steadyMs } from '../api/clock.ts';
+import type { TenantId } from '../api/member.ts';
+import { joined, nodeList, nodeOf, placesHere } from '../api/node-list.ts';
+import { greetWithinMs, makeSureOf, otherNode } from '../api/nodes.ts';
+import type { RouterEnv } from '../router/env.ts';
+import { groupOf, suspectAll } from './group.ts';
+import { memberStatus } from './status.ts';
+
+/** Nodes that restart refuse connections at once, and are back a moment later. */
+const greetAgainMs = 200;
+
+let wasAlone = false;
+
+/** No other node answered when a request last greeted them. */
+export const wasCutOff = (): boolean => wasAlone;
+
+/** For tests: an isolate that has just started. */
+export function forgetCutOff(): void {
+  wasAlone = false;
+}
+
+/**
+ * True comes after a second, false with the first answer, or at once if there are no other nodes. It
+ * sends nothing that a member could propose.
+ */
+export function isCutOff(env: RouterEnv, tenant: TenantId): false | Promise<boolean> {
+  const list = nodeList(env);
+  if (list === null) return false;
+  const others = joined(list).flatMap(({ number }) => (number === Number(env.NODE) ? [] : number));
+  return others.length > 0 && isAlone(env, tenant, others);
+}
+
+async function isAlone(
+  env: RouterEnv,
+  tenant: TenantId,
+  others: readonly number[],
+): Promise<boolean> {
+  // Tenants that need no other node do not wait for one.
+  if (wasAlone && (await mayElectHere(env, tenant))) return false;
+  const untilMs = steadyMs() + greetWithinMs;
+  do {
+    const greeted = others.map(async (number) => makeSureOf(otherNode(env, number)));
+    const isHeard = await Promise.any(greeted).then(
+      () => true,
+      () => false,
+    );
+    if (isHeard) {
+      wasAlone = false;
+      return false;
+    }
+    await new Promise((resolve) => setTimeout(resolve, greetAgainMs));
+  } while (steadyMs() < untilMs);
+  if (!wasAlone) suspectAll();
+  wasAlone = true;
+  return !(await mayElectHere(env, tenant));
+}
+
+/** The members at this node may be a majority. Only they know how many members there are. */
+async function mayElectHere(env: RouterEnv, tenant: TenantId): Promise<boolean> {
+  const places = groupOf(tenant).hint?.places ?? [];
+  for (const place of placesHere(env, tenant, places)) {
+    const said = await memberStatus(env, tenant, place, {});
+    if ('error' in said) return true;
+    const here = said.voters.filter((voter) => nodeOf(env, tenant, voter) === Number(env.NODE));
+    if (2 * here.length > said.voters.length) return true;
+  }
+  return false;
+}

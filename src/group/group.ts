@@ -1,0 +1,134 @@
+/**
+ * What this isolate knows of each tenant's group: one record per tenant. All of it is a guess. A
+ * wrong one costs a call or some time, never a wrong answer.
+ */
+import { steadyMs } from '../api/clock.ts';
+import type { Counted } from '../api/counted.ts';
+import type { Server } from '../api/gen/member_pb.js';
+import type { TenantId } from '../api/member.ts';
+import { RecentMap } from '../api/recent-map.ts';
+
+export interface Group {
+  /** Where the next request begins; null: nothing is known. A hint is replaced, never changed. */
+  hint: Hint | null;
+  /** How each place has answered. */
+  readonly contacts: Map<number, Contact>;
+  /** Places that did not serve a request since a leader was last found, the latest one last. */
+  readonly tried: Set<number>;
+  /** The request that looks for a leader on behalf of all that wait, and when it last asked. */
+  scout: { readonly request: object; readonly atMs: number } | null;
+  /** How long members took to serve a read (nearest.ts). */
+  readonly readTimes: Map<number, { readonly ms: number; readonly untilMs: number }>;
+  /** A member has said that the tenant was deleted. */
+  isDeleted: boolean;
+  /** The tenant has used up its requests until then (rate.ts). 0: nobody has said so. */
+  readonly fullUntilMs: Record<Counted, number>;
+}
+
+export interface Hint {
+  /** The member that is asked first. */
+  readonly place: number;
+  /** The highest term that any member has named. */
+  readonly term: bigint;
+  /** The group's members, if a member has named them. */
+  readonly places: readonly number[];
+  /** Requests carry a suspicion: nobody knows whether a leader can be reached there. */
+  readonly suspect: boolean;
+}
+
+export interface Contact {
+  /** When the member last served a request. */
+  servedMs: number;
+  /** When it was last asked whether it is there. */
+  pingedMs: number;
+  /** How long requests have waited in vain since its last answer, and until when. */
+  waitedMs: number;
+  untilMs: number;
+}
+
+/** A member that has answered nobody for so long may be lost. */
+export const patienceMs = 1_000;
+/** For so long the router does not return to such a member on its own. */
+const avoidedMs = 10_000;
+const groupsMax = 10_000;
+
+const groups = new RecentMap<string, Group>(groupsMax);
+
+/** The record of a tenant. If there are too many, the one that was made first is dropped. */
+export function groupOf(tenant: TenantId): Group {
+  const known = groups.get(tenant);
+  if (known !== undefined) return known;
+  const group: Group = {
+    hint: null,
+    contacts: new Map(),
+    tried: new Set(),
+    scout: null,
+    readTimes: new Map(),
+    isDeleted: false,
+    fullUntilMs: { requests: 0, renewals: 0 },
+  };
+  groups.set(tenant, group);
+  return group;
+}
+
+export function contactOf({ contacts }: Group, place: number): Contact {
+  const known = contacts.get(place);
+  if (known !== undefined) return known;
+  const never = Number.NEGATIVE_INFINITY;
+  const contact = { servedMs: never, pingedMs: never, waitedMs: 0, untilMs: never };
+  contacts.set(place, contact);
+  return contact;
+}
+
+export function noteServed(group: Group, place: number): void {
+  const contact = contactOf(group, place);
+  contact.servedMs = steadyMs();
+  contact.waitedMs = 0;
+}
+
+/**
+ * A request has waited since `sinceMs` without an answer. Time counts once, however many requests
+ * waited at the same time.
+ */
+export function noteSilence(group: Group, place: number, sinceMs: number): void {
+  const contact = contactOf(group, place);
+  const nowMs = steadyMs();
+  const before = nowMs - contact.untilMs < avoidedMs ? contact.waitedMs : 0;
+  const more = nowMs - Math.max(sinceMs, contact.untilMs);
+  contact.waitedMs = Math.max(before + more, nowMs - sinceMs);
+  contact.untilMs = nowMs;
+}
+
+/** The place has been silent for a second, and that was not long ago. */
+export function isAway({ contacts }: Group, place: number): boolean {
+  const contact = contacts.get(place);
+  if (contact === undefined || contact.waitedMs < patienceMs) return false;
+  return steadyMs() - contact.untilMs < avoidedMs;
+}
+
+export function moveToEnd(places: Set<number>, place: number): void {
+  places.delete(place);
+  places.add(place);
+}
+
+/** A member has named the others. A leader that is known stays known. */
+export function learnMembers(group: Group, { place, term, places }: Server): void {
+  const { hint } = group;
+  if (places.length === 0 || places.join() === hint?.places.join()) return;
+  group.hint = { place, term, suspect: false, ...hint, places };
+}
+
+/** Until a leader answers again, each request looks first whether there can be one. */
+export function suspectAll(): void {
+  for (const group of groups.values())
+    if (group.hint) group.hint = { ...group.hint, suspect: true };
+}
+
+export function isDeleted(tenant: TenantId): boolean {
+  return groups.get(tenant)?.isDeleted ?? false;
+}
+
+/** For tests: an isolate that has just started. */
+export function forgetGroups(): void {
+  groups.clear();
+}

@@ -1,0 +1,48 @@
+/** One HTTP call to a member's object. */
+import { hintOf, hintsHeader } from '../api/location-hints.ts';
+import { memberPaths, type TenantId } from '../api/member.ts';
+import { joinRequests, splitReplies } from '../api/member-messages.ts';
+import { messageIn, postMessage } from '../api/short-messages.ts';
+import { type MemberStub, stubOf } from '../api/stubs.ts';
+import type { RouterEnv } from '../router/env.ts';
+
+/** The member at a place. */
+export interface Address {
+  readonly env: RouterEnv;
+  readonly tenant: TenantId;
+  readonly place: number;
+}
+
+/** A new one for each attempt. */
+export function memberStub(env: RouterEnv, tenant: TenantId, place: number): MemberStub {
+  return stubOf(env, tenant, place, hintOf(env.LOCATION_HINTS, place), true);
+}
+
+/** An encoded MemberReply to an encoded MemberRequest. Throws what `stub.fetch` throws. */
+export function postRequest(to: Address, request: Uint8Array): Promise<Uint8Array> {
+  return post(to, memberPaths.client, request);
+}
+
+/** The same for several requests, whose answers are small. */
+export async function postRequests(
+  to: Address,
+  requests: readonly Uint8Array[],
+): Promise<readonly Uint8Array[]> {
+  const [first] = requests;
+  if (first !== undefined && requests.length === 1) return [await postRequest(to, first)];
+  return splitReplies(await post(to, memberPaths.clients, joinRequests(requests)));
+}
+
+async function post(
+  { env, tenant, place }: Address,
+  path: string,
+  body: Uint8Array,
+): Promise<Uint8Array> {
+  const hints = place === 1 ? env.LOCATION_HINTS : '';
+  const more = hints ? { headers: { [hintsHeader]: hints } } : {};
+  const reply = await postMessage(memberStub(env, tenant, place), path, body, more);
+  if (reply.status === 200) return messageIn(reply);
+  // An answer that nobody reads keeps the member's object in memory.
+  await reply.body?.cancel();
+  throw new Error(`member answered with status ${reply.status}`);
+}

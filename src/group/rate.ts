@@ -1,0 +1,48 @@
+/**
+ * The limit of a tenant's requests (`requests_per_second`). The members count. A router that a member
+ * has told "too many" refuses the tenant's requests by itself until that second is over, so a busy
+ * tenant costs the others one call a second for each router.
+ */
+import { steadyMs } from '../api/clock.ts';
+import type { Counted } from '../api/counted.ts';
+import { type Deadline, remainingMs } from './deadline.ts';
+import { type Refused, refused } from './answer.ts';
+import type { Group } from './group.ts';
+
+/** Members count by the second, so the next one has room again. */
+export const rateHeaders = { 'retry-after': '1', ratelimit: '"requests";r=0;t=1' } as const;
+
+/** Each path to the members has to check this before it sends a request. */
+export function isFull({ fullUntilMs }: Group, counted: Counted = 'requests'): boolean {
+  return fullUntilMs[counted] !== 0 && steadyMs() < fullUntilMs[counted];
+}
+
+/**
+ * Each refusal takes this long. A client that asks again at once would otherwise keep the router as
+ * busy with refusals as with answers.
+ */
+const refusalMs = 100;
+/** More refusals than this at a time are not held back, so that they take no memory. */
+const heldMax = 1_000;
+let heldSince = 0;
+let held = 0;
+
+/** The answer to a request for which `isFull` is true. */
+export async function refuseSlowly(deadline: Deadline): Promise<Refused> {
+  const now = steadyMs();
+  // Counted by time, because a request whose client has gone never comes back from its wait.
+  if (now - heldSince >= refusalMs) [heldSince, held] = [now, 0];
+  held += 1;
+  const ms = Math.min(refusalMs, remainingMs(deadline));
+  if (held <= heldMax && ms > 0) await new Promise((resolve) => setTimeout(resolve, ms));
+  return refused('RateLimited', false, '');
+}
+
+/** Has to be called with each refusal of a member. */
+export function learnRate(
+  { fullUntilMs }: Group,
+  { retryAfterMs }: Pick<Refused, 'retryAfterMs'>,
+  counted: Counted = 'requests',
+): void {
+  if (retryAfterMs !== undefined) fullUntilMs[counted] = steadyMs() + retryAfterMs;
+}

@@ -1,0 +1,482 @@
+/**
+ * The way of one request to the leader: one loop that decides which place is asked next.
+ *
+ * - It begins where the last one ended. A member that does not lead names the leader or, if the
+ *   group has left it, the members.
+ * - A place that does not serve the request has had its turn. The next one is asked with a
+ *   suspicion, so that member looks for the leader itself.
+ * - Places (places.ts) says who is next, Silence (silence.ts) how long that waits for a silent
+ *   member, and SentOnce (sent-once.ts) who may get a write.
+ */
+import { steadyMs } from '../api/clock.ts';
+import type { EtcdErrorName } from '../api/errors.ts';
+import {
+  type Failure,
+  type Redirect,
+  Redirect_Reason,
+  type Server,
+} from '../api/gen/member_pb.js';
+import { foundingPlaces } from '../api/limits.ts';
+import { counters } from './counters.ts';
+import {
+  type Deadline,
+  type Expiry,
+  isOver,
+  remainingMs,
+  TimeIsUp,
+  within,
+} from './deadline.ts';
+import type { PlatformFault } from './platform-errors.ts';
+import { type Answer, type Ask, ownFailures, type Refused, refused, refusedBy } from './answer.ts';
+import { type Attempt, callMember, type MemberAnswer, replyMarginMs } from './call.ts';
+import {
+  contactOf,
+  type Group,
+  type Hint,
+  isAway,
+  moveToEnd,
+  noteServed,
+  noteSilence,
+  patienceMs,
+} from './group.ts';
+import { Places } from './places.ts';
+import { SentOnce } from './sent-once.ts';
+import { ping, pingAfterMs, Silence, type Unanswered } from './silence.ts';
+
+const [firstPlace] = foundingPlaces;
+const callsMax = 8;
+/** Steps from a place that its group has left to one that it names. They come in addition. */
+const stepsMax = 16;
+/** The platform lets six calls of a request wait, and two may be pings (silence.ts). */
+const openMax = 4;
+/** How often a request looks whether others have found a leader. */
+const lookMs = 100;
+/** How long a write waits for a deposed leader, which may still say what became of the write. */
+const graceMs = 500;
+const backoffFirstMs = 40;
+const backoffMaxMs = 800;
+
+/** Asks whether a write may come. A member that does not lead answers it as it would the write. */
+const emptyCommand = { case: 'command', value: new Uint8Array() } as const;
+
+/** A request that another part of the router has sent to the leader. */
+export interface Begun {
+  /** What was known of the group then. */
+  readonly hint: Hint;
+  readonly deadline: Deadline;
+  readonly startedMs: number;
+  /** It comes by the deadline, be it a timeout. */
+  readonly answer: Promise<MemberAnswer>;
+}
+
+interface Call extends Unanswered {
+  readonly suspect: boolean;
+  /** The highest term that was known when it left. */
+  readonly term: bigint;
+}
+
+interface Said {
+  readonly call: Call;
+  readonly answer: MemberAnswer;
+}
+
+export class Search {
+  private readonly ask: Ask;
+  private readonly group: Group;
+  private readonly startedMs: number;
+  private readonly calls = new Map<Call, Promise<Said>>();
+  private newest: Call | null = null;
+  private readonly expiries: Expiry[] = [];
+  private readonly places: Places;
+  private readonly once: SentOnce;
+  private readonly silence: Silence;
+  private callsLeft = callsMax;
+  private stepsLeft = stepsMax;
+  private backoffs = 0;
+  /** How long the next call waits before it leaves; null: none is due. */
+  private pauseMs: number | null = 0;
+  /** After so long without an answer the request looks around. */
+  private lookMs = 0;
+
+  /** The place to ask next. */
+  private place: number;
+  private suspect: boolean;
+  /** Who leads is out of the router's reach, and the member that has found it serves the read. */
+  private readHere = false;
+  /** A member has named this place as the leader, or it has answered this request. */
+  private isNamed: boolean;
+  /** Since when another member is known to lead than the one that has the write. */
+  private supersededMs: number | null = null;
+  private lastRefusal: Refused | null = null;
+  private lastFault = '';
+
+  constructor(ask: Ask, group: Group, begun?: Begun) {
+    const hint = begun?.hint ?? group.hint;
+    this.ask = ask;
+    this.group = group;
+    this.startedMs = begun?.startedMs ?? steadyMs();
+    this.place = hint?.place ?? firstPlace;
+    this.suspect = hint?.suspect ?? false;
+    this.isNamed = hint?.suspect === false;
+    this.places = new Places(ask, group, hint);
+    this.once = new SentOnce(ask);
+    this.silence = new Silence(ask, group, (attempt) => this.call(attempt));
+    if (begun) this.add(true, this.startedMs, begun.answer);
+  }
+
+  async answer(): Promise<Answer> {
+    try {
+      let end: Answer | null = null;
+      while (end === null) {
+        if (this.pauseMs === 0) end = this.send();
+        else {
+          const said = await this.next();
+          end = said === null ? this.goOn() : this.conclude(said);
+        }
+      }
+      return this.once.settled(end);
+    } finally {
+      for (const expiry of this.expiries) expiry.end();
+      this.silence.end();
+    }
+  }
+
+  private send(): Answer | null {
+    const { ask, group, place, suspect } = this;
+    this.pauseMs = null;
+    const isStuck = this.callsLeft <= 0 || this.calls.size >= openMax;
+    if (isStuck && this.calls.size > 0) return null;
+    if (isStuck || isOver(ask.deadline)) return this.outOfTries();
+    this.callsLeft -= 1;
+    counters.attempts += 1;
+    const contact = group.contacts.get(place);
+    const hasServed = contact !== undefined && Number.isFinite(contact.servedMs);
+    const hasAnswered = hasServed && contact.waitedMs === 0;
+    const isOwn = this.once.mayGo(this.isNamed || hasAnswered);
+    const question = { kind: 'read', op: this.once.isOut ? ping : emptyCommand } as const;
+    const answer = this.call({
+      ...ask,
+      ...(!isOwn && question),
+      place,
+      readHere: this.readHere,
+      // All the time that is left, even for a read: only the leader can serve it.
+      timeoutMs: remainingMs(ask.deadline),
+      suspectTerm: suspect && ask.kind !== 'serializable' ? this.places.term : null,
+    });
+    this.add(isOwn, steadyMs(), answer);
+    return null;
+  }
+
+  private add(isOwn: boolean, sinceMs: number, answer: Promise<MemberAnswer>): void {
+    const { ask, place, suspect } = this;
+    // Nobody knows yet whether a member is there, so a short request keeps time for another place.
+    const shortMs = Math.max(patienceMs / 2, remainingMs(ask.deadline) / 2);
+    const call = {
+      ...{ place, sinceMs, isOwn, suspect, term: this.places.term },
+      patienceMs: isOwn ? patienceMs : Math.min(patienceMs, shortMs),
+    };
+    if (isOwn) this.once.noteSent();
+    this.places.noteAsked(place);
+    this.newest = call;
+    this.pauseMs = null;
+    this.lookMs = Math.max(0, sinceMs + pingAfterMs - steadyMs());
+    this.calls.set(
+      call,
+      answer.then((said) => ({ call, answer: said })),
+    );
+  }
+
+  /** The timer of a call ends with this request. */
+  private call(attempt: Attempt): Promise<MemberAnswer> {
+    const expiry = { end: () => {} };
+    this.expiries.push(expiry);
+    return callMember(attempt, expiry);
+  }
+
+  /** Null: none has come for a while. */
+  private async next(): Promise<Said | null> {
+    try {
+      return await within(this.pauseMs ?? this.lookMs, () => Promise.race(this.calls.values()));
+    } catch (error) {
+      if (error instanceof TimeIsUp) return null;
+      throw error;
+    }
+  }
+
+  /** Nobody has answered for a while. */
+  private goOn(): Answer | null {
+    const { ask, group, newest } = this;
+    if (this.pauseMs !== null || newest === null) {
+      this.pauseMs = 0;
+      return null;
+    }
+    this.lookMs = lookMs;
+    // A question about a member itself is for that member alone, and may take it long.
+    if (ask.kind === 'serializable' && ask.op.case === 'maintenance') {
+      this.lookMs += Math.max(0, remainingMs(ask.deadline));
+      return null;
+    }
+    const { hint } = group;
+    if (hint !== null && this.isNews(hint, newest)) return this.goToNews(hint);
+    if (this.silence.isTooLong(newest)) this.leave(newest.place);
+    return null;
+  }
+
+  /** A way to the leader was found while this request waited. */
+  private isNews(hint: Hint, { sinceMs }: Call): boolean {
+    if (this.places.isOwn(hint) || this.places.isOpen(hint.place)) return false;
+    return !hint.suspect || contactOf(this.group, hint.place).servedMs > sinceMs;
+  }
+
+  private goToNews(news: Hint): Answer | null {
+    if (!this.once.isOut) {
+      this.take(news);
+      return null;
+    }
+    const write = [...this.calls.keys()].find(({ isOwn }) => isOwn);
+    // If another member relays, the silent one itself may still lead.
+    if (news.suspect || write === undefined || news.term <= write.term) return null;
+    this.supersededMs ??= steadyMs();
+    if (steadyMs() - this.supersededMs < graceMs) return null;
+    return this.once.unknown('another member leads by now');
+  }
+
+  /** The end of the search; null: it goes on. */
+  private conclude({ call, answer }: Said): Answer | null {
+    const { ask, group } = this;
+    const { place, isOwn } = call;
+    const isNewest = call === this.newest;
+    this.calls.delete(call);
+    this.places.noteAnswer(place);
+    if (isOwn) this.once.noteAnswer(answer);
+    if (answer.kind === 'timeout') return this.outOfTime(answer.reason);
+    if (answer.kind === 'fault') return this.handleFault(call, answer.fault, isNewest);
+    contactOf(group, place).waitedMs = 0;
+    if (answer.kind === 'response') {
+      const { response, servedBy } = answer;
+      noteServed(group, place);
+      if (servedBy?.role === 'leader' && ask.kind !== 'serializable')
+        this.places.found(place, servedBy.place, servedBy.term, !this.once.isOut);
+      if (isOwn) return { ok: true, response, servedBy, membersMs: steadyMs() - this.startedMs };
+    }
+    if (answer.kind === 'failure' && isOwn) return this.fail(call, answer.failure, answer.servedBy);
+    if (answer.kind === 'redirect') {
+      counters.redirects += 1;
+      // Who leads is worth knowing, however late it comes.
+      if (isNewest || answer.redirect.confirmed) this.follow(call, answer.redirect);
+    } else if (!this.once.isOut) {
+      // The member is there, so the write may come.
+      this.isNamed = true;
+      this.pauseMs = 0;
+    }
+    return this.waitOn();
+  }
+
+  /** There is always a call that is open or due. */
+  private waitOn(): null {
+    if (this.pauseMs !== null) return null;
+    const open = [...this.calls.keys()].at(-1);
+    if (open === undefined) this.pauseMs = 0;
+    else {
+      this.newest = open;
+      // The answer may have told who leads.
+      this.lookMs = 0;
+    }
+    return null;
+  }
+
+  private fail(call: Call, failure: Failure, servedBy: Server | undefined): Refused | null {
+    const { kind, repeatable, deadline } = this.ask;
+    const isUnknown = kind === 'write' && failure.outcomeUnknown;
+    const refusal = refusedBy(servedBy, failure, isUnknown);
+    if (!isUnknown && !ownFailures.has(failure.error)) return refusal;
+    // A failure at the deadline that the member was given says no more of it than silence does.
+    // Members count whole milliseconds.
+    const marginMs = replyMarginMs(deadline.atMs - this.startedMs) + 1;
+    if (remainingMs(deadline) <= marginMs || (failure.error === 'Timeout' && kind !== 'write')) {
+      this.leaveSilent(call);
+      if (isUnknown) counters.unknownOutcomes += 1;
+      return failure.error === 'Timeout' ? { ...refusal, error: this.timeoutError } : refusal;
+    }
+    if (isUnknown && !repeatable) {
+      counters.unknownOutcomes += 1;
+      // The leader may have lost its office. The next request finds out.
+      this.places.leaveHint(call.place, true);
+      return refusal;
+    }
+    if (this.calls.size > 0 && call !== this.newest) return this.waitOn();
+    this.lastRefusal = refusal;
+    this.places.noteFound();
+    this.leave(call.place);
+    return null;
+  }
+
+  private handleFault(call: Call, fault: PlatformFault, isNewest: boolean): Refused | null {
+    const { group } = this;
+    const { maybeDelivered, isAway: isNodeAway, reason } = fault;
+    counters.faults += 1;
+    this.lastFault = reason;
+    if (!maybeDelivered && !isNodeAway) {
+      if (this.calls.size > 0) return this.waitOn();
+      // Nobody knows whether a leader is there, so the next request asks another member.
+      if (call.suspect) this.leave(call.place);
+      return refused('TooManyRequests', false, reason);
+    }
+    noteSilence(group, call.place, steadyMs() - patienceMs);
+    const isLost = call.isOwn && this.once.isOut;
+    if (isNewest || isLost) this.leave(call.place);
+    return isLost ? this.once.unknown(reason) : this.waitOn();
+  }
+
+  /** The member does not serve the request, but says something about the group. */
+  private follow(call: Call, redirect: Redirect): void {
+    const { reason, leaderPlace, places, term } = redirect;
+    const { place } = call;
+    // A leader that was deposed confirms itself until it hears of its successor.
+    const confirmed = redirect.confirmed && term >= this.places.term;
+    if (term > this.places.term) this.places.term = term;
+    this.places.learn(places, confirmed);
+    if (confirmed) this.places.noteFound();
+    const isUnborn = reason === Redirect_Reason.NOT_BORN;
+    const hasLeft = places.length > 0 && !places.includes(place) && !confirmed;
+    if ((isUnborn || hasLeft) && this.stepTo(places, place)) return;
+    if (isUnborn) this.leave(place);
+    else if (confirmed) this.goToLeader(call, leaderPlace);
+    else if (call.suspect) {
+      // It has looked for a leader in vain. Another request may have found one.
+      this.leave(place);
+      if (this.suspect) this.backOff();
+    } else if (
+      leaderPlace === 0 ||
+      this.places.wasAsked(leaderPlace) ||
+      this.places.isSilent(leaderPlace)
+    )
+      this.goTo(place, true);
+    else {
+      this.goTo(leaderPlace, false, true);
+    }
+    // Members may send the request in a circle until they agree.
+    if (this.pauseMs === 0 && this.callsLeft < callsMax / 2) this.backOff();
+  }
+
+  /**
+   * To one of the members that are named by a place which its group has left. This is no retry. The
+   * next request begins there, so it does not take the step again.
+   */
+  private stepTo(named: readonly number[], from: number): boolean {
+    const next = this.places.successor(named);
+    // A slow answer is on its way from a member that is named.
+    if (next === null) return named.some((place) => this.places.isOpen(place));
+    moveToEnd(this.group.tried, from);
+    if (this.stepsLeft > 0) {
+      this.stepsLeft -= 1;
+      this.callsLeft += 1;
+    }
+    this.goTo(next, this.suspect);
+    this.leaveHint();
+    return true;
+  }
+
+  /** A quorum has confirmed the leader. A member relays what the router cannot bring there. */
+  private goToLeader({ place: via, isOwn, suspect }: Call, leader: number): void {
+    const { ask } = this;
+    const mayServe = !this.readHere && (ask.kind === 'read' || !isOwn || !suspect);
+    this.places.found(via, leader, this.places.term, !this.once.isOut);
+    // Only the member that has the write can serve it.
+    if (this.once.isOut) return;
+    if (leader === via || !this.places.isSilent(leader)) {
+      this.goTo(leader, false, true);
+    } else if (mayServe) {
+      this.goTo(via, true, true);
+      this.readHere = ask.kind === 'read';
+    } else {
+      // Members relay two requests at a time. The leader itself may be back.
+      this.goTo(this.places.after(via) ?? via, true);
+      this.backOff();
+    }
+  }
+
+  /** The place has not served the request. The search goes on at the next one. */
+  private leave(place: number): void {
+    moveToEnd(this.group.tried, place);
+    const { hint } = this.group;
+    if (hint !== null && !this.places.isOwn(hint)) {
+      if (!hint.suspect && hint.place !== place) {
+        this.take(hint);
+        return;
+      }
+      // The group may have moved, and only another request has heard where it went.
+      this.places.learn(hint.places);
+    }
+    const next = this.places.after(place);
+    if (next === null) return;
+    this.goTo(next, true);
+    if (this.places.wasAsked(next)) this.backOff();
+    this.leaveHint();
+  }
+
+  /** Another request has found the leader. */
+  private take(hint: Hint): void {
+    this.places.take(hint);
+    this.goTo(hint.place, hint.suspect, !hint.suspect);
+    // Members relay two requests at a time, and all that wait come at once.
+    this.readHere = hint.suspect && this.ask.kind === 'read';
+  }
+
+  private goTo(place: number, suspect: boolean, isNamed = false): void {
+    this.isNamed = isNamed || (this.isNamed && place === this.place);
+    this.place = place;
+    this.suspect = suspect;
+    this.readHere = false;
+    this.pauseMs = 0;
+  }
+
+  private backOff(): void {
+    const ms = Math.min(backoffMaxMs, backoffFirstMs * 2 ** this.backoffs);
+    this.backoffs += 1;
+    const leftMs = Math.max(0, remainingMs(this.ask.deadline));
+    this.pauseMs = Math.min(leftMs, ms * (0.5 + Math.random() / 2));
+  }
+
+  /** Later requests begin where this one has come to. */
+  private leaveHint(): void {
+    this.places.leaveHint(this.place, this.suspect || !this.isNamed);
+  }
+
+  private outOfTime(reason: string): Refused {
+    counters.faults += 1;
+    if (this.newest !== null) this.leaveSilent(this.newest);
+    return refused(this.timeoutError, false, reason);
+  }
+
+  /**
+   * The request's time is over. The next one begins at another place, if this member had time to
+   * answer. A short deadline alone makes nobody doubt a leader.
+   */
+  private leaveSilent(call: Call): void {
+    const { ask, group, startedMs } = this;
+    const { place, sinceMs } = call;
+    const cameLate = sinceMs - startedMs > (ask.deadline.atMs - startedMs) / 4;
+    if (cameLate && (call.isOwn || steadyMs() - sinceMs < pingAfterMs)) {
+      this.leaveHint();
+      return;
+    }
+    noteSilence(group, place, sinceMs);
+    const isTrusted = group.hint?.place === place && !group.hint.suspect;
+    if (!isTrusted || isAway(group, place)) this.leave(place);
+  }
+
+  private get timeoutError(): EtcdErrorName {
+    return this.ask.deadline.byClient ? 'DeadlineExceeded' : 'Timeout';
+  }
+
+  private outOfTries(): Refused {
+    const { deadline } = this.ask;
+    this.leaveHint();
+    const over = isOver(deadline);
+    if (!(over && deadline.byClient) && this.lastRefusal !== null) return this.lastRefusal;
+    const proposed = this.once.isKnown ? '; nothing was proposed' : '';
+    const detail = `no member could serve the request${proposed}. ${this.lastFault}`.trimEnd();
+    return refused(over ? this.timeoutError : 'NoLeader', false, detail);
+  }
+}

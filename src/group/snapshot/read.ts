@@ -1,0 +1,131 @@
+/**
+ * Reads a snapshot of a tenant for a client. It is opened at the leader, which confirms that no
+ * acknowledged write is missing. Then it is read from that member, whatever its role becomes. Each
+ * call brings several chunks. A chunk may be asked for again and is always the same, even after the
+ * member restarts.
+ */
+
+import { create, fromBinary } from '@bufbuild/protobuf';
+import {
+  BackupCloseSchema,
+  type BackupOpened,
+  BackupOpenedSchema,
+  BackupOpenSchema,
+  type BackupPart,
+  BackupPartSchema,
+  type BackupRead,
+  BackupReadSchema,
+} from '../../api/gen/backup_pb.js';
+import type { TenantId } from '../../api/member.ts';
+import { callBytes, SnapshotWriter } from '../../backup/format.ts';
+import type { Credentials } from '../../router/auth/credentials.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import type { Deadline } from '../deadline.ts';
+import { type Refused, refused } from '../answer.ts';
+import { askGroup } from '../ask.ts';
+import { type Attempt, callMember, type MemberOp } from '../call.ts';
+
+/** A busy member takes seconds to read so much. */
+const readTimeoutMs = 20_000;
+const readAttempts = 4;
+const pauseMs = 250;
+
+interface BackupCall {
+  readonly env: RouterEnv;
+  readonly tenant: TenantId;
+  readonly credentials: Credentials;
+  readonly deadline: Deadline;
+}
+
+/** The member cannot continue the stream. */
+export class BackupLost extends Error {
+  override readonly name = 'BackupLost';
+}
+
+export interface OpenBackup {
+  readonly ok: true;
+  readonly revision: number;
+  /** For showing progress. */
+  readonly aboutBytes: number;
+  /** Asks the member for more when the next piece is asked for. Throws BackupLost. */
+  content(): AsyncGenerator<Uint8Array>;
+  /** The checksum of all that `content` has returned. Valid after its end. */
+  checksum(): Uint8Array;
+  /**
+   * Has to be called in any case, because an open snapshot keeps old versions from being deleted.
+   */
+  close(): Promise<void>;
+}
+
+/** `revision`: the keys as they were then; 0: as they are. */
+export async function openSnapshot(
+  { env, tenant, credentials, deadline }: BackupCall,
+  revision: number,
+): Promise<({ readonly ok: true } & BackupOpened) | Refused> {
+  const value = create(BackupOpenSchema, { revision: BigInt(revision) });
+  const op: MemberOp = { case: 'backupOpen', value };
+  const answer = await askGroup({ env, tenant, credentials, kind: 'read', op, deadline });
+  if (!answer.ok) return answer;
+  const opened = fromBinary(BackupOpenedSchema, answer.response);
+  if (revision === 0 || opened.revision === BigInt(revision)) return { ok: true, ...opened };
+  return refused('NotCapable', false, 'the leader runs older code, which has no snapshots of then');
+}
+
+export async function openBackup(call: BackupCall, past = 0): Promise<OpenBackup | Refused> {
+  const opened = await openSnapshot(call, past);
+  if (!opened.ok) return opened;
+  const { id, place, revision, aboutBytes } = opened;
+  const writer = new SnapshotWriter();
+  return {
+    ok: true,
+    revision: Number(revision),
+    aboutBytes: Number(aboutBytes),
+    async *content() {
+      yield writer.begin();
+      for (let cursor: string | undefined = ''; cursor !== undefined; ) {
+        const part = await readPart(call, place, { id, cursor });
+        for (const chunk of part.chunks) yield writer.frame(chunk);
+        cursor = part.next;
+      }
+      yield writer.end();
+    },
+    checksum: () => writer.checksum(),
+    close: () => closeSnapshot(call, place, id),
+  };
+}
+
+/** If this call is lost, the member closes the snapshot itself after a while. */
+export async function closeSnapshot(call: BackupCall, place: number, id: string): Promise<void> {
+  const value = create(BackupCloseSchema, { id });
+  await callMember(attemptAt(call, place, { case: 'backupClose', value }));
+}
+
+/** `bytes`: as many at least; 0: one chunk. Throws BackupLost. */
+export async function readPart(
+  call: BackupCall,
+  place: number,
+  { id, cursor, bytes = callBytes }: Pick<BackupRead, 'id' | 'cursor'> & { bytes?: number },
+): Promise<BackupPart> {
+  const value = create(BackupReadSchema, { id, cursor, bytes });
+  const op: MemberOp = { case: 'backupRead', value };
+  for (let attempt = 1; ; attempt += 1) {
+    const answer = await callMember(attemptAt(call, place, op));
+    if (answer.kind === 'response') {
+      const part = fromBinary(BackupPartSchema, answer.response);
+      // A chunk is empty if all its rows are newer than the snapshot.
+      const chunks = part.chunks.filter(({ length }) => length > 0);
+      if (part.open) return { ...part, chunks };
+      throw new BackupLost('the member has given the snapshot up');
+    }
+    const mayCome = answer.kind === 'timeout' || answer.kind === 'fault';
+    if (!mayCome || attempt >= readAttempts)
+      throw new BackupLost('the member that had the snapshot does not answer');
+    await new Promise((resolve) => setTimeout(resolve, attempt * pauseMs));
+  }
+}
+
+function attemptAt({ env, tenant, credentials }: BackupCall, place: number, op: MemberOp): Attempt {
+  return {
+    ...{ env, tenant, place, op, credentials, kind: 'read', timeoutMs: readTimeoutMs },
+  };
+}

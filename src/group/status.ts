@@ -1,0 +1,123 @@
+/**
+ * Asks every member of a tenant's group for its own view. This founds no group: a place that was
+ * never born says so.
+ */
+import { foundingPlaces } from '../api/limits.ts';
+import { type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
+import { furtherPlaces } from '../api/node-list.ts';
+import { groupSize, type RouterEnv } from '../router/env.ts';
+import { within } from './deadline.ts';
+import { platformFault } from './platform-errors.ts';
+import { groupOf } from './group.ts';
+import { memberStub } from './post.ts';
+
+export interface Unreachable {
+  readonly place: number;
+  readonly error: string;
+}
+
+export interface GroupStatus {
+  readonly tenant: TenantId;
+  /** The member that says it leads. If several do, the one of the highest term. Null: none does. */
+  readonly leader: number | null;
+  readonly members: readonly (MemberStatus | Unreachable)[];
+}
+
+type Answer = MemberStatus | Unreachable;
+
+const answerWithinMs = 2_000;
+/** How many steps the trail of places that the group has left is followed. */
+const roundsMax = 24;
+
+export async function groupStatus(
+  env: RouterEnv,
+  tenant: TenantId,
+  headers: HeadersInit = {},
+): Promise<GroupStatus> {
+  const known = groupOf(tenant).hint?.places ?? [];
+  const first = known.length > 0 ? known : foundingPlaces.slice(0, groupSize(env));
+  let found = await askOnward(env, tenant, first, headers);
+  // Some founding place always knows where the group lives.
+  if (found.some((answer) => 'error' in answer) && !found.some(isMember)) {
+    const asked = new Set(found.map(({ place }) => place));
+    const all = [...foundingPlaces, ...furtherPlaces(env)];
+    const rest = all.filter((place) => !asked.has(place));
+    const more = await askOnward(env, tenant, rest, headers);
+    if (more.some(isMember)) found = [...found, ...more];
+  }
+  const named = membersOf(found.filter(isMember));
+  // A member that has lost its storage is listed. A place that the group has left is not, unless no
+  // place is a member.
+  const members = found
+    .filter(({ place }) => named.length === 0 || named.includes(place))
+    .sort((a, b) => a.place - b.place);
+  return { tenant, leader: leaderOf(members), members };
+}
+
+/**
+ * Asks these places, then the members that they name, and so on. The group may have moved since the
+ * hint or the variable was right, and a place that it has left names the members that came after
+ * it.
+ */
+async function askOnward(
+  env: RouterEnv,
+  tenant: TenantId,
+  first: readonly number[],
+  headers: HeadersInit,
+) {
+  const found: Answer[] = [];
+  const asked = new Set<number>();
+  let next = first;
+  for (let round = 0; round < roundsMax && next.length > 0; round++) {
+    for (const place of next) asked.add(place);
+    const answers = await Promise.all(
+      next.map((place) => memberStatus(env, tenant, place, headers)),
+    );
+    found.push(...answers);
+    next = membersOf(answers).filter((place) => !asked.has(place));
+  }
+  return found;
+}
+
+/** A removed member may live on until it hears that its removal is committed. */
+function isMember(answer: Answer): boolean {
+  return 'born' in answer && answer.born && membersOf([answer]).includes(answer.place);
+}
+
+function membersOf(answers: readonly Answer[]): number[] {
+  const named = answers.flatMap((status) =>
+    'born' in status ? [...status.voters, ...status.learners] : [],
+  );
+  return [...new Set(named)];
+}
+
+/** Asks one place, whether it is a member or not. */
+export async function memberStatus(
+  env: RouterEnv,
+  tenant: TenantId,
+  place: number,
+  headers: HeadersInit,
+): Promise<MemberStatus | Unreachable> {
+  try {
+    return await within(answerWithinMs, async () => {
+      const reply = await memberStub(env, tenant, place).fetch(memberPaths.status, { headers });
+      if (reply.status !== 200) throw new Error(`member answered with status ${reply.status}`);
+      return (await reply.json()) as MemberStatus;
+    });
+  } catch (error) {
+    return { place, error: platformFault(error).reason };
+  }
+}
+
+/**
+ * Only a member's word about itself counts: what others believe may be older than the leader's
+ * storage.
+ */
+function leaderOf(members: readonly Answer[]): number | null {
+  let leader: MemberStatus | null = null;
+  for (const member of members) {
+    if (!('born' in member) || member.role !== 'leader') continue;
+    if (leader === null || member.term > leader.term) leader = member;
+  }
+  return leader?.place ?? null;
+}

@@ -1,0 +1,35 @@
+/** Finds out once who a watching client is, because its watches may outlive its token. */
+
+import { create, fromBinary } from '@bufbuild/protobuf';
+import { steadyMs } from '../../api/clock.ts';
+import { type AuthCaller, AuthCallerSchema, AuthWhoIsSchema } from '../../api/gen/member_pb.js';
+import type { TenantId } from '../../api/member.ts';
+import type { Credentials } from '../../router/auth/credentials.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import { startDeadline } from '../deadline.ts';
+import { askGroup } from '../ask.ts';
+
+const askWithinMs = 5_000;
+
+/** A user that does not exist. Members refuse its watches as if the token were invalid. */
+const stranger = create(AuthCallerSchema, { caller: { case: 'user', value: { name: '' } } });
+
+/** Null: no member can tell at the moment. */
+export async function watcherOf(
+  env: RouterEnv,
+  tenant: TenantId,
+  credentials: Credentials,
+): Promise<AuthCaller | null> {
+  if (credentials.operator)
+    return create(AuthCallerSchema, { caller: { case: 'operator', value: true } });
+  if (credentials.user !== '')
+    return create(AuthCallerSchema, { caller: { case: 'named', value: credentials.user } });
+  if (credentials.apiToken)
+    return create(AuthCallerSchema, { caller: { case: 'apiToken', value: credentials.apiToken } });
+  if (credentials.token === '') return create(AuthCallerSchema);
+  const op = { case: 'authWhoIs', value: create(AuthWhoIsSchema) } as const;
+  const deadline = startDeadline(askWithinMs, steadyMs());
+  const answer = await askGroup({ env, tenant, kind: 'read', op, credentials, deadline });
+  if (answer.ok) return fromBinary(AuthCallerSchema, answer.response);
+  return answer.error === 'InvalidAuthToken' ? stranger : null;
+}

@@ -1,0 +1,16 @@
+/** GET /admin/audit: what operators have changed. It is the audit log of the registry's own group. */
+import { create } from '@bufbuild/protobuf';
+import { AuditPageSchema } from '../../api/gen/tenant_pb.js';
+import { exists } from '../../control/registry.ts';
+import { auditAnswer, type auditQuery, readAudit } from '../rest/audit.ts';
+import type { Call } from '../rest/call.ts';
+import type { QueryOf } from '../rest/params.ts';
+
+export async function readOperatorAudit(
+  call: Call,
+  query: QueryOf<typeof auditQuery>,
+): Promise<Response> {
+  if (await exists(call)) return readAudit(call, query);
+  // Asking a registry that does not exist would found it.
+  return auditAnswer(call, create(AuditPageSchema), { 'cache-control': 'no-store' }, 0);
+}

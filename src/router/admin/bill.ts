@@ -1,0 +1,135 @@
+/** GET /admin/usage: what each tenant has used by the day. The registry knows it, and no tenant is asked. */
+import * as v from 'valibot';
+import { dateMs } from '../../api/clock.ts';
+import { dayMs } from '../../api/usage.ts';
+import { prefers } from '../http/accept.ts';
+import { readRow, readRows } from '../../control/registry.ts';
+import { type Call, json } from '../rest/call.ts';
+import { nextLink } from '../rest/list.ts';
+import { choice, param, type QueryOf, timeout } from '../rest/params.ts';
+import { Refusal } from '../rest/problems.ts';
+import { dayOf, keptDays, type Used, type UsedDay, usedKey, usedOf } from '../../control/usage/daily.ts';
+
+const rowsMax = 10_000;
+/** Each may have some 20 kB. */
+const tenantsPerRead = 100;
+const tenantsMax = 1_000;
+
+const day = param(
+  { type: 'string', format: 'date' },
+  (text) => {
+    const ms = /^\d{4}-\d\d-\d\d$/.test(text) ? Date.parse(text) : Number.NaN;
+    return Number.isNaN(ms) || textOf(dayOf(ms)) !== text ? null : dayOf(ms);
+  },
+  'a day like 2026-12-21',
+);
+
+const tenantId = (expected: string) =>
+  param({ type: 'string' }, (text) => (/^[a-z0-9_-]{1,63}$/.test(text) ? text : null), expected);
+
+export const billQuery = {
+  from: day,
+  to: day,
+  id: tenantId('the id of a tenant'),
+  as: choice('json', 'csv'),
+  cursor: tenantId('the next_cursor of the page before'),
+  timeout,
+};
+
+const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const fields = {
+  day: v.string(),
+  name: v.string(),
+  /** Tells tenants of the same name apart. */
+  id: v.string(),
+  requests: whole,
+  rows_written: whole,
+  awake_seconds: v.number(),
+  /** Stored at the end of the day. */
+  bytes: whole,
+};
+const item = v.strictObject(fields);
+type Item = v.InferOutput<typeof item>;
+export const billSchema = v.strictObject({
+  items: v.array(item),
+  next_cursor: v.nullable(v.string()),
+});
+
+/** By tenant, then by day. Both days are UTC's, and included; without them it is today. */
+export async function readBill(call: Call, query: QueryOf<typeof billQuery>): Promise<Response> {
+  const today = dayOf(dateMs());
+  const to = query.to ?? Math.max(today, query.from ?? today);
+  const from = query.from ?? to;
+  if (from > to) throw new Refusal('bad-request', 'from is after to');
+  if (to - from >= keptDays)
+    throw new Refusal('bad-request', `from and to are at most ${keptDays} days apart`);
+  const last = Math.min(to, today);
+  if (query.id !== null) {
+    const row = await readRow(call, usedKey(query.id));
+    return answer(call, query.as, row ? itemsOf(query.id, usedOf(row), from, last) : [], null);
+  }
+  const wanted = Math.min(tenantsMax, Math.floor(rowsMax / (to - from + 1)));
+  const items: Item[] = [];
+  let cursor = query.cursor;
+  for (let left = wanted; left > 0; ) {
+    const limit = Math.min(left, tenantsPerRead);
+    // No id has a character that stands before a hyphen, so this is the next key.
+    const after = cursor === null ? usedKey('') : `${usedKey(cursor)} `;
+    const rows = await readRows(call, after, usedKey('').replace('/', '0'), limit);
+    for (const row of rows) {
+      cursor = row.key.slice(usedKey('').length);
+      items.push(...itemsOf(cursor, usedOf(row), from, last));
+    }
+    left -= limit;
+    if (rows.length < limit) cursor = null;
+    if (cursor === null) break;
+  }
+  return answer(call, query.as, items, cursor);
+}
+
+/** On a day without a report nothing was used, and the data are those of the day before. */
+function itemsOf(id: string, { name, wipedOn, days }: Used, from: number, last: number): Item[] {
+  const items: Item[] = [];
+  const known = new Map(days.map((one) => [one.day, one]));
+  let bytes = days.findLast((one) => one.day < from)?.bytes;
+  for (let day = from; day <= Math.min(last, wipedOn ?? last); day += 1) {
+    const used = known.get(day);
+    bytes = used?.bytes ?? bytes;
+    if (bytes === undefined) continue;
+    const [requests, rows_written, awakeMs] = sumOf(used);
+    const awake_seconds = awakeMs / 1_000;
+    items.push({ day: textOf(day), name, id, requests, rows_written, awake_seconds, bytes });
+  }
+  return items;
+}
+
+function sumOf(used: UsedDay | undefined): readonly [number, number, number] {
+  return Object.values(used?.lives ?? {}).reduce<[number, number, number]>(
+    ([a, b, c], one) => [a + one[0], b + one[1], c + one[2]],
+    [0, 0, 0],
+  );
+}
+
+const textOf = (day: number) => new Date(day * dayMs).toISOString().slice(0, 10);
+
+function answer(
+  call: Call,
+  as: 'json' | 'csv' | null,
+  items: readonly Item[],
+  next_cursor: string | null,
+): Response {
+  const headers = { 'cache-control': 'no-store', vary: 'accept', ...nextLink(call, next_cursor) };
+  const isCsv = prefers(call.request, 'text/csv', 'application/json');
+  if ((as ?? (isCsv ? 'csv' : 'json')) === 'json') return json({ items, next_cursor }, headers);
+  const names = Object.keys(fields) as (keyof Item)[];
+  const lines = [names, ...items.map((one) => names.map((name) => cellOf(one[name])))];
+  const type = { 'content-type': 'text/csv; charset=utf-8' };
+  return new Response(lines.map((cells) => `${cells.join()}\r\n`).join(''), {
+    headers: { ...headers, ...type },
+  });
+}
+
+/** A spreadsheet would take a name that begins with a hyphen for a formula. Names have no commas or quotes. */
+function cellOf(value: string | number): string {
+  return typeof value === 'string' && value.startsWith('-') ? `'${value}` : String(value);
+}

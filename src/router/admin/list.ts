@@ -1,0 +1,174 @@
+/** GET /admin/tenants and /admin/tenants/{name}: what the registry says. No tenant is asked. */
+
+import { type Asker, readRow, readRows, tenantKey } from '../../control/registry.ts';
+import { type Call, json } from '../rest/call.ts';
+import { choice, flag, integer, param, type QueryOf, timeout } from '../rest/params.ts';
+import { problem, Refusal } from '../rest/problems.ts';
+import { deletedKey, type Kept, keptOf, shown, type Tenant, tenantStates } from '../../control/tenants/record.ts';
+import { withUsage } from '../../control/usage/reports.ts';
+
+const pageDefault = 100;
+const pageMax = 1_000;
+/** Records that one request looks at; a filter may find few of them. */
+const looksMax = 5_000;
+/** Records that an overview looks at: some seconds. */
+const overviewMax = 20_000;
+const otherList = 'the cursor belongs to another list';
+const noStore = { 'cache-control': 'no-store' };
+
+export const tenantsQuery = {
+  label: param(
+    { type: 'string' },
+    (given) => (given === '' || given.startsWith('=') ? null : given),
+    'a label, or label=value',
+  ),
+  state: choice(...tenantStates),
+  attention: flag,
+  sort: choice('bytes'),
+  limit: integer(1, pageMax),
+  cursor: param(
+    { type: 'string' },
+    (given) => (/^(\d{1,16}\.)?[a-z0-9_-]{1,63}$/.test(given) ? given : null),
+    'the next_cursor of the page before',
+  ),
+  timeout,
+};
+
+export async function readTenant(call: Call, name: string): Promise<Response> {
+  const row = await readRow(call, tenantKey(name));
+  if (row === null) return noSuchTenant(call, name);
+  const [tenant] = await withUsage(call, [keptOf(row)]);
+  return shown(tenant as Tenant);
+}
+
+/** The registry does not know the name. Nobody is asked whether it has data all the same. */
+export function noSuchTenant({ env }: Call, name: string): Response {
+  const adoptFirst = `; if it began with its first request, adopt it first: PUT with "adopt": true`;
+  const isOpen = env.OPEN_TENANTS === 'true';
+  return problem(
+    'tenant-not-found',
+    `there is no tenant ${name} in the registry${isOpen ? adoptFirst : ''}`,
+  );
+}
+
+/**
+ * In the order of names; deleted tenants, which have given their names up, in the order of ids. With
+ * a filter a page may be short, or empty, and still have a next one.
+ */
+export async function listTenants(
+  call: Call,
+  query: QueryOf<typeof tenantsQuery>,
+): Promise<Response> {
+  if (query.sort !== null || query.attention) return overview(call, query);
+  if (query.cursor?.includes('.')) throw new Refusal('bad-request', otherList);
+  const wanted = query.limit ?? pageDefault;
+  const items: Kept[] = [];
+  const place = placeOf(query);
+  let from = place.after(query.cursor);
+  for (let looked = 0; looked < looksMax; looked += pageMax) {
+    const rows = await readRows(call, from, place.end, pageMax);
+    for (const kept of rows.map(keptOf)) {
+      if (!isWanted(kept, query)) continue;
+      // One more than fits is there: the page ends before it.
+      if (items.length === wanted) return page(call, items, place.nameOf(items.at(-1)?.tenant));
+      items.push(kept);
+    }
+    const last = rows.at(-1);
+    if (last === undefined || rows.length < pageMax) return page(call, items, null);
+    from = `${last.key} `;
+  }
+  return page(call, items, from.slice(place.after(null).length, -1));
+}
+
+async function page(
+  call: Call,
+  found: readonly Kept[],
+  next_cursor: string | null,
+): Promise<Response> {
+  return json({ items: await withUsage(call, found), next_cursor }, noStore);
+}
+
+/**
+ * Looks at all tenants, counts them, and shows the largest, or those that need somebody. A cursor names
+ * the last tenant of its page, with its size if that decides the order.
+ */
+async function overview(call: Call, query: QueryOf<typeof tenantsQuery>): Promise<Response> {
+  const bySize = query.sort === 'bytes';
+  const [, size = '', last = ''] = /^(?:(\d+)\.)?(.*)$/.exec(query.cursor ?? '') ?? [];
+  if (query.cursor !== null && bySize !== (size !== ''))
+    throw new Refusal('bad-request', otherList);
+  const wanted = query.limit ?? pageDefault;
+  const place = placeOf(query);
+  const totals = { tenants: 0, bytes: 0, attention: 0, complete: false };
+  const bytesOf = ({ usage }: Tenant) => usage?.bytes ?? 0;
+  const compare = (a: Placed, b: Placed) =>
+    (bySize ? b.bytes - a.bytes : 0) || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0);
+  const before = query.cursor === null ? null : { name: last, bytes: Number(size) };
+  let found: (Placed & { readonly tenant: Tenant })[] = [];
+  for await (const { tenants, isLast } of lookAt(call, query)) {
+    for (const tenant of tenants) {
+      const isTroubled = tenant.attention !== undefined;
+      totals.tenants += 1;
+      totals.bytes += bytesOf(tenant);
+      totals.attention += Number(isTroubled);
+      const one = { name: place.nameOf(tenant) ?? '', bytes: bytesOf(tenant), tenant };
+      if ((isTroubled || !query.attention) && (before === null || compare(before, one) < 0))
+        found.push(one);
+    }
+    // One more shows that a page follows.
+    found = found.sort(compare).slice(0, wanted + 1);
+    totals.complete = isLast;
+  }
+  const shown = found.slice(0, wanted);
+  const end = found.length > wanted ? shown.at(-1) : undefined;
+  const next_cursor = end === undefined ? null : bySize ? `${end.bytes}.${end.name}` : end.name;
+  return json({ items: shown.map(({ tenant }) => tenant), next_cursor, totals }, noStore);
+}
+
+/** The tenants that `query` leaves, in pages. `isLast` never comes if there are too many. */
+export async function* lookAt(
+  asker: Asker,
+  query: Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'>,
+): AsyncGenerator<{ readonly tenants: readonly Tenant[]; readonly isLast: boolean }> {
+  const place = placeOf(query);
+  let from = place.after(null);
+  for (let looked = 0; looked < overviewMax; looked += pageMax) {
+    const rows = await readRows(asker, from, place.end, pageMax);
+    const records = rows.map(keptOf).filter((kept) => isWanted(kept, query));
+    const isLast = rows.length < pageMax;
+    yield { tenants: await withUsage(asker, records), isLast };
+    if (isLast) return;
+    from = `${rows.at(-1)?.key} `;
+  }
+}
+
+interface Placed {
+  readonly name: string;
+  readonly bytes: number;
+}
+
+/** Where the registry has the records: by name, or those of deleted tenants by id. */
+function placeOf({ state }: Pick<QueryOf<typeof tenantsQuery>, 'state'>) {
+  const isGone = state === 'deleted' || state === 'purging';
+  const prefix = isGone ? deletedKey('') : tenantKey('');
+  return {
+    end: prefix.replace('/', '0'),
+    // No name has a character that stands before a hyphen, so this is the next key.
+    after: (last: string | null) => (last === null ? prefix : `${prefix}${last} `),
+    nameOf: (tenant: Tenant | undefined) => tenant?.[isGone ? 'id' : 'name'] ?? null,
+  };
+}
+
+function isWanted(
+  { tenant }: Kept,
+  { label, state }: Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'>,
+): boolean {
+  return (state === null || tenant.state === state) && (label === null || hasLabel(tenant, label));
+}
+
+function hasLabel({ labels }: Tenant, label: string): boolean {
+  const equals = label.indexOf('=');
+  if (equals < 0) return Object.hasOwn(labels, label);
+  const name = label.slice(0, equals);
+  return Object.hasOwn(labels, name) && labels[name] === label.slice(equals + 1);
+}

@@ -1,0 +1,136 @@
+/**
+ * Operators' tokens: they open routes below /admin, and no tenant. The registry keeps them as its own
+ * API tokens. Their text is of another kind than that of a tenant's tokens, so neither is ever taken
+ * for the other.
+ */
+
+import { create, fromBinary } from '@bufbuild/protobuf';
+import * as v from 'valibot';
+import { steadyMs } from '../../api/clock.ts';
+import { AuthWhoIsSchema } from '../../api/gen/member_pb.js';
+import {
+  type ApiToken,
+  ApiTokensSchema,
+  ListTokensSchema,
+  TokenScope,
+} from '../../api/gen/tenant_pb.js';
+import { systemTenant } from '../../api/member.ts';
+import { credentialsOf, nobody, operator, vouchFor } from '../auth/credentials.ts';
+import { shownSecret } from '../auth/gate.ts';
+import { jwtIn } from '../auth/persons.ts';
+import { hashOfToken } from '../auth/token-text.ts';
+import type { RouterEnv } from '../env.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { personHere } from '../auth/person.ts';
+import { planTenantQuery } from '../../group/plan.ts';
+import { type Asker, exists, RegistryFault } from '../../control/registry.ts';
+import { openSealed } from '../auth/token-keys.ts';
+import { type Call, json } from '../rest/call.ts';
+import { problem } from '../rest/problems.ts';
+import type { OperatorScope, Who } from '../rest/route.ts';
+import { issueToken, revoke, timesOf, tokenBody } from '../rest/tokens.ts';
+
+const scopes = {
+  'tenants:read': TokenScope.READ,
+  'tenants:write': TokenScope.WRITE,
+} as const satisfies Record<OperatorScope, TokenScope>;
+const scopeNames = Object.keys(scopes) as OperatorScope[];
+
+const { name, ttl } = tokenBody.entries;
+export const operatorTokenBody = v.strictObject({ name, scope: v.picklist(scopeNames), ttl });
+
+const shownToken = {
+  ...{ id: v.string(), name: v.string(), scope: v.picklist(scopeNames) },
+  ...{ created_at: v.string(), expires_at: v.string() },
+};
+export const operatorTokenSchema = v.strictObject(shownToken);
+export const newOperatorTokenSchema = v.strictObject({ ...shownToken, token: v.string() });
+
+/** What the client may do below /admin; null: nothing. Throws RegistryFault. */
+export async function rightsOf(request: Request, env: RouterEnv): Promise<Who | null> {
+  const jwt = jwtIn(request, env);
+  if (jwt !== null) {
+    const person = await personHere(env, jwt);
+    return person?.kind === 'operator' ? person.scope : null;
+  }
+  if (credentialsOf(request, env).operator) return 'operator';
+  const text = shownSecret(request);
+  if (!text?.startsWith('operator_')) return null;
+  const asker = { env, deadline: startDeadline(null, steadyMs()) };
+  const claims = await openSealed(asker, 'operator', text);
+  if (claims?.tenant !== systemTenant) return null;
+  const { tokenId } = claims;
+  // The registry's member compares the hash of the text, so the key of the MAC alone makes no token.
+  const apiToken = { id: tokenId, hash: hashOfToken(text) };
+  const whoIs = { case: 'authWhoIs', value: create(AuthWhoIsSchema) } as const;
+  const credentials = { ...nobody, apiToken };
+  const known = await askPlan(
+    { ...asker, tenant: systemTenant, credentials },
+    { kind: 'read', op: whoIs },
+  );
+  if (!known.ok) {
+    if (known.error === 'InvalidAuthToken') return null;
+    throw new RegistryFault(known);
+  }
+  const token = (await tokensOf(asker)).find(({ id }) => id === tokenId);
+  if (token === undefined) return null;
+  vouchFor(request, { operatorToken: tokenId });
+  return scopeOf(token);
+}
+
+/** `tenants:write` includes `tenants:read`. */
+export function mayUse(rights: Who, who: Who): boolean {
+  return (
+    rights === 'operator' ||
+    rights === who ||
+    (rights === 'tenants:write' && who === 'tenants:read')
+  );
+}
+
+export const operatorSchema = v.strictObject({ scope: v.picklist(['operator', ...scopeNames]) });
+
+/** GET /admin/me: a page offers only what its user may do. */
+export async function whoOperates({ request, env }: Call): Promise<Response> {
+  return json({ scope: await rightsOf(request, env) }, { 'cache-control': 'no-store' });
+}
+
+export async function createOperatorToken(
+  call: Call,
+  body: v.InferOutput<typeof operatorTokenBody>,
+): Promise<Response> {
+  const wanted = { ...body, scope: scopes[body.scope], prefixes: [] };
+  const { token, text, headers } = await issueToken(call, 'operator', wanted);
+  return json({ ...shown(token), token: text }, headers, 201);
+}
+
+export async function listOperatorTokens(call: Call): Promise<Response> {
+  const tokens = (await tokensOf(call)).map(shown);
+  return json({ tokens }, { 'cache-control': 'no-store' });
+}
+
+export async function revokeOperatorToken(call: Call, id: string): Promise<Response> {
+  if (!(await exists(call))) return problem('token-not-found', `there is no token ${id}`);
+  const { token, headers } = await revoke(call, id);
+  return json(shown(token), headers);
+}
+
+async function tokensOf(from: Asker): Promise<ApiToken[]> {
+  // Asking a registry that does not exist would found it.
+  if (!(await exists(from))) return [];
+  const { env, deadline } = from;
+  const asker = { env, deadline, tenant: systemTenant, credentials: operator };
+  const value = create(ListTokensSchema);
+  const answer = await askPlan(asker, planTenantQuery({ case: 'listTokens', value }));
+  if (!answer.ok) throw new RegistryFault(answer);
+  return fromBinary(ApiTokensSchema, answer.response).tokens;
+}
+
+function scopeOf({ scope }: ApiToken): OperatorScope {
+  return scope === TokenScope.WRITE ? 'tenants:write' : 'tenants:read';
+}
+
+function shown(token: ApiToken) {
+  const { id, name } = token;
+  return { id, name, scope: scopeOf(token), ...timesOf(token) };
+}

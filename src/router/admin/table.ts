@@ -1,0 +1,203 @@
+/** The table of routes below /admin, in the form of that of /v1 (rest/table.ts). */
+import * as v from 'valibot';
+import { systemTenant } from '../../api/member.ts';
+import type { RequestLife, RouterEnv } from '../env.ts';
+import type { Site } from '../http/path.ts';
+import { answers } from '../rest/answers.ts';
+import { auditQuery } from '../rest/audit.ts';
+import { finderOf } from '../rest/find.ts';
+import { problem } from '../rest/problems.ts';
+import { type Route, route } from '../rest/route.ts';
+import { serveTable } from '../rest/routes.ts';
+import { readOperatorAudit } from './audit.ts';
+import { backupsQuery, backupsSchema, listBackups } from './backup-list.ts';
+import { billQuery, billSchema, readBill } from './bill.ts';
+import { changeTenant } from './change.ts';
+import { cloneTenant } from './clone.ts';
+import { createTenant } from './create.ts';
+import { deleteQuery, deleteTenant } from './delete.ts';
+import { addTokenKey, dropTokenKey, listTokenKeys, tokenKeysSchema } from './keys.ts';
+import { listTenants, readTenant, tenantsQuery } from './list.ts';
+import {
+  createOperatorToken,
+  listOperatorTokens,
+  mayUse,
+  newOperatorTokenSchema,
+  operatorSchema,
+  operatorTokenBody,
+  operatorTokenSchema,
+  revokeOperatorToken,
+  rightsOf,
+  whoOperates,
+} from './operators.ts';
+import {
+  cloneBody,
+  tenantBody,
+  tenantNameOf,
+  tenantPatch,
+  tenantSchema,
+  undeleteBody,
+} from '../../control/tenants/record.ts';
+import { restoreBackup, restoreBody } from './restore.ts';
+import { undeleteTenant } from './undelete.ts';
+
+const tenant = { 'application/json': tenantSchema };
+const tenants = {
+  'application/json': v.strictObject({
+    items: v.array(tenantSchema),
+    next_cursor: v.nullable(v.string()),
+    /** Of all that `label` and `state` leave. `complete` false: there are more than were looked at. */
+    totals: v.optional(
+      v.strictObject({
+        ...{ tenants: v.number(), bytes: v.number(), attention: v.number() },
+        complete: v.boolean(),
+      }),
+    ),
+  }),
+};
+const tokenKeys = { 'application/json': tokenKeysSchema };
+/** Founding a group takes some rounds between its members, which may be far apart. */
+const creationMs = 30_000;
+
+export const adminRoutes: readonly Route[] = [
+  route('GET', '/admin/tenants', 'tenants:read', {
+    query: tenantsQuery,
+    answer: { 200: tenants },
+    serve: ({ call, query }) => listTenants(call, query),
+  }),
+  route('GET', '/admin/tenants/{name}', 'tenants:read', {
+    answer: { 200: tenant },
+    serve: ({ call, named }) => readTenant(call, tenantNameOf(named)),
+  }),
+  route('PUT', '/admin/tenants/{name}', 'tenants:write', {
+    timeoutMs: creationMs,
+    body: tenantBody,
+    answer: { 200: tenant, 201: tenant },
+    finishes: true,
+    serve: ({ call, named, body }) => createTenant(call, tenantNameOf(named), body),
+  }),
+  route('PATCH', '/admin/tenants/{name}', 'tenants:write', {
+    timeoutMs: creationMs,
+    headers: ['if-match'],
+    body: tenantPatch,
+    answer: { 200: tenant, 202: tenant },
+    finishes: true,
+    serve: ({ call, named, body }) => changeTenant(call, tenantNameOf(named), body),
+  }),
+  route('DELETE', '/admin/tenants/{name}', 'tenants:write', {
+    query: deleteQuery,
+    timeoutMs: creationMs,
+    headers: ['if-match'],
+    answer: { 200: tenant, 202: tenant, 204: {} },
+    finishes: true,
+    serve: ({ call, named, query }) => deleteTenant(call, tenantNameOf(named), query),
+  }),
+  route('POST', '/admin/tenants/{name}/undelete', 'tenants:write', {
+    timeoutMs: creationMs,
+    body: undeleteBody,
+    answer: { 200: tenant, 202: tenant },
+    finishes: true,
+    serve: ({ call, named, body }) => undeleteTenant(call, tenantNameOf(named), body),
+  }),
+  route('POST', '/admin/tenants/{name}/clone', 'tenants:write', {
+    timeoutMs: creationMs,
+    body: cloneBody,
+    answer: { 201: tenant, 202: tenant },
+    finishes: true,
+    serve: ({ call, named, body }) => cloneTenant(call, tenantNameOf(named), body),
+  }),
+
+  route('GET', '/admin/usage', 'tenants:read', {
+    query: billQuery,
+    answer: { 200: { 'application/json': billSchema, 'text/csv': null } },
+    serve: ({ call, query }) => readBill(call, query),
+  }),
+
+  route('POST', '/admin/tenants/{name}/restore', 'tenants:write', {
+    body: restoreBody,
+    answer: {
+      201: { 'application/json': answers.restored },
+      202: { 'application/json': answers.partlyRestored },
+    },
+    serve: ({ call, named, body, keepGoing }) => restoreBackup(call, named, body, keepGoing),
+  }),
+  route('GET', '/admin/backups', 'tenants:read', {
+    query: backupsQuery,
+    timeoutMs: creationMs,
+    answer: { 200: { 'application/json': backupsSchema } },
+    serve: ({ call, query }) => listBackups(call, query),
+  }),
+
+  route('GET', '/admin/me', 'tenants:read', {
+    answer: { 200: { 'application/json': operatorSchema } },
+    serve: ({ call }) => whoOperates(call),
+  }),
+
+  // Tokens with fewer rights than API_TOKEN.
+  route('POST', '/admin/tokens', 'operator', {
+    body: operatorTokenBody,
+    answer: { 201: { 'application/json': newOperatorTokenSchema } },
+    serve: ({ call, body }) => createOperatorToken(call, body),
+  }),
+  route('GET', '/admin/tokens', 'operator', {
+    answer: {
+      200: { 'application/json': v.strictObject({ tokens: v.array(operatorTokenSchema) }) },
+    },
+    serve: ({ call }) => listOperatorTokens(call),
+  }),
+  route('DELETE', '/admin/tokens/{id}', 'operator', {
+    answer: { 200: { 'application/json': operatorTokenSchema } },
+    serve: ({ call, named }) => revokeOperatorToken(call, named),
+  }),
+
+  route('GET', '/admin/audit', 'operator', {
+    query: auditQuery,
+    answer: {
+      200: { 'application/json': answers.audit, 'application/x-ndjson': answers.auditEntry },
+    },
+    serve: ({ call, query }) => readOperatorAudit(call, query),
+  }),
+
+  // The keys that sign all tokens.
+  route('POST', '/admin/token-keys', 'operator', {
+    answer: { 201: tokenKeys },
+    serve: ({ call }) => addTokenKey(call),
+  }),
+  route('GET', '/admin/token-keys', 'operator', {
+    answer: { 200: tokenKeys },
+    serve: ({ call }) => listTokenKeys(call),
+  }),
+  route('DELETE', '/admin/token-keys/{id}', 'operator', {
+    answer: { 200: tokenKeys },
+    serve: ({ call, named }) => dropTokenKey(call, named),
+  }),
+];
+
+const find = finderOf(adminRoutes);
+
+/**
+ * Only a client with API_TOKEN or an operator's token is served, in an open
+ * deployment too. Throws RegistryFault.
+ */
+export async function serveAdmin(
+  request: Request,
+  env: RouterEnv,
+  site: Site,
+  life: RequestLife,
+): Promise<Response> {
+  const rights = await rightsOf(request, env);
+  if (rights === null)
+    return problem(
+      'unauthenticated',
+      env.API_TOKEN
+        ? "this takes API_TOKEN or an operator's token, in an open deployment too"
+        : 'this takes API_TOKEN, and this deployment has none yet: set the secret API_TOKEN and send it as Authorization: Bearer',
+    );
+  const found = find(request, site.path);
+  if (found.kind === 'route' && !mayUse(rights, found.route.who)) {
+    const { who } = found.route;
+    const needed = who === 'operator' ? 'API_TOKEN' : `API_TOKEN or a token for ${who}`;
+    return problem('permission-denied', `this takes ${needed}, not a token for ${rights}`);
+  }
+  return serveTable(find, request, env, systemTenant, site, life);
+}

@@ -1,0 +1,12 @@
+/** Whom a token of the platform's identity provider names. */
+import { type Person, personOf } from './persons.ts';
+import type { RouterEnv } from '../env.ts';
+import { refused } from '../../group/answer.ts';
+import { RegistryFault } from '../../control/registry.ts';
+
+/** Null: the token is not good here. Throws RegistryFault if the provider does not tell its keys. */
+export async function personHere(env: RouterEnv, jwt: string): Promise<Person | null> {
+  const person = await personOf(jwt, env);
+  if (person !== 'unknown') return person;
+  throw new RegistryFault(refused('NoLeader', false, 'no answer'), 'the identity provider');
+}

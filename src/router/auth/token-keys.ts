@@ -1,0 +1,169 @@
+/**
+ * The keys that sign API tokens. The registry keeps them, so a deployment needs no setting for them.
+ * The newest key signs. A token of an older one is good while the registry has that key.
+ *
+ * An isolate reads the keys when it meets one that it does not know. Anybody can name such a key, so
+ * reads have a distance. It reads them again from time to time, because a key may be dropped.
+ */
+
+import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
+import { dateMs, steadyMs } from '../../api/clock.ts';
+import type { SealedClaims } from '../../api/gen/tenant_pb.js';
+import type { TenantId } from '../../api/member.ts';
+import { type Sealed, unseal } from './token-text.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { type Asker, commit, RegistryFault, readRows } from '../../control/registry.ts';
+
+const prefix = 'token-keys/';
+const afterPrefix = 'token-keys0';
+/** Reads of one isolate begin so far apart, unless they sign a new token. */
+const distanceMs = 2_000;
+const lookAgainMs = 25;
+/** A dropped key is good in an isolate for so long at most, if the registry can be read. */
+const freshMs = 300_000;
+const refreshWithinMs = 2_000;
+const refreshAgainMs = 60_000;
+const keysMax = 100;
+const secretBytes = 32;
+
+/** By their numbers, which rise. */
+const keys = new Map<number, CryptoKey>();
+/** When the last complete read had begun. */
+let readAt = Number.NEGATIVE_INFINITY;
+let mayReadAt = Number.NEGATIVE_INFINITY;
+let refreshAt = 0;
+
+/** For tests: an isolate that has just started. */
+export function forgetTokenKeys(): void {
+  keys.clear();
+  readAt = mayReadAt = Number.NEGATIVE_INFINITY;
+}
+
+/** For what lasts an hour at most, so that hardly any login or ticket reads the registry. */
+export const keyAgeMsMax = 60_000;
+
+export interface SigningKey {
+  readonly id: number;
+  readonly key: CryptoKey;
+}
+
+/**
+ * The first token makes the first key. `ageMsMax`: how old this isolate's knowledge of the keys may
+ * be. Throws RegistryFault.
+ */
+export async function signingKey(asker: Asker, ageMsMax = 0): Promise<SigningKey> {
+  if (keys.size === 0 || steadyMs() - readAt >= ageMsMax) await readKeys(asker);
+  return newest() ?? addKey(asker);
+}
+
+/** New tokens are signed by a new key. Null: there are too many keys. Throws RegistryFault. */
+export async function rotateKeys(asker: Asker): Promise<number | null> {
+  await readKeys(asker);
+  return keys.size >= keysMax ? null : (await addKey(asker, true)).id;
+}
+
+/** By their numbers; the last one signs. Throws RegistryFault. */
+export async function keyNumbers(asker: Asker): Promise<number[]> {
+  await readKeys(asker);
+  return [...keys.keys()].sort((a, b) => a - b);
+}
+
+/** No token of that key is good any more. Throws RegistryFault. */
+export async function dropKey(asker: Asker, id: number): Promise<void> {
+  await commit(asker, {
+    unchanged: [],
+    put: [],
+    drop: [`${prefix}${id}`],
+    deed: ['token-key-drop', String(id), {}],
+  });
+  keys.delete(id);
+}
+
+/** `isAsked`: by the operator, and not by the first token. */
+async function addKey(asker: Asker, isAsked = false): Promise<SigningKey> {
+  const id = String((newest()?.id ?? 0) + 1);
+  const next = `${prefix}${id}`;
+  const secret = base64Encode(crypto.getRandomValues(new Uint8Array(secretBytes)), 'url');
+  // Another router may have been faster; then its key counts.
+  await commit(asker, {
+    unchanged: [[next, 0n]],
+    put: [[next, secret]],
+    drop: [],
+    ...(isAsked && { deed: ['token-key-add', id, {}] }),
+  });
+  await readKeys(asker);
+  return newest() as SigningKey;
+}
+
+function newest(): SigningKey | null {
+  if (keys.size === 0) return null;
+  const id = Math.max(...keys.keys());
+  return { id, key: keys.get(id) as CryptoKey };
+}
+
+/** The deployment signs only ids that it has looked up. */
+export type Claims = SealedClaims & { readonly tenant: TenantId };
+
+/** What the text says, if this deployment has made it and it has not expired; else null. */
+export async function openSealed(
+  asker: Asker,
+  kind: Parameters<typeof unseal>[0],
+  text: string,
+): Promise<Claims | null> {
+  const sealed = unseal(kind, text);
+  if (sealed === null || dateMs() >= Number(sealed.claims.expires) * 1_000) return null;
+  const key = await keyNumbered(asker, sealed.claims.keyId);
+  return key !== null && (await isSignedBy(key, sealed)) ? (sealed.claims as Claims) : null;
+}
+
+function isSignedBy(key: CryptoKey, { mac, signed }: Sealed): Promise<boolean> {
+  return crypto.subtle.verify('HMAC', key, mac, signed);
+}
+
+async function keyNumbered(asker: Asker, id: number): Promise<CryptoKey | null> {
+  const askedAt = steadyMs();
+  for (;;) {
+    const key = keys.get(id);
+    if (key !== undefined) return steadyMs() < refreshAt ? key : refreshed(asker, id);
+    if (readAt > askedAt) return null;
+    if (steadyMs() >= mayReadAt) {
+      mayReadAt = steadyMs() + distanceMs;
+      await readKeys(asker);
+      return keys.get(id) ?? null;
+    }
+    // Another request reads them, or has just done so.
+    await new Promise((resolve) => setTimeout(resolve, lookAgainMs));
+  }
+}
+
+/** One request reads the keys. The others go on with those that are known. */
+async function refreshed({ env }: Asker, id: number): Promise<CryptoKey | null> {
+  refreshAt = steadyMs() + refreshAgainMs;
+  try {
+    await readKeys({ env, deadline: startDeadline(refreshWithinMs, steadyMs()) });
+  } catch (error) {
+    // The known keys are good until the registry can be read.
+    if (!(error instanceof RegistryFault)) throw error;
+  }
+  return keys.get(id) ?? null;
+}
+
+async function readKeys(asker: Asker): Promise<void> {
+  const beganAt = steadyMs();
+  const rows = await readRows(asker, prefix, afterPrefix, keysMax);
+  const algorithm = { name: 'HMAC', hash: 'SHA-256' };
+  const found = await Promise.all(
+    rows.map(async ({ key, text }) => {
+      const secret = base64Decode(text) as Uint8Array<ArrayBuffer>;
+      const made = await crypto.subtle.importKey('raw', secret, algorithm, false, [
+        'sign',
+        'verify',
+      ]);
+      return [Number(key.slice(prefix.length)), made] as const;
+    }),
+  );
+  keys.clear();
+  for (const [id, key] of found) keys.set(id, key);
+  readAt = beganAt;
+  refreshAt = beganAt + freshMs;
+}
