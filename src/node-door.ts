@@ -3,8 +3,8 @@
  * secret, and only the router can tell whether that node is expected, so this file joins the two.
  */
 import { PeerDoor as Door } from './node-do/peer-door.ts';
-import type { RouterEnv } from './router/env.ts';
 import { admitNode } from './router/admin/admit-node.ts';
+import type { RouterEnv } from './router/env.ts';
 
 export class PeerDoor extends Door<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {

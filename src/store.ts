@@ -6,10 +6,10 @@
  */
 import * as runtime from 'cloudflare:workers';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
+import { ownIdOf } from './router/admin/own.ts';
 import { rawPath, rawQuery } from './router/http/path.ts';
 import { serveRest } from './router/rest/routes.ts';
 import { orSuccessor, restCalls, undecidedOr } from './router/surfaces.ts';
-import { ownIdOf } from './router/admin/own.ts';
 
 /** Bindings and variables; docs/running.md has what the variables mean. */
 export interface QuorateEnv {

@@ -8,12 +8,12 @@
 
 import { steadyMs } from '../../src/api/clock.ts';
 import type { TenantId } from '../../src/api/member.ts';
-import { nobody } from '../../src/router/auth/credentials.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
-import { startDeadline } from '../../src/group/deadline.ts';
 import type { Answer } from '../../src/group/answer.ts';
 import { askGroup } from '../../src/group/ask.ts';
 import type { AskKind, MemberOp } from '../../src/group/call.ts';
+import { nobody } from '../../src/group/credentials.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
 import { Cluster, type Traffic } from '../../test/sim/cluster.ts';
 import { getOp, putOp } from '../../test/sim/support.ts';
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';

@@ -2,8 +2,9 @@
  * From the loss of the leader's object to the next acknowledged write, as clients of the router see
  * it, next to the times that it is made of.
  */
-import { defaultSettings } from '../../src/raft/settings.ts';
+
 import { patienceMs } from '../../src/group/group.ts';
+import { defaultSettings } from '../../src/raft/settings.ts';
 import { quorumRoundTripMs } from './bounds.ts';
 import { Group } from './group.ts';
 import type { Placement } from './placements.ts';

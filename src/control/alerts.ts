@@ -6,10 +6,10 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../api/clock.ts';
-import type { RouterEnv } from '../router/env.ts';
-import { type Asker, commit, dueKey, type Row, tenantKey } from './registry.ts';
+import type { ControlEnv } from './env.ts';
+import { type ControlContext, commit, dueKey, type Row, tenantKey } from './registry.ts';
 import type { attentionTo } from './tenants/attention.ts';
-import type { Kept, Tenant } from './tenants/record.ts';
+import type { Tenant, TenantRecord } from './tenants/record.ts';
 import { readRecord } from './tenants/records.ts';
 
 const takenWithinMs = 10_000;
@@ -32,8 +32,8 @@ export const isAlert = ({ key }: Row) => key.split('/')[2] === 'alert';
 
 /** The steps to write with a change from some reasons to others. */
 export function alertsOf(
-  { ALERT_URL: url }: RouterEnv,
-  { tenant: { id, name } }: Kept,
+  { ALERT_URL: url }: ControlEnv,
+  { tenant: { id, name } }: TenantRecord,
   before: Reasons,
   after: Reasons,
 ): [key: string, text: string][] {
@@ -44,21 +44,25 @@ export function alertsOf(
 
 /** `shown`: the record as the operator's API shows it. */
 export async function tell(
-  asker: Asker,
+  context: ControlContext,
   { key, text, modRevision }: Row,
-  shown: (kept: Kept) => Promise<Tenant>,
+  shown: (record: TenantRecord) => Promise<Tenant>,
 ): Promise<void> {
   const step = JSON.parse(text) as Step;
-  const kept = await readRecord(asker, tenantKey(step.name));
+  const record = await readRecord(context, tenantKey(step.name));
   const id = key.slice(key.lastIndexOf('/') + 1);
   const isTaken =
-    kept?.tenant.id !== id || (await isTakenBy(asker.env, step.message, await shown(kept)));
+    record?.tenant.id !== id || (await isTakenBy(context.env, step.message, await shown(record)));
   const pauseMs = Math.min(pauseMaxMs, Math.max(pauseMinMs, 2 * step.pauseMs));
   const next = [stepKey(dateMs() + pauseMs, id), JSON.stringify({ ...step, pauseMs })] as const;
-  await commit(asker, { unchanged: [[key, modRevision]], put: isTaken ? [] : [next], drop: [key] });
+  await commit(context, {
+    unchanged: [[key, modRevision]],
+    put: isTaken ? [] : [next],
+    drop: [key],
+  });
 }
 
-async function isTakenBy(env: RouterEnv, message: string, tenant: Tenant): Promise<boolean> {
+async function isTakenBy(env: ControlEnv, message: string, tenant: Tenant): Promise<boolean> {
   const { ALERT_URL: url, ALERT_SECRET: secret, ALERTS: network = globalThis } = env;
   // The operator wants no alerts any more.
   if (!url) return true;

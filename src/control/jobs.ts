@@ -3,19 +3,19 @@
  * is due (src/node-do/upkeep/chores.ts), so a router may end at any moment.
  */
 import { dateMs, steadyMs } from '../api/clock.ts';
-import type { RouterEnv } from '../router/env.ts';
 import { isOver, startDeadline } from '../group/deadline.ts';
-import { type Asker, commit, dueKey, type Row, readRows, tenantKey } from './registry.ts';
-import { spreadId } from './nodes/change.ts';
-import { spreadMembers } from './nodes/spread.ts';
-import { Refusal } from '../router/rest/problems.ts';
 import { isAlert, tell } from './alerts.ts';
 import { backUpTenants, isOfBackups } from './backups/round.ts';
-import { deletedKey, type Kept, type Tenant } from './tenants/record.ts';
+import type { ControlEnv } from './env.ts';
+import { spreadId } from './nodes/change.ts';
+import { spreadMembers } from './nodes/spread.ts';
+import { type ControlContext, commit, dueKey, type Row, readRows, tenantKey } from './registry.ts';
+import { TenantError } from './tenants/errors.ts';
+import { deletedKey, type Tenant, type TenantRecord } from './tenants/record.ts';
 import { readRecord, writeRecord } from './tenants/records.ts';
 import { finishChange, finishCreation, finishDeletion, finishPurge } from './tenants/steps.ts';
-import { withUsage } from './usage/reports.ts';
 import { forgottenBy } from './usage/daily.ts';
+import { withUsage } from './usage/reports.ts';
 
 /** Shorter than a member lives that only sends. */
 const workMs = 25_000;
@@ -23,80 +23,83 @@ const batch = 8;
 const pauseMinMs = 60_000;
 const pauseMaxMs = 3_600_000;
 
-export async function finishTenants(env: RouterEnv): Promise<void> {
-  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
-  while (!isOver(asker.deadline)) {
-    const due = await readRows(asker, dueKey(0, ''), dueKey(dateMs() + 1, ''), batch);
+export async function finishTenants(env: ControlEnv): Promise<void> {
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
+  while (!isOver(context.deadline)) {
+    const due = await readRows(context, dueKey(0, ''), dueKey(dateMs() + 1, ''), batch);
     if (due.length === 0) return;
-    await Promise.all(due.map((row) => finish(asker, row)));
+    await Promise.all(due.map((row) => finish(context, row)));
   }
 }
 
-async function finish(asker: Asker, due: Row): Promise<void> {
-  if (due.key.endsWith(`/${spreadId}`)) return spread(asker, due);
-  if (isOfBackups(due)) return backUpTenants(asker, due);
+async function finish(context: ControlContext, due: Row): Promise<void> {
+  if (due.key.endsWith(`/${spreadId}`)) return spread(context, due);
+  if (isOfBackups(due)) return backUpTenants(context, due);
   if (isAlert(due))
-    return tell(asker, due, async (kept) => {
-      const [shown] = await withUsage(asker, [kept]);
+    return tell(context, due, async (record) => {
+      const [shown] = await withUsage(context, [record]);
       return shown as Tenant;
     });
   const forgotten = forgottenBy(due);
-  const kept = forgotten === null ? await recordOf(asker, due) : null;
-  if (kept === null) {
-    await commit(asker, { unchanged: [], put: [], drop: [due.key, ...(forgotten ?? [])] });
+  const record = forgotten === null ? await recordOf(context, due) : null;
+  if (record === null) {
+    await commit(context, { unchanged: [], put: [], drop: [due.key, ...(forgotten ?? [])] });
     return;
   }
-  if (await isFinished(asker, kept)) return;
+  if (await isFinished(context, record)) return;
   // The longer a step has failed, the longer is the pause.
   const now = dateMs();
-  const { deleted_at, updated_at, created_at } = kept.tenant;
+  const { deleted_at, updated_at, created_at } = record.tenant;
   const since = Date.parse(updated_at ?? deleted_at ?? created_at);
   const next = dueKey(
     now + Math.min(pauseMaxMs, Math.max(pauseMinMs, now - since)),
-    kept.tenant.id,
+    record.tenant.id,
   );
-  await writeRecord(asker, kept, { ...kept, due: next });
+  await writeRecord(context, record, { ...record, due: next });
 }
 
 /** As long as a node is silent, something may be left to do. The value has the last pause. */
-async function spread(asker: Asker, { key, text, modRevision }: Row): Promise<void> {
-  const isDone = await spreadMembers(asker);
+async function spread(context: ControlContext, { key, text, modRevision }: Row): Promise<void> {
+  const isDone = await spreadMembers(context);
   const pauseMs = Math.min(pauseMaxMs, Math.max(pauseMinMs, 2 * Number(text)));
   const next = [dueKey(dateMs() + pauseMs, spreadId), String(pauseMs)] as const;
-  const late = { ...asker, deadline: startDeadline(workMs, steadyMs()) };
+  const late = { ...context, deadline: startDeadline(workMs, steadyMs()) };
   const put = isDone ? [] : [next];
   await commit(late, { unchanged: [[key, modRevision]], put, drop: [key] });
 }
 
-async function isFinished(asker: Asker, kept: Kept): Promise<boolean> {
-  switch (kept.tenant.state) {
+async function isFinished(context: ControlContext, record: TenantRecord): Promise<boolean> {
+  switch (record.tenant.state) {
     case 'purging':
-      return finishPurge(asker, kept);
+      return finishPurge(context, record);
     case 'deleted':
-      return finishDeletion(asker, kept);
+      return finishDeletion(context, record);
     case 'creating':
-      return isCreated(asker, kept);
+      return isCreated(context, record);
     default:
-      return (await finishChange(asker, kept)) !== null;
+      return (await finishChange(context, record)) !== null;
   }
 }
 
 /** Also true if the tenant cannot be created, because nothing is left of it then. */
-async function isCreated(asker: Asker, kept: Kept): Promise<boolean> {
+async function isCreated(context: ControlContext, record: TenantRecord): Promise<boolean> {
   try {
-    return (await finishCreation(asker, kept)) !== null;
+    return (await finishCreation(context, record)) !== null;
   } catch (error) {
-    if (error instanceof Refusal) return true;
+    if (error instanceof TenantError) return true;
     throw error;
   }
 }
 
 /** The record that waits for this step; null: the step was done, or replaced by another one. */
-async function recordOf(asker: Asker, { key: due, text: name }: Row): Promise<Kept | null> {
+async function recordOf(
+  context: ControlContext,
+  { key: due, text: name }: Row,
+): Promise<TenantRecord | null> {
   const id = due.slice(due.lastIndexOf('/') + 1);
   for (const key of [tenantKey(name), deletedKey(id)]) {
-    const kept = await readRecord(asker, key);
-    if (kept?.due === due) return kept;
+    const record = await readRecord(context, key);
+    if (record?.due === due) return record;
   }
   return null;
 }

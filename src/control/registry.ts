@@ -21,20 +21,20 @@ import {
 import { type AuditEntry, AuditEntrySchema } from '../api/gen/tenant_pb.js';
 import { systemTenant } from '../api/member.ts';
 import { RecentMap } from '../api/recent-map.ts';
-import { type Credentials, operator } from '../router/auth/credentials.ts';
-import type { RouterEnv } from '../router/env.ts';
-import type { Deadline } from '../group/deadline.ts';
 import { type Refused, refused } from '../group/answer.ts';
 import { askPlan } from '../group/ask-plan.ts';
+import { type Credentials, operator } from '../group/credentials.ts';
+import type { Deadline } from '../group/deadline.ts';
 import { type Plan, planRange, planWrite } from '../group/plan.ts';
 import { groupStatus } from '../group/status.ts';
+import type { ControlEnv } from './env.ts';
 
 /** The record of the tenant that the name stands for (tenants/record.ts). */
 export const tenantKey = (name: string) => `tenants/${name}`;
 
 /** On whose request, and until when. */
-export interface Asker {
-  readonly env: RouterEnv;
+export interface ControlContext {
+  readonly env: ControlEnv;
   readonly deadline: Deadline;
   readonly credentials?: Credentials;
 }
@@ -51,15 +51,15 @@ export interface Change {
   readonly put: readonly (readonly [key: string, text: string])[];
   readonly drop: readonly string[];
   /** What the audit log of the registry says of the change. Absent: the operator has not asked for it. */
-  readonly deed?: Deed;
+  readonly audit?: AuditEvent;
 }
 
 /** What was done, to what, and more. */
-export type Deed = readonly [action: string, subject: string, detail: object];
+export type AuditEvent = readonly [action: string, subject: string, detail: object];
 
 /** The registry did not serve a request. */
-export class RegistryFault extends Error {
-  override readonly name = 'RegistryFault';
+export class RegistryError extends Error {
+  override readonly name = 'RegistryError';
   readonly refused: Refused;
   constructor(refused: Refused, who = 'the registry of tenants') {
     super(`${who}: ${refused.detail || refused.error}`);
@@ -96,28 +96,28 @@ export function forgetRegistry(): void {
  */
 export const dueKey = (atMs: number, id: string) => `due/${atMs}/${id}`;
 
-/** Throws RegistryFault, like all functions here. */
-export async function exists({ env }: Asker): Promise<boolean> {
+/** Throws RegistryError, like all functions here. */
+export async function exists({ env }: ControlContext): Promise<boolean> {
   if (isKnownToExist) return true;
   const { members } = await groupStatus(env, systemTenant);
   isKnownToExist = members.some((member) => 'born' in member && member.born);
   if (!isKnownToExist && members.some((member) => 'error' in member))
-    throw new RegistryFault(refused('NoLeader', false, 'a member could not be reached'));
+    throw new RegistryError(refused('NoLeader', false, 'a member could not be reached'));
   return isKnownToExist;
 }
 
-export async function readRow(asker: Asker, key: string): Promise<Row | null> {
-  return (await readRows(asker, key, '', 1))[0] ?? null;
+export async function readRow(context: ControlContext, key: string): Promise<Row | null> {
+  return (await readRows(context, key, '', 1))[0] ?? null;
 }
 
 /**
  * As `readRow`, but a key that another isolate has just written may be missing for 2 s more. So
  * clients that keep naming what does not exist cost few reads.
  */
-export async function glance(asker: Asker, key: string): Promise<Row | null> {
+export async function glance(context: ControlContext, key: string): Promise<Row | null> {
   if (steadyMs() < (missing.get(key) ?? 0)) return null;
   const before = changes;
-  const row = await readRow(asker, key);
+  const row = await readRow(context, key);
   missing.delete(key);
   // What was written here meanwhile may be that key.
   if (row !== null || changes !== before) return row;
@@ -127,24 +127,24 @@ export async function glance(asker: Asker, key: string): Promise<Row | null> {
 
 /** The first keys from `from` on, below `end`. Empty `end`: the key `from` alone. */
 export async function readRows(
-  asker: Asker,
+  context: ControlContext,
   from: string,
   end: string,
   limit: number,
 ): Promise<Row[]> {
-  if (!(await exists(asker))) return [];
+  if (!(await exists(context))) return [];
   const request = create(RangeRequestSchema, {
     key: encoder.encode(from),
     rangeEnd: encoder.encode(end),
     limit: BigInt(limit),
   });
-  return fromBinary(RangeResponseSchema, await ask(asker, planRange(request))).kvs.map(rowOf);
+  return fromBinary(RangeResponseSchema, await ask(context, planRange(request))).kvs.map(rowOf);
 }
 
 /** The revision of the change. Null: some key has changed, and nothing was written. */
 export async function commit(
-  asker: Asker,
-  { unchanged, put, drop, deed }: Change,
+  context: ControlContext,
+  { unchanged, put, drop, audit }: Change,
 ): Promise<bigint | null> {
   const compare = unchanged.map(([key, modRevision]) =>
     create(CompareSchema, {
@@ -173,9 +173,9 @@ export async function commit(
     { case: 'txn', value },
     () => checkNewTxn(value),
     once,
-    deed && auditOf(asker, deed),
+    audit && auditOf(context, audit),
   );
-  const written = await ask(asker, plan).finally(() => {
+  const written = await ask(context, plan).finally(() => {
     changes += 1;
     for (const [key] of put) missing.delete(key);
   });
@@ -185,27 +185,27 @@ export async function commit(
 }
 
 /** Who asks for a change below /admin, as the audit logs name him. */
-export function operatorName({ credentials }: Asker): string {
+export function operatorName({ credentials }: ControlContext): string {
   const { operatorToken, person } = credentials ?? operator;
   if (person !== undefined) return `person:${person}`;
   return operatorToken === undefined ? 'operator' : `operator:${operatorToken}`;
 }
 
-function auditOf(asker: Asker, [action, subject, detail]: Deed): AuditEntry {
+function auditOf(context: ControlContext, [action, subject, detail]: AuditEvent): AuditEntry {
   const text = JSON.stringify(detail);
   return create(AuditEntrySchema, {
-    ...{ timeMs: BigInt(dateMs()), who: operatorName(asker) },
-    ...{ client: asker.credentials?.client ?? '', action, subject },
+    ...{ timeMs: BigInt(dateMs()), who: operatorName(context) },
+    ...{ client: context.credentials?.client ?? '', action, subject },
     detail: text.length > detailLengthMax ? '{"truncated":true}' : text,
   });
 }
 
-async function ask({ env, deadline }: Asker, plan: Plan): Promise<Uint8Array> {
+async function ask({ env, deadline }: ControlContext, plan: Plan): Promise<Uint8Array> {
   const answer = await askPlan(
     { env, deadline, tenant: systemTenant, credentials: operator },
     plan,
   );
-  if (!answer.ok) throw new RegistryFault(answer);
+  if (!answer.ok) throw new RegistryError(answer);
   return answer.response;
 }
 

@@ -1,10 +1,10 @@
 /** What is asked of a tenant's group, and how it ends. */
 import { type EtcdErrorName, isEtcdErrorName } from '../api/errors.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
-import type { Deadline } from './deadline.ts';
-import type { RequestTimer } from './request-timer.ts';
 import type { Question } from './call.ts';
+import type { Deadline } from './deadline.ts';
 import type { Via } from './nearest.ts';
+import type { RequestTimer } from './request-timer.ts';
 
 export interface Ask extends Question {
   readonly deadline: Deadline;

@@ -5,9 +5,9 @@
  */
 import { maxMessageBytes, maxRequestBytes } from '../api/limits.ts';
 import { smallAnswerBytes } from '../api/small-answers.ts';
-import { type Deadline, remainingMs } from './deadline.ts';
 import type { Answer, Ask, Refused } from './answer.ts';
 import { hasTerms } from './call.ts';
+import { type Deadline, remainingMs } from './deadline.ts';
 import { askDirectly } from './direct.ts';
 import { patienceMs } from './group.ts';
 import type { Plan, Unsendable } from './plan.ts';

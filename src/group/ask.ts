@@ -2,9 +2,9 @@
 import { steadyMs } from '../api/clock.ts';
 import { countedAs } from '../api/counted.ts';
 import { greetWithinMs } from '../api/nodes.ts';
-import { type Deadline, isOver, remainingMs } from './deadline.ts';
 import { type Answer, type Ask, refused } from './answer.ts';
 import { isCutOff, wasCutOff } from './cut-off.ts';
+import { type Deadline, isOver, remainingMs } from './deadline.ts';
 import { type Group, groupOf, type Hint } from './group.ts';
 import { askNear, type Via } from './nearest.ts';
 import { isFull, learnRate, refuseSlowly } from './rate.ts';

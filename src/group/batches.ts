@@ -7,10 +7,10 @@
  * context of the sender ends before the batch has left, the next request to come sends it.
  */
 import { steadyMs } from '../api/clock.ts';
-import type { KeepGoing } from '../router/env.ts';
-import { UnderWay } from './under-way.ts';
+import type { KeepGoing } from './env.ts';
 import { type Group, groupOf } from './group.ts';
 import { type Address, postRequests } from './post.ts';
+import { UnderWay } from './under-way.ts';
 
 /** How long a batch waits for clients that were just answered: for many, and for a few. */
 const gatherManyMs = 15;

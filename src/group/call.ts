@@ -20,11 +20,12 @@ import { protocolVersion } from '../api/limits.ts';
 import type { TenantId } from '../api/member.ts';
 import { joinRequest, RestReader, splitReply } from '../api/member-messages.ts';
 import { encodeRange } from '../api/usual-messages.ts';
-import type { Credentials } from '../router/auth/credentials.ts';
-import { groupSize, type KeepGoing, type RouterEnv } from '../router/env.ts';
-import { type Expiry, TimeIsUp, within } from './deadline.ts';
-import { type PlatformFault, platformFault } from './platform-errors.ts';
 import { sendInBatch } from './batches.ts';
+import type { Credentials } from './credentials.ts';
+import { type Expiry, TimeIsUp, within } from './deadline.ts';
+import type { GroupEnv } from './env.ts';
+import { groupSize, type KeepGoing } from './env.ts';
+import { type PlatformFault, platformFault } from './platform-errors.ts';
 import { postRequest } from './post.ts';
 import type { Together } from './together.ts';
 
@@ -56,7 +57,7 @@ export function hasTerms({ terms }: Pick<Question, 'terms'>): boolean {
 
 /** What is asked of members, and for which client. */
 export interface Question {
-  readonly env: RouterEnv;
+  readonly env: GroupEnv;
   readonly tenant: TenantId;
   readonly kind: AskKind;
   readonly op: MemberOp;

@@ -9,7 +9,7 @@ import { steadyMs } from '../api/clock.ts';
 import type { TenantId } from '../api/member.ts';
 import { joined, nodeList, nodeOf, placesHere } from '../api/node-list.ts';
 import { greetWithinMs, makeSureOf, otherNode } from '../api/nodes.ts';
-import type { RouterEnv } from '../router/env.ts';
+import type { GroupEnv } from './env.ts';
 import { groupOf, suspectAll } from './group.ts';
 import { memberStatus } from './status.ts';
 
@@ -30,7 +30,7 @@ export function forgetCutOff(): void {
  * True comes after a second, false with the first answer, or at once if there are no other nodes. It
  * sends nothing that a member could propose.
  */
-export function isCutOff(env: RouterEnv, tenant: TenantId): false | Promise<boolean> {
+export function isCutOff(env: GroupEnv, tenant: TenantId): false | Promise<boolean> {
   const list = nodeList(env);
   if (list === null) return false;
   const others = joined(list).flatMap(({ number }) => (number === Number(env.NODE) ? [] : number));
@@ -38,7 +38,7 @@ export function isCutOff(env: RouterEnv, tenant: TenantId): false | Promise<bool
 }
 
 async function isAlone(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   others: readonly number[],
 ): Promise<boolean> {
@@ -63,7 +63,7 @@ async function isAlone(
 }
 
 /** The members at this node may be a majority. Only they know how many members there are. */
-async function mayElectHere(env: RouterEnv, tenant: TenantId): Promise<boolean> {
+async function mayElectHere(env: GroupEnv, tenant: TenantId): Promise<boolean> {
   const places = groupOf(tenant).hint?.places ?? [];
   for (const place of placesHere(env, tenant, places)) {
     const said = await memberStatus(env, tenant, place, {});

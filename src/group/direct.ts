@@ -7,14 +7,14 @@
 import { steadyMs } from '../api/clock.ts';
 import { countedAs } from '../api/counted.ts';
 import type { Server } from '../api/gen/member_pb.js';
-import { counters } from './counters.ts';
-import { type Deadline, isOver, remainingMs } from './deadline.ts';
-import { RequestTimer } from './request-timer.ts';
 import type { Answer, Ask } from './answer.ts';
 import { askerOf, askGroup, isTrusted } from './ask.ts';
 import { type MemberAnswer, send } from './call.ts';
+import { counters } from './counters.ts';
+import { type Deadline, isOver, remainingMs } from './deadline.ts';
 import { type Group, groupOf, type Hint, noteServed } from './group.ts';
 import { isFull } from './rate.ts';
+import { RequestTimer } from './request-timer.ts';
 import { pingAfterMs } from './silence.ts';
 
 export async function askDirectly(ask: Ask): Promise<Answer> {

@@ -4,15 +4,15 @@ import { create } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';
 import { PingSchema } from '../api/gen/member_pb.js';
 import type { TenantId } from '../api/member.ts';
-import { nobody } from '../router/auth/credentials.ts';
-import type { RouterEnv } from '../router/env.ts';
-import { startDeadline } from './deadline.ts';
 import { askGroup } from './ask.ts';
+import { nobody } from './credentials.ts';
+import { startDeadline } from './deadline.ts';
+import type { GroupEnv } from './env.ts';
 
 const askWithinMs = 5_000;
 
 export async function hasLeader(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   withinMs = askWithinMs,
 ): Promise<boolean> {

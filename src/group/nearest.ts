@@ -7,11 +7,11 @@
  */
 import { steadyMs } from '../api/clock.ts';
 import { foundingPlaces } from '../api/limits.ts';
-import { counters } from './counters.ts';
-import { groupSize } from '../router/env.ts';
-import { remainingMs } from './deadline.ts';
 import { type Answer, type Ask, ownFailures, refusedBy } from './answer.ts';
 import { callMember } from './call.ts';
+import { counters } from './counters.ts';
+import { remainingMs } from './deadline.ts';
+import { groupSize } from './env.ts';
 import { type Group, learnMembers } from './group.ts';
 
 /** Which member serves a read before the leader is asked. A learner counts as a follower. */

@@ -8,8 +8,8 @@
  */
 import { foundingPlaces } from '../api/limits.ts';
 import { furtherPlaces, reachableFirst } from '../api/node-list.ts';
-import { groupSize } from '../router/env.ts';
 import type { Ask } from './answer.ts';
+import { groupSize } from './env.ts';
 import { type Group, type Hint, isAway, moveToEnd } from './group.ts';
 
 /** Places that are remembered of one group. */

@@ -4,17 +4,17 @@ import { memberPaths, type TenantId } from '../api/member.ts';
 import { joinRequests, splitReplies } from '../api/member-messages.ts';
 import { messageIn, postMessage } from '../api/short-messages.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
-import type { RouterEnv } from '../router/env.ts';
+import type { GroupEnv } from './env.ts';
 
 /** The member at a place. */
 export interface Address {
-  readonly env: RouterEnv;
+  readonly env: GroupEnv;
   readonly tenant: TenantId;
   readonly place: number;
 }
 
 /** A new one for each attempt. */
-export function memberStub(env: RouterEnv, tenant: TenantId, place: number): MemberStub {
+export function memberStub(env: GroupEnv, tenant: TenantId, place: number): MemberStub {
   return stubOf(env, tenant, place, hintOf(env.LOCATION_HINTS, place), true);
 }
 

@@ -5,8 +5,8 @@
  */
 import { steadyMs } from '../api/clock.ts';
 import type { Counted } from '../api/counted.ts';
-import { type Deadline, remainingMs } from './deadline.ts';
 import { type Refused, refused } from './answer.ts';
+import { type Deadline, remainingMs } from './deadline.ts';
 import type { Group } from './group.ts';
 
 /** Members count by the second, so the next one has room again. */

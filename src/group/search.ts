@@ -10,25 +10,12 @@
  */
 import { steadyMs } from '../api/clock.ts';
 import type { EtcdErrorName } from '../api/errors.ts';
-import {
-  type Failure,
-  type Redirect,
-  Redirect_Reason,
-  type Server,
-} from '../api/gen/member_pb.js';
+import { type Failure, type Redirect, Redirect_Reason, type Server } from '../api/gen/member_pb.js';
 import { foundingPlaces } from '../api/limits.ts';
-import { counters } from './counters.ts';
-import {
-  type Deadline,
-  type Expiry,
-  isOver,
-  remainingMs,
-  TimeIsUp,
-  within,
-} from './deadline.ts';
-import type { PlatformFault } from './platform-errors.ts';
 import { type Answer, type Ask, ownFailures, type Refused, refused, refusedBy } from './answer.ts';
 import { type Attempt, callMember, type MemberAnswer, replyMarginMs } from './call.ts';
+import { counters } from './counters.ts';
+import { type Deadline, type Expiry, isOver, remainingMs, TimeIsUp, within } from './deadline.ts';
 import {
   contactOf,
   type Group,
@@ -40,6 +27,7 @@ import {
   patienceMs,
 } from './group.ts';
 import { Places } from './places.ts';
+import type { PlatformFault } from './platform-errors.ts';
 import { SentOnce } from './sent-once.ts';
 import { ping, pingAfterMs, Silence, type Unanswered } from './silence.ts';
 

@@ -3,10 +3,11 @@
  * sent again, unless it takes effect once however often it is sent. Otherwise one put could apply
  * twice around somebody else's, and readers would see 1, 2, 1.
  */
-import { counters } from './counters.ts';
-import { isOver } from './deadline.ts';
+
 import { type Answer, type Ask, type Refused, refused, unsettled } from './answer.ts';
 import { type MemberAnswer, wasNotTaken } from './call.ts';
+import { counters } from './counters.ts';
+import { isOver } from './deadline.ts';
 
 export class SentOnce {
   private readonly ask: Ask;

@@ -8,9 +8,9 @@
 import { create } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';
 import { PingSchema } from '../api/gen/member_pb.js';
-import { remainingMs } from './deadline.ts';
 import type { Ask } from './answer.ts';
 import type { callMember } from './call.ts';
+import { remainingMs } from './deadline.ts';
 import { contactOf, type Group, noteServed, noteSilence, patienceMs } from './group.ts';
 
 /** A silent member is pinged after so long. */

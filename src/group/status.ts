@@ -5,10 +5,11 @@
 import { foundingPlaces } from '../api/limits.ts';
 import { type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
 import { furtherPlaces } from '../api/node-list.ts';
-import { groupSize, type RouterEnv } from '../router/env.ts';
 import { within } from './deadline.ts';
-import { platformFault } from './platform-errors.ts';
+import type { GroupEnv } from './env.ts';
+import { groupSize } from './env.ts';
 import { groupOf } from './group.ts';
+import { platformFault } from './platform-errors.ts';
 import { memberStub } from './post.ts';
 
 export interface Unreachable {
@@ -30,7 +31,7 @@ const answerWithinMs = 2_000;
 const roundsMax = 24;
 
 export async function groupStatus(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   headers: HeadersInit = {},
 ): Promise<GroupStatus> {
@@ -60,7 +61,7 @@ export async function groupStatus(
  * it.
  */
 async function askOnward(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   first: readonly number[],
   headers: HeadersInit,
@@ -93,7 +94,7 @@ function membersOf(answers: readonly Answer[]): number[] {
 
 /** Asks one place, whether it is a member or not. */
 export async function memberStatus(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   place: number,
   headers: HeadersInit,

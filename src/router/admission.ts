@@ -4,21 +4,21 @@
  */
 import { steadyMs } from '../api/clock.ts';
 import { systemTenant, type TenantId } from '../api/member.ts';
+import { idOf, standsFor } from '../control/tenants/names.ts';
+import { startDeadline } from '../group/deadline.ts';
 import { clientAddressOf } from './auth/client-address.ts';
 import { withSecret } from './auth/credentials.ts';
 import { isAuthorized, shownSecret } from './auth/gate.ts';
 import { mayName } from './auth/login-limits.ts';
+import { personHere } from './auth/person.ts';
 import { jwtIn } from './auth/persons.ts';
+import { type Claims, openSealed } from './auth/token-keys.ts';
 import { type ShownToken, shownTexts, tokenOf } from './auth/token-text.ts';
 import type { RouterEnv } from './env.ts';
-import { startDeadline } from '../group/deadline.ts';
 import type { NamedSite } from './http/path.ts';
-import { personHere } from './auth/person.ts';
-import { type Claims, openSealed } from './auth/token-keys.ts';
 import { type ShownTicket, ticketOf } from './rest/routes.ts';
 import { openTicket, useTicket, useTokenTicket } from './rest/tickets.ts';
 import { type Surface, serveNamed, undecidedOr } from './surfaces.ts';
-import { idOf, standsFor } from '../control/tenants/names.ts';
 
 /** A request on its way through the router. */
 export interface Visit {

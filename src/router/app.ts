@@ -10,13 +10,18 @@ import { type Context, Hono } from 'hono';
 import { GrpcCode } from '../api/errors.ts';
 import { type TenantId, tenantPattern } from '../api/member.ts';
 import { rpcAt } from '../api/rpcs.ts';
+import { idAtHand } from '../control/tenants/names.ts';
+import { countRequest } from '../group/counters.ts';
+import { type Credentials, nobody } from '../group/credentials.ts';
+import { followMembers } from './admin/followed.ts';
+import { restoreAsOperator } from './admin/restore.ts';
+import { adminRoutes, serveAdmin } from './admin/table.ts';
 import { admit, claimsHere, type Serve, type Visit } from './admission.ts';
-import { type Credentials, credentialsOf, nobody } from './auth/credentials.ts';
+import { credentialsOf } from './auth/credentials.ts';
 import { isAuthorized } from './auth/gate.ts';
 import { shownTexts, tokenOf } from './auth/token-text.ts';
 import { serveChaos } from './chaos.ts';
 import { hasConsole, isBrowser, type PageName, servePage, toPage } from './console.ts';
-import { countRequest } from '../group/counters.ts';
 import { locatedEnv, type RequestLife, type RouterEnv } from './env.ts';
 import { batchPath } from './etcd/batch.ts';
 import { gatewayError } from './etcd/errors.ts';
@@ -43,10 +48,6 @@ import {
   serveNamed,
   undecidedOr,
 } from './surfaces.ts';
-import { followMembers } from './admin/followed.ts';
-import { idAtHand } from '../control/tenants/names.ts';
-import { restoreAsOperator } from './admin/restore.ts';
-import { adminRoutes, serveAdmin } from './admin/table.ts';
 
 export type RouterApp = Hono<{ Bindings: RouterEnv }>;
 type Ctx = Context<{ Bindings: RouterEnv }>;

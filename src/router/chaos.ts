@@ -4,11 +4,11 @@
  */
 import { defaultTenant, memberPaths, type TenantId, tenantPattern } from '../api/member.ts';
 import { placeMax } from '../api/peer-urls.ts';
+import { within } from '../group/deadline.ts';
+import { memberStub } from '../group/post.ts';
 import type { RouterEnv } from './env.ts';
 import { pageNotFound, plainText } from './etcd/headers.ts';
-import { within } from '../group/deadline.ts';
 import { rawQuery } from './http/path.ts';
-import { memberStub } from '../group/post.ts';
 
 const faults: ReadonlySet<string> = new Set(['abort', 'evict']);
 const answerWithinMs = 500;

@@ -7,7 +7,8 @@
 import { steadyMs } from '../api/clock.ts';
 import type { Server } from '../api/gen/member_pb.js';
 import { beginSpan, beginTrace, parentIn, type Span } from '../api/spans.ts';
-import type { AskedMember, FollowedRequest, KeepGoing, MemberSaid, RouterEnv } from './env.ts';
+import type { AskedMember, FollowedRequest, KeepGoing, MemberSaid } from '../group/env.ts';
+import type { RouterEnv } from './env.ts';
 
 interface What {
   readonly method: string;

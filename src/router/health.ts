@@ -16,16 +16,16 @@ import { type AlarmMember, AlarmResponseSchema, AlarmType } from '../api/gen/mai
 import { MaintenanceQuerySchema } from '../api/gen/member_pb.js';
 import type { TenantId } from '../api/member.ts';
 import { etcdVersions } from '../api/version.ts';
-import type { Credentials } from './auth/credentials.ts';
+import { joiningNodes } from '../control/nodes/standing.ts';
+import { askGroup } from '../group/ask.ts';
+import type { Credentials } from '../group/credentials.ts';
+import { startDeadline } from '../group/deadline.ts';
+import { groupOf } from '../group/group.ts';
+import { groupStatus } from '../group/status.ts';
 import type { RouterEnv } from './env.ts';
 import { corsHeaders, getOnly, plainText } from './etcd/headers.ts';
 import { countHealth } from './etcd/rpc-counts.ts';
-import { startDeadline } from '../group/deadline.ts';
 import { rawQuery } from './http/path.ts';
-import { askGroup } from '../group/ask.ts';
-import { groupOf } from '../group/group.ts';
-import { groupStatus } from '../group/status.ts';
-import { joiningNodes } from '../control/nodes/standing.ts';
 
 export interface Probe {
   readonly request: Request;

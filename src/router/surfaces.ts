@@ -4,14 +4,14 @@
  */
 import { GrpcCode } from '../api/errors.ts';
 import { type TenantId, tenantPattern, tenantRule } from '../api/member.ts';
+import { RegistryError } from '../control/registry.ts';
+import { idOf, wasDeleted } from '../control/tenants/names.ts';
+import { refused } from '../group/answer.ts';
 import type { RouterEnv } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';
 import { preflight } from './etcd/headers.ts';
-import { refused } from '../group/answer.ts';
-import { RegistryFault } from '../control/registry.ts';
 import { restPreflight, withCors } from './rest/cors.ts';
 import { problem } from './rest/problems.ts';
-import { idOf, wasDeleted } from '../control/tenants/names.ts';
 
 /** /v3 and /v1 answer the same refusals in different forms. */
 export interface Surface {
@@ -27,7 +27,7 @@ export interface Surface {
   readonly unauthenticated: (env: RouterEnv, isOfOperator?: boolean) => Response;
   readonly noSuchTenant: (tenant: string) => Response;
   /** The registry of tenants did not say whether there is such a tenant. */
-  readonly undecided: (fault: RegistryFault) => Response;
+  readonly undecided: (fault: RegistryError) => Response;
 }
 
 export const etcdSurface: Surface = {
@@ -94,7 +94,7 @@ export async function undecidedOr(
   try {
     return await response;
   } catch (error) {
-    if (error instanceof RegistryFault) return surface.undecided(error);
+    if (error instanceof RegistryError) return surface.undecided(error);
     throw error;
   }
 }
@@ -113,9 +113,9 @@ export async function orSuccessor(
   try {
     if ((await idOf(env, name)) === null) return response;
   } catch (error) {
-    if (error instanceof RegistryFault) return response;
+    if (error instanceof RegistryError) return response;
     throw error;
   }
   const detail = `${name} was deleted, and is a tenant again; send the request again`;
-  return surface.undecided(new RegistryFault(refused('NoLeader', false, detail)));
+  return surface.undecided(new RegistryError(refused('NoLeader', false, detail)));
 }

@@ -30,21 +30,15 @@ const orders: Readonly<Record<string, Order>> = {
     ['admission.ts'],
     ['surfaces.ts'],
     ['metrics'],
-    ['tenants'],
+    ['admin'],
     ['rest'],
     ['health.ts'],
     ['chaos.ts'],
     ['etcd'],
     ['locks'],
-    ['backup'],
-    ['watch'],
-    ['nodes'],
-    ['members'],
     ['auth'],
     ['http'],
     ['txn-parts.ts'],
-    ['counters.ts'],
-    ['platform-errors.ts'],
     ['followed.ts'],
     ['env.ts'],
     ['workerd-unsafe.d.ts'],
@@ -65,7 +59,7 @@ it.each([
 
 /** Those of nodes are another service's. */
 const takesPathsApart = /\brawPath\(|\.pathname\b/;
-const mayTakePathsApart = ['app.ts', 'http/path.ts', 'nodes/admit.ts'];
+const mayTakePathsApart = ['admin/admit-node.ts', 'app.ts', 'http/path.ts'];
 
 it('only app.ts takes the path of a request apart', () => {
   const cwd = join(import.meta.dirname, '..', '..', 'src', 'router');
@@ -121,9 +115,9 @@ it.each([
   ['node-do', 'group.ts', `import { Replica } from './replica/replica.ts';`],
   ['node-do', 'queues/reads.ts', `import type { Sql } from '../storage/do-sql.ts';`],
   ['node-do', 'place/place.ts', `import { RaftNode } from '../raft-node.ts';`],
-  ['router', 'members/call.ts', `import { x } from '../etcd/errors.ts';`],
+  ['router', 'locks/queue.ts', `import { x } from '../etcd/errors.ts';`],
   ['router', 'http/body.ts', `export * from '../app.ts';`],
-  ['router', 'members/call.ts', `import { x } from '../unknown/x.ts';`],
+  ['router', 'locks/queue.ts', `import { x } from '../unknown/x.ts';`],
   ['router', 'unknown/x.ts', ''],
   ['router', 'unknown.ts', ''],
 ])('refuses in %s/%s: %s', (folder, path, source) => {
@@ -132,8 +126,8 @@ it.each([
 
 it.each([
   ['node-do', 'group.ts', `import { Counters } from './counters.ts';`],
-  ['router', 'etcd/gateway.ts', `import { x } from '../members/call.ts';\nimport './errors.ts';`],
-  ['router', 'members/call.ts', `import { x } from '../../api/errors.ts';\nimport z from 'hono';`],
+  ['router', 'etcd/gateway.ts', `import { x } from '../locks/call.ts';\nimport './errors.ts';`],
+  ['router', 'locks/queue.ts', `import { x } from '../../api/errors.ts';\nimport z from 'hono';`],
 ])('accepts in %s/%s: %s', (folder, path, source) => {
   expect(outOfOrder(orders[folder] ?? [], path, source)).toEqual([]);
 });

@@ -25,10 +25,18 @@ export const layers: Readonly<Record<string, Layer>> = {
   },
   // workerd:unsafe: eviction on request, only while CHAOS is set.
   router: {
-    layers: ['backup', 'watch', 'api'],
+    layers: ['control', 'group', 'backup', 'watch', 'api'],
     packages: [...hono, ...protobuf, '@noble/hashes/*', 'jose', 'workerd:unsafe'],
     deterministic: false,
   },
+  // The control plane runs in Durable Objects as well as in the router, and serves no HTTP.
+  control: {
+    layers: ['group', 'backup', 'api'],
+    packages: [...protobuf, 'valibot'],
+    deterministic: false,
+  },
+  // The client of one Raft group.
+  group: { layers: ['backup', 'watch', 'api'], packages: protobuf, deterministic: false },
   // The watches of one client, in the Worker and in the bridge.
   watch: { layers: ['api'], packages: protobuf, deterministic: false },
   bridge: {
@@ -72,6 +80,9 @@ const entry: Layer = {
   deterministic: false,
 };
 
+/** The Durable Object's entry. None of its layers can reach the router. */
+const memberEntry: Layer = { ...entry, layers: ['control', 'node-do', 'api'] };
+
 /** Sources of time, chance, order or side effects that are not arguments. */
 const forbiddenNames: readonly RegExp[] = [
   /\bDate\b/,
@@ -97,7 +108,8 @@ const forbiddenNames: readonly RegExp[] = [
 /** What is wrong with a source file; `path` is relative to src, with forward slashes. */
 export function violations(path: string, source: string): string[] {
   const layerName = path.includes('/') ? (path.split('/')[0] ?? '') : null;
-  const layer = layerName === null ? entry : layers[layerName];
+  const topLayer = path === 'member-node.ts' ? memberEntry : entry;
+  const layer = layerName === null ? topLayer : layers[layerName];
   if (layer === undefined) return [`${path}: src/${layerName} is not a layer`];
   const found = importsOf(source).flatMap((specifier) => {
     const complaint = importComplaint(path, layerName, layer, specifier);

@@ -1,5 +1,5 @@
 /**
- * A request may carry those of other clients to the leader (src/router/members/shared-calls.ts). If
+ * A request may carry those of other clients to the leader (src/group/batches.ts). If
  * its own client vanishes meanwhile, no other client notices.
  *
  *   VANISHING_SECONDS  6  length of the load

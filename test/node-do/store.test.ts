@@ -3,9 +3,9 @@ import { env } from 'cloudflare:workers';
 import type * as v from 'valibot';
 import { beforeEach, expect, expectTypeOf, it } from 'vitest';
 import { connect } from '../../src/client/index.ts';
+import { forgetNames } from '../../src/control/tenants/names.ts';
 import type { answers } from '../../src/router/rest/answers.ts';
 import type { txnSchema } from '../../src/router/rest/txn-schema.ts';
-import { forgetNames } from '../../src/control/tenants/names.ts';
 import service, {
   type Deleted,
   type Item,

@@ -9,11 +9,11 @@ import {
   TenantSettingsSchema,
 } from '../../src/api/gen/tenant_pb.js';
 import type { TenantId } from '../../src/api/member.ts';
-import { operator } from '../../src/router/auth/credentials.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
-import { startDeadline } from '../../src/group/deadline.ts';
 import { askPlan } from '../../src/group/ask-plan.ts';
+import { operator } from '../../src/group/credentials.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
 import { planTenantChange } from '../../src/group/plan.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
 import { evict } from '../support/lives.ts';
 
 const tenant = 'late-payer' as TenantId;

@@ -4,12 +4,12 @@ import { env, runInDurableObject } from 'cloudflare:test';
 import { describe, expect, it, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import { memberName, memberPaths } from '../../src/api/member.ts';
-import { createRouter } from '../../src/router/app.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
-import { startDeadline } from '../../src/group/deadline.ts';
 import { commit, dueKey, tenantKey } from '../../src/control/registry.ts';
 import { firstIdOf } from '../../src/control/tenants/names.ts';
-import { textOf } from '../../src/control/tenants/record.ts';
+import { serializeRecord } from '../../src/control/tenants/record.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { createRouter } from '../../src/router/app.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
 import { crashingAfter } from '../router/tenants/support.ts';
 
 const own = { ...(env as unknown as RouterEnv), API_TOKEN: 's', OPEN_TENANTS: 'false' };
@@ -191,7 +191,13 @@ describe('a step that its router has left unfinished', () => {
     const put = [
       [
         tenantKey('left'),
-        textOf({ tenant, due, isResizing: false, growsWithNodes: false, stateBefore: null }),
+        serializeRecord({
+          tenant,
+          due,
+          isResizing: false,
+          growsWithNodes: false,
+          stateBefore: null,
+        }),
       ],
       [due, 'left'],
     ] as const;
@@ -214,7 +220,14 @@ describe('a step that its router has left unfinished', () => {
     const put = [
       [
         tenantKey('copy'),
-        textOf({ tenant, due, isResizing: false, growsWithNodes: false, stateBefore: null, copy }),
+        serializeRecord({
+          tenant,
+          due,
+          isResizing: false,
+          growsWithNodes: false,
+          stateBefore: null,
+          copy,
+        }),
       ],
       [due, 'copy'],
     ] as const;

@@ -4,8 +4,8 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { MemberListResponseSchema } from '../../src/api/gen/cluster_pb.js';
 import { defaultTenant } from '../../src/api/member.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { memberStub } from '../../src/group/post.ts';
+import { createRouter } from '../../src/router/app.ts';
 import { failure, fakeMembers, isolateAfter, respondWith } from './support/members.ts';
 
 const app = createRouter();

@@ -3,9 +3,9 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
 import { defaultTenant } from '../../src/api/member.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { patienceMs } from '../../src/group/group.ts';
 import { openMemberSocket } from '../../src/group/watch/member-socket.ts';
+import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate, remember } from '../support/isolate.ts';
 import {
   answeredBy,

@@ -1,13 +1,13 @@
 /** The API's description and the service say the same. */
 import * as v from 'valibot';
 import { beforeAll, describe, expect, test } from 'vitest';
+import { adminRoutes } from '../../src/router/admin/table.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { OpenApi } from '../../src/router/openapi/document.ts';
 import { operations } from '../../src/router/openapi/operations.ts';
 import { finderOf } from '../../src/router/rest/find.ts';
 import { routes } from '../../src/router/rest/table.ts';
-import { adminRoutes } from '../../src/router/admin/table.ts';
 import { inProcess } from '../client/in-process.ts';
 import { nameOf, sampleOf, setup } from './support/route-samples.ts';
 import { Group } from './watch/group.ts';

@@ -1,8 +1,8 @@
 /** A member that does not answer while clients wait for it: who is served, when, and at what cost. */
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import { patienceMs } from '../../src/group/group.ts';
+import { createRouter } from '../../src/router/app.ts';
 import { remember } from '../support/isolate.ts';
 import {
   answeredBy,

@@ -4,9 +4,9 @@
  */
 import { steadyMs } from '../../src/api/clock.ts';
 import type { TenantId } from '../../src/api/member.ts';
-import { forgetPasswords } from '../../src/router/auth/known-passwords.ts';
-import { forgetAttempts } from '../../src/router/auth/login-limits.ts';
-import { forgetPersons } from '../../src/router/auth/persons.ts';
+import { forgetSchedule } from '../../src/control/backups/round.ts';
+import { forgetRegistry } from '../../src/control/registry.ts';
+import { forgetNames } from '../../src/control/tenants/names.ts';
 import { forgetCutOff } from '../../src/group/cut-off.ts';
 import {
   forgetGroups,
@@ -15,11 +15,11 @@ import {
   noteSilence,
   patienceMs,
 } from '../../src/group/group.ts';
-import { forgetRegistry } from '../../src/control/registry.ts';
+import { forgetPasswords } from '../../src/router/auth/known-passwords.ts';
+import { forgetAttempts } from '../../src/router/auth/login-limits.ts';
+import { forgetPersons } from '../../src/router/auth/persons.ts';
 import { forgetTokenKeys } from '../../src/router/auth/token-keys.ts';
 import { forgetUnwell } from '../../src/router/metrics/tenant-metrics.ts';
-import { forgetSchedule } from '../../src/control/backups/round.ts';
-import { forgetNames } from '../../src/control/tenants/names.ts';
 
 export function beginIsolate(): void {
   forgetAttempts();

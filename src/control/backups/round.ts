@@ -10,24 +10,24 @@ import { defaultTenant } from '../../api/member.ts';
 import { dayMs } from '../../api/usage.ts';
 import { isSame } from '../../backup/rule.ts';
 import { backupsIn, chainOf, folderOf, removable } from '../../backup/saved.ts';
-import { type Begun, beginBackup, goOn, type Link, type Named, NotGiven } from './save.ts';
-import { type Schedule, scheduleOf } from './storage.ts';
-import type { RouterEnv } from '../../router/env.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
+import { groupStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
 import {
-  type Asker,
+  type ControlContext,
   commit,
   dueKey,
-  RegistryFault,
+  RegistryError,
   type Row,
   readRow,
   readRows,
   tenantKey,
 } from '../registry.ts';
-import { groupStatus } from '../../group/status.ts';
-import { type Last, nameOfLast, noteFault, noteSaved, notesOf, readNote } from './notes.ts';
-import { keptOf } from '../tenants/record.ts';
+import { parseRecord } from '../tenants/record.ts';
 import { reportsOf } from '../usage/reports.ts';
+import { type Last, nameOfLast, noteFault, noteSaved, notesOf, readNote } from './notes.ts';
+import { type Begun, beginBackup, goOn, type Link, type Named, NotGiven } from './save.ts';
+import { type Schedule, scheduleOf } from './storage.ts';
 
 /** In place of a tenant's id in the key of the step. */
 const stepId = '*backups';
@@ -70,22 +70,22 @@ export function forgetSchedule(): void {
 }
 
 /** Called when a member's life begins (src/member-node.ts). The first round begins at once. */
-export async function scheduleBackups(env: RouterEnv): Promise<void> {
+export async function scheduleBackups(env: ControlEnv): Promise<void> {
   if (isScheduled || !env.BACKUP_EVERY) return;
   isScheduled = true;
   try {
     const schedule = scheduleOf(env);
     if (schedule === null) return;
-    const asker = { env, deadline: startDeadline(commitMs, steadyMs()) };
-    const row = await readRow(asker, roundKey);
+    const context = { env, deadline: startDeadline(commitMs, steadyMs()) };
+    const row = await readRow(context, roundKey);
     const now = dateMs();
     const known = row && roundOf(row);
     // Code that knows no backups takes the step for one that nobody needs, and deletes it.
-    if (known === null || (await readRow(asker, known.due)) === null)
-      await write(asker, row, newRound(now));
+    if (known === null || (await readRow(context, known.due)) === null)
+      await write(context, row, newRound(now));
     // BACKUP_EVERY was longer before.
     else if (timeOf(known) > now + schedule.everyMs)
-      await write(asker, row, newRound(now + schedule.everyMs));
+      await write(context, row, newRound(now + schedule.everyMs));
   } catch (error) {
     isScheduled = false;
     console.error('BACKUP_EVERY:', error);
@@ -101,10 +101,14 @@ function newRound(startedMs: number): Round {
 }
 
 /** Null: somebody else has written it meanwhile. */
-async function write(asker: Asker, before: Row | null, round: Round): Promise<Row | null> {
+async function write(
+  context: ControlContext,
+  before: Row | null,
+  round: Round,
+): Promise<Row | null> {
   const text = JSON.stringify(round);
   const former = before && roundOf(before).due;
-  const modRevision = await commit(asker, {
+  const modRevision = await commit(context, {
     unchanged: [[roundKey, before?.modRevision ?? 0n]],
     put: [
       [roundKey, text],
@@ -116,30 +120,30 @@ async function write(asker: Asker, before: Row | null, round: Round): Promise<Ro
 }
 
 /** `step`: that is due. */
-export async function backUpTenants(asker: Asker, step: Row): Promise<void> {
-  const schedule = scheduleOf(asker.env);
-  const row = await readRow(asker, roundKey);
+export async function backUpTenants(context: ControlContext, step: Row): Promise<void> {
+  const schedule = scheduleOf(context.env);
+  const row = await readRow(context, roundKey);
   const isWanted = schedule !== null && row !== null && roundOf(row).due === step.key;
   if (!isWanted) {
     const drop = schedule === null ? [step.key, roundKey] : [step.key];
-    await commit(asker, { unchanged: [[step.key, step.modRevision]], put: [], drop });
+    await commit(context, { unchanged: [[step.key, step.modRevision]], put: [], drop });
     return;
   }
   const round = { ...roundOf(row), due: dueKey(dateMs() + claimMs, stepId) };
-  const claim = await write(asker, row, round);
+  const claim = await write(context, row, round);
   if (claim === null) return;
-  const next = await new Work(asker, schedule, round).run();
-  await write(inTime(asker), claim, next);
+  const next = await new Work(context, schedule, round).run();
+  await write(inTime(context), claim, next);
 }
 
 /** What has been saved is written down even if the call's time is over. */
-function inTime(asker: Asker): Asker {
-  return { ...asker, deadline: startDeadline(commitMs, steadyMs()) };
+function inTime(context: ControlContext): ControlContext {
+  return { ...context, deadline: startDeadline(commitMs, steadyMs()) };
 }
 
 /** What one call does of a round. */
 class Work {
-  private readonly asker: Asker;
+  private readonly context: ControlContext;
   private readonly schedule: Schedule;
   private readonly round: Round;
   private readonly changed: AsyncGenerator<Named>;
@@ -152,8 +156,8 @@ class Work {
   private isAway = false;
   private isAtEnd = false;
 
-  constructor(asker: Asker, schedule: Schedule, round: Round) {
-    this.asker = asker;
+  constructor(context: ControlContext, schedule: Schedule, round: Round) {
+    this.context = context;
     this.schedule = schedule;
     this.round = round;
     this.changed = this.lookForChanged();
@@ -183,7 +187,7 @@ class Work {
   }
 
   private get mayGoOn(): boolean {
-    return !this.isAway && remainingMs(this.asker.deadline) > reserveMs;
+    return !this.isAway && remainingMs(this.context.deadline) > reserveMs;
   }
 
   private async saveTenants(): Promise<void> {
@@ -196,25 +200,25 @@ class Work {
   }
 
   private async save(tenant: Named, from: Begun | undefined): Promise<void> {
-    const { asker } = this;
+    const { context } = this;
     const { files } = this.schedule;
     let begun = from;
     try {
-      begun ??= await beginBackup(asker, tenant, await this.linkTo(tenant));
+      begun ??= await beginBackup(context, tenant, await this.linkTo(tenant));
       while (begun.cursor !== null) {
         if (!this.mayGoOn) {
           this.unfinished.push(begun);
           return;
         }
-        begun = await goOn(asker, files, begun);
+        begun = await goOn(context, files, begun);
       }
-      await noteSaved(inTime(asker), begun);
+      await noteSaved(inTime(context), begun);
     } catch (error) {
-      if (error instanceof RegistryFault) throw error;
+      if (error instanceof RegistryError) throw error;
       this.failures += 1;
       const detail = error instanceof Error ? error.message : String(error);
       console.error(`backup of ${tenant.name}: ${detail}`);
-      await noteFault(inTime(asker), tenant, detail);
+      await noteFault(inTime(context), tenant, detail);
       if (error instanceof NotGiven) return;
       this.isAway = true;
       if (begun !== undefined && begun.cursor !== null) this.unfinished.push(begun);
@@ -226,7 +230,7 @@ class Work {
 
   /** The last backup, if the next one may have only what changed since. */
   private async linkTo(tenant: Named): Promise<Link | null> {
-    const { last } = (await readNote(this.asker, tenant)) ?? {};
+    const { last } = (await readNote(this.context, tenant)) ?? {};
     const { next } = last ?? {};
     if (!last || !next || next.leftBytes <= 0 || dateMs() - next.sinceMs > changesMs) return null;
     const name = nameOfLast(tenant, last);
@@ -243,15 +247,15 @@ class Work {
 
   /** Tenants that may have changed since their last backup. */
   private async *lookForChanged(): AsyncGenerator<Named, undefined> {
-    const { asker } = this;
+    const { context } = this;
     if (this.after === '' && (await this.hasDefaultChanged()))
       yield { name: defaultTenant, id: defaultTenant };
     for (;;) {
       const from = this.after === '' ? tenantKey('') : `${tenantKey(this.after)} `;
-      const rows = await readRows(asker, from, tenantKey('').replace('/', '0'), pageMax);
-      const records = rows.map(keptOf);
-      const reports = await reportsOf(asker, records);
-      const notes = await notesOf(asker, records);
+      const rows = await readRows(context, from, tenantKey('').replace('/', '0'), pageMax);
+      const records = rows.map(parseRecord);
+      const reports = await reportsOf(context, records);
+      const notes = await notesOf(context, records);
       for (const { tenant } of records) {
         const { name, id, state } = tenant;
         this.after = name;
@@ -277,11 +281,11 @@ class Work {
 
   /** Nobody reports to the registry what the default tenant has, so its members are asked. */
   private async hasDefaultChanged(): Promise<boolean> {
-    const { asker } = this;
-    const { members } = await groupStatus(asker.env, defaultTenant);
+    const { context } = this;
+    const { members } = await groupStatus(context.env, defaultTenant);
     const revisions = members.flatMap((one) => ('born' in one && one.born ? [one.revision] : []));
     if (revisions.length === 0) return false;
-    const known = await readNote(asker, { name: defaultTenant, id: defaultTenant });
+    const known = await readNote(context, { name: defaultTenant, id: defaultTenant });
     return this.isDue(defaultTenant, { atMs: 0, revision: Math.max(...revisions) }, known?.last);
   }
 }

@@ -15,10 +15,10 @@ import type { TenantId } from '../../api/member.ts';
 import type { Files } from '../../backup/files.ts';
 import { nothingYet, type Progress, removeParts, savePart } from '../../backup/parts.ts';
 import { folderOf, nameOf } from '../../backup/saved.ts';
-import { operator } from '../../router/auth/credentials.ts';
+import { operator } from '../../group/credentials.ts';
 import { within } from '../../group/deadline.ts';
-import type { Asker } from '../registry.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
+import type { ControlContext } from '../registry.ts';
 
 export interface Named {
   readonly name: string;
@@ -76,12 +76,12 @@ type Opened = Pick<Begun, 'snapshot' | 'place'>;
 
 /** `before`: the last backup, if another one may follow it. Throws NotGiven. */
 export async function beginBackup(
-  asker: Asker,
+  context: ControlContext,
   tenant: Named,
   before: Link | null = null,
 ): Promise<Begun> {
   const atMs = dateMs();
-  const source = sourceOf(asker, tenant);
+  const source = sourceOf(context, tenant);
   const answer = await openSnapshot(source, 0);
   if (!answer.ok) {
     const isBusy = answer.error === 'TooManyRequests';
@@ -150,9 +150,9 @@ async function chunkAt(source: Source, { snapshot: id, place }: Opened, cursor: 
  * Saves the next part. Throws NotGiven if the backup has to begin anew, and errors of the storage, after
  * which the same part may be saved again.
  */
-export async function goOn(asker: Asker, files: Files, begun: Begun): Promise<Begun> {
+export async function goOn(context: ControlContext, files: Files, begun: Begun): Promise<Begun> {
   const { tenant, name, snapshot: id, place, cursor, head, progress } = begun;
-  const source = sourceOf(asker, tenant);
+  const source = sourceOf(context, tenant);
   try {
     return await within(partMs, async () => {
       const part = await readPart(source, place, { id, cursor: cursor ?? '', bytes: partBytes });
@@ -179,6 +179,6 @@ async function allOf(files: Files, begun: Begun, saved: Progress): Promise<Begun
   return { ...begun, ...all, name: nameOf(folderOf(tenant), atMs, revision) };
 }
 
-function sourceOf({ env, deadline }: Asker, { id }: Named) {
+function sourceOf({ env, deadline }: ControlContext, { id }: Named) {
   return { env, tenant: id, deadline, credentials: operator };
 }

@@ -13,10 +13,10 @@ import {
   nodeList,
 } from '../../api/node-list.ts';
 import { greetAll } from '../../api/nodes.ts';
-import type { RouterEnv } from '../../router/env.ts';
-import { startDeadline } from '../../group/deadline.ts';
 import { refused } from '../../group/answer.ts';
-import { type Asker, commit, dueKey, RegistryFault, readRow } from '../registry.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import type { ControlEnv } from '../env.ts';
+import { type ControlContext, commit, dueKey, RegistryError, readRow } from '../registry.ts';
 
 const nodesKey = 'nodes';
 /** In place of a tenant's id, which has no such character: members are to be spread (spread.ts). */
@@ -26,37 +26,37 @@ const roundsMax = 4;
 const spreadAfterMs = 1_000;
 const workMs = 10_000;
 
-/** The newest list. Throws RegistryFault, as the next two. */
-export async function newestNodes(asker: Asker): Promise<NodeList> {
-  return (await readNodes(asker)).list;
+/** The newest list. Throws RegistryError, as the next two. */
+export async function newestNodes(context: ControlContext): Promise<NodeList> {
+  return (await readNodes(context)).list;
 }
 
-async function readNodes(asker: Asker) {
-  const { env } = asker;
-  const row = await readRow(asker, nodesKey);
+async function readNodes(context: ControlContext) {
+  const { env } = context;
+  const row = await readRow(context, nodesKey);
   if (row !== null) adoptList(env, JSON.parse(row.text) as NodeList);
   return { list: nodeList(env) as NodeList, modRevision: row?.modRevision ?? 0n };
 }
 
 /** Unless the nodes are ready for a change. */
-export async function refuseUnready(asker: Asker): Promise<void> {
-  await readNodes(asker);
-  const { areMost, areAllNew } = await greetAll(asker.env);
-  if (!areMost) throw new RegistryFault(refused('Unhealthy', false, 'most nodes are silent'));
+export async function refuseUnready(context: ControlContext): Promise<void> {
+  await readNodes(context);
+  const { areMost, areAllNew } = await greetAll(context.env);
+  if (!areMost) throw new RegistryError(refused('Unhealthy', false, 'most nodes are silent'));
   if (!areAllNew)
-    throw new RegistryFault(refused('NotCapable', false, 'some nodes run an older version'));
+    throw new RegistryError(refused('NotCapable', false, 'some nodes run an older version'));
 }
 
 export async function changeNodes(
-  asker: Asker,
+  context: ControlContext,
   change: (list: NodeList) => Omit<NodeList, 'version'>,
 ): Promise<NodeList> {
-  const { env } = asker;
+  const { env } = context;
   for (let round = 0; round < roundsMax; round += 1) {
-    await refuseUnready(asker);
-    const { list, modRevision } = await readNodes(asker);
+    await refuseUnready(context);
+    const { list, modRevision } = await readNodes(context);
     const next = { ...change(list), version: list.version + 1 };
-    const committed = await commit(asker, {
+    const committed = await commit(context, {
       unchanged: [[nodesKey, modRevision]],
       put: [
         [nodesKey, JSON.stringify(next)],
@@ -69,7 +69,7 @@ export async function changeNodes(
     await greetAll(env);
     return next;
   }
-  throw new RegistryFault(refused('TooManyRequests', false, 'others change the nodes, too'));
+  throw new RegistryError(refused('TooManyRequests', false, 'others change the nodes, too'));
 }
 
 /** A node that may join now. What another node had at this URL is gone. */
@@ -120,7 +120,7 @@ let askedFor = 0;
  * This node has got to know a tenant. Nobody may have known it when the nodes changed, or it was born just
  * now, with several members at one node.
  */
-export async function askToSpread(env: RouterEnv): Promise<void> {
+export async function askToSpread(env: ControlEnv): Promise<void> {
   const now = dateMs();
   const at = Math.ceil((now + spreadAfterMs) / periodMs) * periodMs;
   if (!hasChanged(env) || at === askedFor) return;
@@ -132,7 +132,7 @@ export async function askToSpread(env: RouterEnv): Promise<void> {
       { unchanged: [], put, drop: [] },
     );
   } catch (error) {
-    if (!(error instanceof RegistryFault)) throw error;
+    if (!(error instanceof RegistryError)) throw error;
     askedFor = 0;
   }
 }
@@ -144,20 +144,20 @@ let isKept = false;
  * answer. Called at each life of a member; writes once in the life of a cluster. The nodes may have taken over
  * tenants of a single process, which have to grow.
  */
-export async function keepNodes(env: RouterEnv): Promise<void> {
+export async function keepNodes(env: ControlEnv): Promise<void> {
   const list = nodeList(env);
   if (isKept || list === null || joined(list).length < 2) return;
   isKept = true;
-  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   try {
-    if ((await readRow(asker, nodesKey)) !== null) return;
+    if ((await readRow(context, nodesKey)) !== null) return;
     const put = [
       [nodesKey, JSON.stringify(list)],
       [dueKey(dateMs() + spreadAfterMs, spreadId), ''],
     ] as const;
-    await commit(asker, { unchanged: [[nodesKey, 0n]], put, drop: [] });
+    await commit(context, { unchanged: [[nodesKey, 0n]], put, drop: [] });
   } catch (error) {
-    if (!(error instanceof RegistryFault)) throw error;
+    if (!(error instanceof RegistryError)) throw error;
     isKept = false;
   }
 }

@@ -9,11 +9,11 @@ import type { Cluster } from '../../api/gen/member_pb.js';
 import { defaultTenant } from '../../api/member.ts';
 import { type ListedNode, type NodeList, nodeList, nodeOf } from '../../api/node-list.ts';
 import { parsePeerUrls, placeOfName } from '../../api/peer-urls.ts';
-import { type Deadline, remainingMs, startDeadline } from '../../group/deadline.ts';
 import { type Answer, type Ask, refused } from '../../group/answer.ts';
 import { askGroup } from '../../group/ask.ts';
-import { RegistryFault } from '../registry.ts';
+import { type Deadline, remainingMs, startDeadline } from '../../group/deadline.ts';
 import { memberStatus } from '../../group/status.ts';
+import { RegistryError } from '../registry.ts';
 import { changeNodes, expecting, refuseUnready, without } from './change.ts';
 import { needOf } from './needed.ts';
 import { listedMembers } from './tenants.ts';
@@ -83,7 +83,7 @@ async function faultOf(work: Promise<unknown>): Promise<Answer | null> {
     await work;
     return null;
   } catch (error) {
-    if (error instanceof RegistryFault) return error.refused;
+    if (error instanceof RegistryError) return error.refused;
     throw error;
   }
 }

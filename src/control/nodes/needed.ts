@@ -4,9 +4,9 @@
  */
 import type { TenantId } from '../../api/member.ts';
 import { nodeOf } from '../../api/node-list.ts';
-import type { RouterEnv } from '../../router/env.ts';
 import { type Deadline, isOver } from '../../group/deadline.ts';
 import { groupStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
 import { tenantsOf } from './spread.ts';
 import { forEachOf, isBorn, newestOf } from './tenants.ts';
 
@@ -15,7 +15,7 @@ const tenantsMax = 32;
 
 /** Why the node cannot be removed yet; null: every tenant goes on without it. */
 export async function needOf(
-  env: RouterEnv,
+  env: ControlEnv,
   node: number,
   deadline: Deadline,
 ): Promise<string | null> {
@@ -31,7 +31,7 @@ export async function needOf(
   return need;
 }
 
-async function goesOn(env: RouterEnv, tenant: TenantId, node: number): Promise<boolean> {
+async function goesOn(env: ControlEnv, tenant: TenantId, node: number): Promise<boolean> {
   const status = await groupStatus(env, tenant);
   const newest = newestOf(status);
   if (!newest) return true;

@@ -4,8 +4,8 @@
  * chosen its size.
  */
 import type { TenantId } from '../../api/member.ts';
-import { groupSize } from '../../router/env.ts';
-import { type Asker, RegistryFault, readRows, tenantKey } from '../registry.ts';
+import { groupSize } from '../../group/env.ts';
+import { type ControlContext, RegistryError, readRows, tenantKey } from '../registry.ts';
 
 /** What the registry's record of a tenant says of its size. */
 export interface SizedRecord {
@@ -19,22 +19,22 @@ export interface SizedRecord {
 const pageMax = 1_000;
 
 /** Those that keep their one member. Null: the registry does not answer. */
-export async function loneTenants(asker: Asker): Promise<ReadonlySet<TenantId> | null> {
+export async function loneTenants(context: ControlContext): Promise<ReadonlySet<TenantId> | null> {
   try {
-    return await chosenIn(asker);
+    return await chosenIn(context);
   } catch (error) {
-    if (error instanceof RegistryFault) return null;
+    if (error instanceof RegistryError) return null;
     throw error;
   }
 }
 
 /** Tenants that the registry does not know have no chosen size. */
-async function chosenIn(asker: Asker): Promise<ReadonlySet<TenantId>> {
+async function chosenIn(context: ControlContext): Promise<ReadonlySet<TenantId>> {
   const found = new Set<TenantId>();
   // Otherwise no tenant grows.
-  if (groupSize(asker.env) === 1) return found;
+  if (groupSize(context.env) === 1) return found;
   for (let from = tenantKey(''); ; ) {
-    const rows = await readRows(asker, from, 'tenants0', pageMax);
+    const rows = await readRows(context, from, 'tenants0', pageMax);
     for (const { text } of rows) {
       const { id, size, growsWithNodes } = JSON.parse(text) as SizedRecord;
       if (size === 1 && !growsWithNodes) found.add(id);

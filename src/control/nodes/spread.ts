@@ -24,14 +24,15 @@ import {
 } from '../../api/node-list.ts';
 import { tenantsAt } from '../../api/nodes.ts';
 import { urlOfPlace } from '../../api/peer-urls.ts';
-import { operator } from '../../router/auth/credentials.ts';
-import { groupSize, type RouterEnv } from '../../router/env.ts';
-import { type Deadline, isOver, startDeadline } from '../../group/deadline.ts';
 import { askGroup } from '../../group/ask.ts';
 import { askPlan } from '../../group/ask-plan.ts';
+import { operator } from '../../group/credentials.ts';
+import { type Deadline, isOver, startDeadline } from '../../group/deadline.ts';
+import { groupSize } from '../../group/env.ts';
 import { hasLeader } from '../../group/leader.ts';
-import type { Asker } from '../registry.ts';
 import { type GroupStatus, groupStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+import type { ControlContext } from '../registry.ts';
 import { loneTenants } from './sizes.ts';
 import { forEachOf, isBorn, isSame, listedMembers, newestOf } from './tenants.ts';
 
@@ -45,10 +46,10 @@ const roundMaxMs = 60_000;
 let underWay: { readonly sinceMs: number; readonly round: Promise<boolean> } | null = null;
 
 /** False: something is left to do when the time is over. Two changes of the nodes share one round. */
-export function spreadMembers(asker: Asker): Promise<boolean> {
+export function spreadMembers(context: ControlContext): Promise<boolean> {
   const now = steadyMs();
   if (underWay === null || now - underWay.sinceMs > roundMaxMs) {
-    const round = spreadAll(asker).finally(() => {
+    const round = spreadAll(context).finally(() => {
       underWay = null;
     });
     underWay = { sinceMs: now, round };
@@ -56,11 +57,11 @@ export function spreadMembers(asker: Asker): Promise<boolean> {
   return underWay.round;
 }
 
-async function spreadAll(asker: Asker): Promise<boolean> {
-  const { env, deadline } = asker;
+async function spreadAll(context: ControlContext): Promise<boolean> {
+  const { env, deadline } = context;
   const version = nodeList(env)?.version;
   let left = await tenantsOf(env);
-  const lone = await loneTenants(asker);
+  const lone = await loneTenants(context);
   if (left === null || lone === null) return false;
   while (left.length > 0) {
     const unfinished: TenantId[] = [];
@@ -70,14 +71,14 @@ async function spreadAll(asker: Asker): Promise<boolean> {
     left = unfinished;
     if (isOver(deadline)) break;
     // Tenants that were in order may need the node that has joined meanwhile.
-    if (nodeList(env)?.version !== version) return spreadAll(asker);
+    if (nodeList(env)?.version !== version) return spreadAll(context);
     if (left.length > 0) await pause();
   }
   return left.length === 0;
 }
 
 /** Null: a node did not answer. Its tenants have members elsewhere, but perhaps not all of them. */
-export async function tenantsOf(env: RouterEnv): Promise<TenantId[] | null> {
+export async function tenantsOf(env: ControlEnv): Promise<TenantId[] | null> {
   const nodes = joined(nodeList(env) as NodeList);
   const found = await Promise.allSettled(nodes.map(({ number }) => tenantsAt(env, number)));
   const names = found.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
@@ -88,7 +89,7 @@ export async function tenantsOf(env: RouterEnv): Promise<TenantId[] | null> {
 
 /** Does what is to be done for one tenant. False: it has to be looked at again. */
 async function isSpread(
-  env: RouterEnv,
+  env: ControlEnv,
   tenant: TenantId,
   lone: ReadonlySet<TenantId>,
 ): Promise<boolean> {
@@ -122,7 +123,7 @@ async function isSpread(
 
 /** Without waking anybody. */
 function isInOrder(
-  env: RouterEnv,
+  env: ControlEnv,
   tenant: TenantId,
   status: GroupStatus,
   lone: ReadonlySet<TenantId>,
@@ -133,7 +134,7 @@ function isInOrder(
 
 /** The voters that the tenant should have. `lone`: tenants that keep their one member. */
 export function wanted(
-  env: RouterEnv,
+  env: ControlEnv,
   tenant: TenantId,
   { voters, leaderPlace }: MemberStatus,
   status: GroupStatus,
@@ -174,7 +175,7 @@ function isLost(env: ListEnv, tenant: TenantId, { members }: GroupStatus, place:
 }
 
 async function change(
-  env: RouterEnv,
+  env: ControlEnv,
   tenant: TenantId,
   voters: readonly number[],
   learners: readonly number[],
@@ -191,7 +192,7 @@ async function change(
 }
 
 /** `member add` has given the node a member of the default tenant, which now gets its place. */
-async function startMembers(env: RouterEnv, deadline: Deadline): Promise<boolean> {
+async function startMembers(env: ControlEnv, deadline: Deadline): Promise<boolean> {
   const asked = { env, tenant: defaultTenant, credentials: operator, deadline };
   const members = await listedMembers(asked);
   if (members === null) return false;

@@ -13,9 +13,9 @@ import {
   nodeOf,
 } from '../../api/node-list.ts';
 import { greetAll } from '../../api/nodes.ts';
-import type { RouterEnv } from '../../router/env.ts';
 import { isOver, startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
 import { loneTenants } from './sizes.ts';
 import { tenantsOf, wanted } from './spread.ts';
 import { forEachOf, isBorn, isSame, listedMembers, newestOf } from './tenants.ts';
@@ -47,7 +47,7 @@ const nodesMin = 3;
 const listingMs = 2_000;
 
 /** Asks all members of all tenants. */
-export async function standingOf(env: RouterEnv): Promise<Standing> {
+export async function standingOf(env: ControlEnv): Promise<Standing> {
   const deadline = startDeadline(standingMs, steadyMs());
   const { silent, areMost } = await greetAll(env);
   const tenants = await tenantsOf(env);
@@ -93,7 +93,7 @@ export async function standingOf(env: RouterEnv): Promise<Standing> {
 
 /** The nodes at which the tenant is to get a vote. Null: nobody can say. */
 async function awaitedVotes(
-  env: RouterEnv,
+  env: ControlEnv,
   tenant: TenantId,
   status: GroupStatus,
   lone: ReadonlySet<TenantId>,
@@ -120,7 +120,7 @@ async function awaitedVotes(
 }
 
 /** A tenant with one member was meant to depend on its node. */
-function survivesAnyNode(env: RouterEnv, tenant: TenantId, status: GroupStatus): boolean {
+function survivesAnyNode(env: ControlEnv, tenant: TenantId, status: GroupStatus): boolean {
   const newest = newestOf(status);
   if (!newest || newest.voters.length === 1) return true;
   const { voters } = newest;
@@ -146,7 +146,7 @@ const known = new WeakMap<NodeList, Joining>();
  * The nodes that wait for a vote somewhere. Load balancers ask often, so a tenant that has its votes is not
  * asked again until the nodes change.
  */
-export async function joiningNodes(env: RouterEnv): Promise<ReadonlySet<number>> {
+export async function joiningNodes(env: ControlEnv): Promise<ReadonlySet<number>> {
   const list = nodeList(env);
   if (list === null || !hasChanged(env)) return new Set();
   const own = known.get(list);

@@ -7,9 +7,9 @@ import {
 } from '../../api/gen/cluster_pb.js';
 import { ClusterSchema } from '../../api/gen/member_pb.js';
 import type { MemberStatus, TenantId } from '../../api/member.ts';
-import { operator } from '../../router/auth/credentials.ts';
 import type { Ask } from '../../group/answer.ts';
 import { askGroup } from '../../group/ask.ts';
+import { operator } from '../../group/credentials.ts';
 import type { GroupStatus } from '../../group/status.ts';
 
 /** As `etcdctl member list` shows them. Null: the group does not answer. */

@@ -1,6 +1,6 @@
 /** Which tenants need somebody, by what the registry knows. Their members are not asked. */
 import type { TenantUsage } from '../../api/usage.ts';
-import { attentionReasons, firstLookMs, type Kept } from './record.ts';
+import { attentionReasons, firstLookMs, type TenantRecord } from './record.ts';
 
 type Reason = (typeof attentionReasons)[number];
 
@@ -8,7 +8,7 @@ const nearlyFull = 0.9;
 
 /** `usage`: what the leader last reported. `nowMs`: since the epoch. `isUnsaved`: backups fail. */
 export function attentionTo(
-  { tenant, due, isResizing }: Kept,
+  { tenant, due, isResizing }: TenantRecord,
   usage: TenantUsage | undefined,
   nowMs: number,
   isUnsaved = false,

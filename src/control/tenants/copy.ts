@@ -10,14 +10,14 @@ import { dateMs } from '../../api/clock.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { RestoreReply_Outcome as Outcome, type RestoreRequest } from '../../api/gen/backup_pb.js';
 import type { TenantId } from '../../api/member.ts';
-import { operator } from '../../router/auth/credentials.ts';
+import { operator } from '../../group/credentials.ts';
+import { remainingMs } from '../../group/deadline.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { chunksFrom, randomId, Silence, sendStep } from '../../group/snapshot/write.ts';
-import { remainingMs } from '../../group/deadline.ts';
-import { type Asker, commit, dueKey, tenantKey } from '../registry.ts';
 import { groupStatus } from '../../group/status.ts';
-import { Refusal, storeRefusal } from '../../router/rest/problems.ts';
-import { type Copy, envFor, type Kept, type Tenant } from './record.ts';
+import { type ControlContext, commit, dueKey, tenantKey } from '../registry.ts';
+import { SourceError, TenantError } from './errors.ts';
+import { type Copy, envFor, type Tenant, type TenantRecord } from './record.ts';
 import { writeRecord } from './records.ts';
 
 /** What is left of the time then is for the record. */
@@ -45,77 +45,90 @@ class NotTaken extends Error {
 }
 
 /**
- * The record once the group has all keys, with one member. Null: not yet. Throws Refusal if that
+ * The record once the group has all keys, with one member. Null: not yet. Throws TenantError if that
  * can never be; the record is gone then.
  */
-export async function copyKeys(asker: Asker, kept: Kept): Promise<Kept | null> {
-  const { copy } = kept;
-  if (!copy || copy.isWhole) return kept;
-  if (copy.stream) return goOn(asker, kept, copy, copy.stream);
-  const stream = await open(asker, kept, copy);
+export async function copyKeys(
+  context: ControlContext,
+  record: TenantRecord,
+): Promise<TenantRecord | null> {
+  const { copy } = record;
+  if (!copy || copy.isWhole) return record;
+  if (copy.stream) return goOn(context, record, copy, copy.stream);
+  const stream = await open(context, record, copy);
   // The record has it before anything is sent, so two requests do not send two snapshots.
-  const begun = stream && (await writeRecord(asker, kept, { ...kept, copy: { ...copy, stream } }));
-  return begun && goOn(asker, begun, copy, stream as Stream);
+  const begun =
+    stream && (await writeRecord(context, record, { ...record, copy: { ...copy, stream } }));
+  return begun && goOn(context, begun, copy, stream as Stream);
 }
 
 /** Null: somebody does not answer. */
-async function open(asker: Asker, kept: Kept, { from, revision }: Copy): Promise<Stream | null> {
-  const opened = await openSnapshot(sourceOf(asker, from), revision);
+async function open(
+  context: ControlContext,
+  record: TenantRecord,
+  { from, revision }: Copy,
+): Promise<Stream | null> {
+  const opened = await openSnapshot(sourceOf(context, from), revision);
   if (opened.ok) {
     const { id, place } = opened;
     return { id, place, group: randomId(), cursor: '', sent: 0 };
   }
   if (!lasting.has(opened.error)) return null;
-  await giveUp(asker, kept);
-  throw storeRefusal(opened.error, false, opened.detail);
+  await giveUp(context, record);
+  throw new SourceError(opened);
 }
 
-async function goOn(asker: Asker, kept: Kept, copy: Copy, begun: Stream): Promise<Kept | null> {
-  const { tenant } = kept;
-  const stream = await send(asker, tenant, copy, begun);
+async function goOn(
+  context: ControlContext,
+  record: TenantRecord,
+  copy: Copy,
+  begun: Stream,
+): Promise<TenantRecord | null> {
+  const { tenant } = record;
+  const stream = await send(context, tenant, copy, begun);
   if (stream === begun) return null;
   if (stream === 'used') {
-    await giveUp(asker, kept);
-    throw new Refusal('tenant-exists', `${tenant.name} was used meanwhile`);
+    await giveUp(context, record);
+    throw new TenantError('exists', `${tenant.name} was used meanwhile`);
   }
   if (stream === 'done') {
     const whole = { ...copy, isWhole: true, stream: null } as const;
-    return writeRecord(asker, kept, { ...kept, copy: whole, isResizing: tenant.size > 1 });
+    return writeRecord(context, record, { ...record, copy: whole, isResizing: tenant.size > 1 });
   }
   // Whoever has called this has no more time. The members of the registry go on then.
   const due = dueKey(dateMs() + (stream ? reserveMs : pauseMs), tenant.id);
-  await writeRecord(asker, kept, { ...kept, copy: { ...copy, stream }, due });
+  await writeRecord(context, record, { ...record, copy: { ...copy, stream }, due });
   return null;
 }
 
 /** How far it has come; null: it has to begin anew; `used`: the tenant has other data. */
 async function send(
-  asker: Asker,
+  context: ControlContext,
   tenant: Tenant,
   { from }: Copy,
   begun: Stream,
 ): Promise<Stream | 'done' | 'used' | null> {
-  const source = sourceOf(asker, from);
+  const source = sourceOf(context, from);
   let stream = begun;
   try {
     while (stream.cursor !== null) {
-      if (remainingMs(asker.deadline) < reserveMs) return stream;
+      if (remainingMs(context.deadline) < reserveMs) return stream;
       const { place, cursor, sent } = stream;
-      if (cursor === '') await step(asker, tenant, stream, { case: 'begin', value: true });
+      if (cursor === '') await step(context, tenant, stream, { case: 'begin', value: true });
       const asked = { id: stream.id, cursor, bytes: partBytes };
       const { chunks, next = null } = await readPart(source, place, asked);
       if (chunks.length > 0)
-        await step(asker, tenant, stream, { case: 'chunk', value: chunksFrom(sent, chunks) });
+        await step(context, tenant, stream, { case: 'chunk', value: chunksFrom(sent, chunks) });
       stream = { ...stream, cursor: next, sent: sent + chunks.length };
     }
     const value = { $typeName: 'quorate.v1.RestoreCommit' as const, chunks: stream.sent };
-    await step(asker, tenant, stream, { case: 'commit', value: { ...value, bumpRevision: 0n } });
+    await step(context, tenant, stream, { case: 'commit', value: { ...value, bumpRevision: 0n } });
     await closeSnapshot(source, stream.place, stream.id);
     return 'done';
   } catch (error) {
     if (error instanceof Silence) return stream;
     if (error instanceof NotTaken && error.outcome === Outcome.BORN)
-      return (await isCopied(asker, tenant)) ? 'done' : 'used';
+      return (await isCopied(context, tenant)) ? 'done' : 'used';
     if (error instanceof BackupLost || error instanceof NotTaken) return null;
     throw error;
   }
@@ -125,14 +138,14 @@ async function send(
  * The group that is there was born of another snapshot for this copy: nobody else founds a group for a
  * name that is being created, unless every name is a tenant.
  */
-async function isCopied({ env }: Asker, { id }: Tenant): Promise<boolean> {
+async function isCopied({ env }: ControlContext, { id }: Tenant): Promise<boolean> {
   const { members } = await groupStatus(env, id);
   return env.OPEN_TENANTS !== 'true' && members.some((one) => 'born' in one && one.born);
 }
 
 /** Throws NotTaken and Silence. */
 async function step(
-  { env }: Asker,
+  { env }: ControlContext,
   tenant: Tenant,
   { group }: Stream,
   one: RestoreRequest['step'],
@@ -142,12 +155,15 @@ async function step(
 }
 
 /** No group was born, so nothing of the tenant is left but its record. */
-async function giveUp(asker: Asker, { tenant, due, modRevision }: Kept): Promise<void> {
+async function giveUp(
+  context: ControlContext,
+  { tenant, due, modRevision }: TenantRecord,
+): Promise<void> {
   const key = tenantKey(tenant.name);
   const drop = due === null ? [key] : [key, due];
-  await commit(asker, { unchanged: [[key, modRevision]], put: [], drop });
+  await commit(context, { unchanged: [[key, modRevision]], put: [], drop });
 }
 
-function sourceOf({ env, deadline }: Asker, tenant: TenantId) {
+function sourceOf({ env, deadline }: ControlContext, tenant: TenantId) {
   return { env, tenant, deadline, credentials: operator };
 }

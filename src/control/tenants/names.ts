@@ -9,12 +9,12 @@ import { steadyMs } from '../../api/clock.ts';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
 import { RecentMap } from '../../api/recent-map.ts';
-import type { RouterEnv } from '../../router/env.ts';
-import { startDeadline } from '../../group/deadline.ts';
 import { refused } from '../../group/answer.ts';
+import { startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
-import { glance, RegistryFault, type Row, tenantKey } from '../registry.ts';
-import { keptOf } from './record.ts';
+import type { ControlEnv } from '../env.ts';
+import { glance, RegistryError, type Row, tenantKey } from '../registry.ts';
+import { parseRecord } from './record.ts';
 
 const namesMax = 10_000;
 const ids = new RecentMap<string, TenantId>(namesMax);
@@ -26,10 +26,10 @@ export function forgetNames(): void {
 
 /**
  * Null: there is no such tenant. A name that this isolate has not met costs a request, so a caller
- * that has not shown that it may use the deployment needs `mayLookUp`. Throws RegistryFault.
+ * that has not shown that it may use the deployment needs `mayLookUp`. Throws RegistryError.
  */
 export function idOf(
-  env: RouterEnv,
+  env: ControlEnv,
   name: string,
   mayLookUp = () => true,
 ): TenantId | null | Promise<TenantId | null> {
@@ -39,7 +39,7 @@ export function idOf(
 }
 
 /** Null: there is no such tenant, or the registry would have to be asked. */
-export function idAtHand(env: RouterEnv, name: string): TenantId | null {
+export function idAtHand(env: ControlEnv, name: string): TenantId | null {
   if (name === defaultTenant) return defaultTenant;
   if (!tenantPattern.test(name)) return null;
   const id = ids.get(name) ?? (env.OPEN_TENANTS === 'true' ? firstIdOf(name) : null);
@@ -55,15 +55,15 @@ export function newIdIn(jurisdiction: Jurisdiction | null): TenantId {
   return `_${jurisdiction === null ? '' : `${jurisdiction}_`}${random}` as TenantId;
 }
 
-/** Whether the name stands for the tenant with this id. Throws RegistryFault. */
-export async function standsFor(env: RouterEnv, name: string, id: TenantId): Promise<boolean> {
+/** Whether the name stands for the tenant with this id. Throws RegistryError. */
+export async function standsFor(env: ControlEnv, name: string, id: TenantId): Promise<boolean> {
   // The first tenant of a name has the name as its id, so no other name can stand for it.
   const isFirst = tenantPattern.test(id);
   return (!isFirst || id === name) && (await idOf(env, name)) === id;
 }
 
-function tooManyNames(): RegistryFault {
-  return new RegistryFault(refused('TooManyRequests', false, 'too many names are asked for'));
+function tooManyNames(): RegistryError {
+  return new RegistryError(refused('TooManyRequests', false, 'too many names are asked for'));
 }
 
 /** The tenant that the name stood for here was deleted. Another one may have the name by now. */
@@ -71,21 +71,21 @@ export function wasDeleted(name: string): boolean {
   return isDeleted(ids.get(name) ?? firstIdOf(name));
 }
 
-async function lookUp(env: RouterEnv, name: string): Promise<TenantId | null> {
+async function lookUp(env: ControlEnv, name: string): Promise<TenantId | null> {
   const row = await glance({ env, deadline: startDeadline(null, steadyMs()) }, tenantKey(name));
   if (row === null) {
     ids.delete(name);
     return null;
   }
   // A request now would found the group where and as large as the deployment's variables say.
-  if (keptOf(row).tenant.state === 'creating')
-    throw new RegistryFault(refused('NoLeader', false, `${name} is being created`));
+  if (parseRecord(row).tenant.state === 'creating')
+    throw new RegistryError(refused('NoLeader', false, `${name} is being created`));
   return learnId(row);
 }
 
 /** The name stands for the tenant of this record from now on. */
 export function learnId(row: Row): TenantId {
-  const { name, id } = keptOf(row).tenant;
+  const { name, id } = parseRecord(row).tenant;
   // It may have been deleted and undeleted.
   groupOf(id).isDeleted = false;
   ids.set(name, id);

@@ -2,15 +2,18 @@
  * Whether people should think twice before they change much of a tenant. The console then asks for the
  * tenant's name. Only labels say so, and the answer tells nobody what the labels are.
  */
-import { type Asker, glance, tenantKey } from '../registry.ts';
+import { type ControlContext, glance, tenantKey } from '../registry.ts';
 
 /** The part of a tenant's record that counts here. */
 interface Labelled {
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** Throws RegistryFault. */
-export async function isProduction({ env, deadline }: Asker, name: string): Promise<boolean> {
+/** Throws RegistryError. */
+export async function isProduction(
+  { env, deadline }: ControlContext,
+  name: string,
+): Promise<boolean> {
   const row = await glance({ env, deadline }, tenantKey(name));
   return row !== null && saysProduction((JSON.parse(row.text) as Labelled).labels);
 }

@@ -8,108 +8,15 @@
  */
 import * as v from 'valibot';
 import { type Jurisdiction, jurisdictions } from '../../api/jurisdiction.ts';
-import { maxQuotaBytes } from '../../api/limits.ts';
-import { isLocationHint, warningOf } from '../../api/location-hints.ts';
-import { type TenantId, tenantPattern, tenantRule } from '../../api/member.ts';
+import type { TenantId } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
-import type { RouterEnv } from '../../router/env.ts';
-import { percentDecode, utf8Text } from '../../router/http/query.ts';
-import type { Row } from '../registry.ts';
+import type { ControlEnv } from '../env.ts';
 import type { SizedRecord } from '../nodes/sizes.ts';
-import { json } from '../../router/rest/call.ts';
-import { etag } from '../../router/rest/preconditions.ts';
-import { Refusal } from '../../router/rest/problems.ts';
+import type { Row } from '../registry.ts';
 
 export const labelsMax = 32;
-const sizes = [1, 3, 5] as const;
 
-const region = v.pipe(
-  v.string(),
-  v.check(isLocationHint, 'must be a location hint of Cloudflare, such as weur or enam'),
-);
-const labelName = v.pipe(
-  v.string(),
-  v.regex(/^[A-Za-z0-9._/-]{1,63}$/, 'a label has 1 to 63 letters, digits and any of . _ / -'),
-);
-const labelValue = v.pipe(v.string(), v.maxLength(255));
-const labels = v.pipe(
-  labelsOf(labelValue),
-  v.check((all) => Object.keys(all).length <= labelsMax, `has more than ${labelsMax} labels`),
-);
-
-/**
- * Describes itself as `v.record` does. But that one takes a list, too, and drops the names that
- * objects inherit, such as `constructor`.
- */
-function labelsOf<const Value extends v.GenericSchema<unknown, string | null>>(value: Value) {
-  const record = v.record(labelName, value);
-  const checked = v.pipe(
-    v.custom<v.InferOutput<typeof record>>(
-      (given) => typeof given === 'object' && given !== null && !Array.isArray(given),
-      'must be an object',
-    ),
-    v.rawCheck(({ dataset, addIssue }) => {
-      if (!dataset.typed) return;
-      const input = dataset.value;
-      for (const [key, given] of Object.entries(input)) {
-        const { issues } = v.safeParse(v.tuple([labelName, value]), [key, given]);
-        const path = [{ type: 'object', origin: 'value', input, key, value: given }] as const;
-        if (issues) addIssue({ message: issues[0].message, path: [...path] });
-      }
-    }),
-  );
-  return { ...record, '~run': checked['~run'] } as typeof record;
-}
-
-/** An empty tenant has some 100 kB, and a smaller quota would refuse each write. */
-const quotaBytesMin = 1024 * 1024;
-const requestsPerSecondMax = 1_000_000;
-const within = (minimum: number, maximum: number) => {
-  const rule = `must be a whole number from ${minimum} to ${maximum}, or null`;
-  const isWithin = (given: number) =>
-    Number.isInteger(given) && given >= minimum && given <= maximum;
-  return v.optional(v.nullable(v.pipe(v.number(rule), v.check(isWithin, rule))));
-};
-const size = v.picklist(sizes, 'must be 1, 3 or 5');
-/** Null: none of its own. */
-const limits = {
-  quota_bytes: within(quotaBytesMin, maxQuotaBytes),
-  requests_per_second: within(1, requestsPerSecondMax),
-};
-
-const jurisdictionNames = Object.keys(jurisdictions) as Jurisdiction[];
-
-/** What PUT /admin/tenants/{name} takes. */
-export const tenantBody = v.optional(
-  v.strictObject({
-    size: v.optional(size),
-    regions: v.optional(v.pipe(v.array(region), v.minLength(1), v.maxLength(5))),
-    jurisdiction: v.optional(v.picklist(jurisdictionNames, 'must be eu, us or fedramp')),
-    labels: v.optional(labels, {}),
-    ...limits,
-    /** The tenant has data already, of a time when the registry did not know it, and keeps them. */
-    adopt: v.optional(v.boolean(), false),
-  }),
-  {},
-);
-export type TenantBody = v.InferOutput<typeof tenantBody>;
-
-/** What `clone` takes. */
-export const cloneBody = v.strictObject({
-  as: v.string(),
-  at: v.optional(v.union([v.string(), v.number()])),
-  labels: v.optional(labels, {}),
-});
-export type CloneBody = v.InferOutput<typeof cloneBody>;
-
-/** What PATCH takes: a merge patch (RFC 7396), so a null deletes. */
-export const tenantPatch = v.strictObject({
-  size: v.optional(size),
-  labels: v.optional(v.nullable(labelsOf(v.nullable(labelValue)))),
-  ...limits,
-  state: v.optional(v.picklist(['active', 'suspended'], 'must be active or suspended')),
-});
-export type TenantPatch = v.InferOutput<typeof tenantPatch>;
+export const jurisdictionNames = Object.keys(jurisdictions) as Jurisdiction[];
 
 const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 
@@ -180,7 +87,7 @@ export interface Copy {
 }
 
 /** A tenant with what only the service has to know. */
-export interface Kept {
+export interface TenantRecord {
   readonly tenant: Tenant;
   /** The key of the unfinished step; null: nothing is left to do. */
   readonly due: string | null;
@@ -208,7 +115,7 @@ export const usageKey = (name: string) => `usage/${name}`;
 export const deletedKey = (id: string) => `deleted/${id}`;
 export const retiredKey = (name: string) => `retired/${name}`;
 
-export function keptOf({ text, modRevision }: Row): Kept {
+export function parseRecord({ text, modRevision }: Row): TenantRecord {
   const {
     due,
     isResizing = false,
@@ -227,10 +134,10 @@ export function keptOf({ text, modRevision }: Row): Kept {
 type Newer = 'jurisdiction' | 'quota_bytes' | 'requests_per_second';
 type Written = Omit<Tenant, Newer | 'usage'> &
   Partial<Pick<Tenant, Newer>> &
-  Pick<Kept, 'due'> &
-  Partial<Pick<Kept, 'isResizing' | 'growsWithNodes' | 'stateBefore' | 'usage' | 'copy'>>;
+  Pick<TenantRecord, 'due'> &
+  Partial<Pick<TenantRecord, 'isResizing' | 'growsWithNodes' | 'stateBefore' | 'usage' | 'copy'>>;
 
-export function textOf({
+export function serializeRecord({
   tenant,
   due,
   isResizing,
@@ -238,7 +145,7 @@ export function textOf({
   stateBefore,
   usage,
   copy,
-}: Omit<Kept, 'modRevision'>): string {
+}: Omit<TenantRecord, 'modRevision'>): string {
   const marks = {
     ...(isResizing && { isResizing }),
     ...(growsWithNodes && { growsWithNodes }),
@@ -250,30 +157,8 @@ export function textOf({
   return JSON.stringify(record satisfies SizedRecord);
 }
 
-/** The record as an answer. */
-export function shown(tenant: Tenant, status = 200): Response {
-  const warning = warningOf(tenant.regions);
-  const told = warning === null ? tenant : { ...tenant, warning };
-  return json(told, { 'cache-control': 'no-store', etag: etag(tenant.revision) }, status);
-}
-
-/** What `undelete` takes. */
-export const undeleteBody = v.strictObject({
-  id: v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the id of a deleted tenant')),
-});
-export type UndeleteBody = v.InferOutput<typeof undeleteBody>;
-
-/** Throws Refusal for what is no name of a tenant. `raw`: as it stands in the path. */
-export function tenantNameOf(raw: string): string {
-  const bytes = percentDecode(raw, false);
-  const name = bytes === null ? null : utf8Text(bytes);
-  if (name !== null && tenantPattern.test(name)) return name;
-  const shown = JSON.stringify((name ?? raw).slice(0, 80));
-  throw new Refusal('bad-request', `${shown} is no name of a tenant: ${tenantRule}`);
-}
-
 /** The variables of the deployment as they are for this tenant while its objects are created. */
-export function envFor(env: RouterEnv, { size, regions }: Tenant): RouterEnv {
+export function envFor(env: ControlEnv, { size, regions }: Tenant): ControlEnv {
   if (regions.length === 0) return { ...env, MEMBERS: String(size) };
   // All five places are asked when a group is founded, so each needs a region.
   const places = [1, 2, 3, 4, 5].map(

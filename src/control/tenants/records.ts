@@ -1,8 +1,8 @@
 /** Reads and writes the records of tenants, each with the key of its unfinished step (record.ts). */
 import { dateMs } from '../../api/clock.ts';
 import {
-  type Asker,
   type Change,
+  type ControlContext,
   commit,
   dueKey,
   type Row,
@@ -10,14 +10,24 @@ import {
   readRows,
   tenantKey,
 } from '../registry.ts';
-import { deletedKey, firstLookMs, type Kept, keptOf, type Tenant, textOf } from './record.ts';
+import {
+  deletedKey,
+  firstLookMs,
+  parseRecord,
+  serializeRecord,
+  type Tenant,
+  type TenantRecord,
+} from './record.ts';
 
 const pageMax = 1_000;
 
 /** Null: there is none. */
-export async function readRecord(asker: Asker, key: string): Promise<Kept | null> {
-  const row = await readRow(asker, key);
-  return row && keptOf(row);
+export async function readRecord(
+  context: ControlContext,
+  key: string,
+): Promise<TenantRecord | null> {
+  const row = await readRow(context, key);
+  return row && parseRecord(row);
 }
 
 /** The key of a step that a request begins now. */
@@ -30,17 +40,21 @@ export function firstDue({ id }: Tenant): string {
  * the record meanwhile.
  */
 export async function writeRecord(
-  asker: Asker,
-  before: Pick<Kept, 'tenant' | 'due' | 'modRevision'>,
-  after: Omit<Kept, 'modRevision'>,
+  context: ControlContext,
+  before: Pick<TenantRecord, 'tenant' | 'due' | 'modRevision'>,
+  after: Omit<TenantRecord, 'modRevision'>,
   { unchanged = [], put = [], drop = [], ...more }: Partial<Change> = {},
-): Promise<Kept | null> {
+): Promise<TenantRecord | null> {
   const { tenant, due } = after;
   const [from, to] = [keyOf(before.tenant), keyOf(tenant)];
   const [former, next] = due === before.due ? [null, null] : [before.due, due];
-  const modRevision = await commit(asker, {
+  const modRevision = await commit(context, {
     unchanged: [[from, before.modRevision], ...unchanged],
-    put: [[to, textOf(after)], ...(next === null ? [] : [[next, tenant.name] as const]), ...put],
+    put: [
+      [to, serializeRecord(after)],
+      ...(next === null ? [] : [[next, tenant.name] as const]),
+      ...put,
+    ],
     drop: [...(from === to ? [] : [from]), ...(former === null ? [] : [former]), ...drop],
     ...more,
   });
@@ -54,9 +68,9 @@ function keyOf({ name, id, state }: Tenant): string {
 
 /** What else the registry has of these tenants, which are in the order of their names. */
 export async function rowsBeside(
-  asker: Asker,
+  context: ControlContext,
   keyOf: (name: string) => string,
-  records: readonly Kept[],
+  records: readonly TenantRecord[],
 ): Promise<Row[]> {
   const [first, last] = [records[0], records.at(-1)];
   const found: Row[] = [];
@@ -64,7 +78,7 @@ export async function rowsBeside(
   // No name has a character that stands before a hyphen, so this is the key after the last one.
   const end = `${keyOf(last.tenant.name)} `;
   for (let from = keyOf(first.tenant.name); ; ) {
-    const rows = await readRows(asker, from, end, pageMax);
+    const rows = await readRows(context, from, end, pageMax);
     found.push(...rows);
     const next = rows.at(-1);
     if (next === undefined || rows.length < pageMax) return found;

@@ -6,13 +6,13 @@ import { create } from '@bufbuild/protobuf';
 import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import { TenantSettings_State as State, TenantSettingsSchema } from '../../api/gen/tenant_pb.js';
 import type { MemberStatus } from '../../api/member.ts';
-import { operator } from '../../router/auth/credentials.ts';
-import { remainingMs } from '../../group/deadline.ts';
 import { askPlan } from '../../group/ask-plan.ts';
+import { operator } from '../../group/credentials.ts';
+import { remainingMs } from '../../group/deadline.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { type Plan, planTenantChange } from '../../group/plan.ts';
-import { type Asker, operatorName } from '../registry.ts';
 import { groupStatus } from '../../group/status.ts';
+import { type ControlContext, operatorName } from '../registry.ts';
 import { envFor, type Tenant } from './record.ts';
 
 const states: Readonly<Record<Tenant['state'], State>> = {
@@ -24,7 +24,7 @@ const states: Readonly<Record<Tenant['state'], State>> = {
 };
 
 /** False: the group has not answered, so it may have the settings or not. */
-export function applySettings(asker: Asker, tenant: Tenant): Promise<boolean> {
+export function applySettings(context: ControlContext, tenant: Tenant): Promise<boolean> {
   const value = create(TenantSettingsSchema, {
     revision: BigInt(tenant.revision),
     tenantId: tenant.id,
@@ -32,20 +32,20 @@ export function applySettings(asker: Asker, tenant: Tenant): Promise<boolean> {
     state: states[tenant.state],
     quotaBytes: BigInt(tenant.quota_bytes ?? 0),
     requestsPerSecond: tenant.requests_per_second ?? 0,
-    changedBy: operatorName(asker),
+    changedBy: operatorName(context),
     regions: [...tenant.regions],
   });
-  return isDone(asker, tenant, {
+  return isDone(context, tenant, {
     ...planTenantChange({ case: 'applySettings', value }),
     repeatable: true,
   } as Plan);
 }
 
 /** Adds the lowest free places, or removes the highest. False: the group has another size still. */
-export async function resize(asker: Asker, tenant: Tenant): Promise<boolean> {
-  const env = envFor(asker.env, tenant);
+export async function resize(context: ControlContext, tenant: Tenant): Promise<boolean> {
+  const env = envFor(context.env, tenant);
   // A group that rests has to wake before a member says that it leads.
-  if (!(await hasLeader(env, tenant.id, Math.max(1, remainingMs(asker.deadline))))) return false;
+  if (!(await hasLeader(env, tenant.id, Math.max(1, remainingMs(context.deadline))))) return false;
   const { leader, members } = await groupStatus(env, tenant.id);
   const led = members.find(({ place }) => place === leader) as MemberStatus | undefined;
   if (led === undefined) return false;
@@ -53,7 +53,7 @@ export async function resize(asker: Asker, tenant: Tenant): Promise<boolean> {
   if (voters.join() === led.voters.toSorted((a, b) => a - b).join()) return true;
   const learners = led.learners.filter((place) => !voters.includes(place));
   const value = create(ChangeMembershipSchema, { voters, learners, stepwise: true });
-  return isDone(asker, tenant, { kind: 'write', op: { case: 'changeMembership', value } });
+  return isDone(context, tenant, { kind: 'write', op: { case: 'changeMembership', value } });
 }
 
 /** In their order. */
@@ -63,9 +63,9 @@ function placesOf(size: number, present: readonly number[]): number[] {
   return [...places].sort((a, b) => a - b);
 }
 
-async function isDone(asker: Asker, tenant: Tenant, plan: Plan): Promise<boolean> {
-  const env = envFor(asker.env, tenant);
-  const credentials = { ...operator, client: asker.credentials?.client ?? '' };
-  const { deadline } = asker;
+async function isDone(context: ControlContext, tenant: Tenant, plan: Plan): Promise<boolean> {
+  const env = envFor(context.env, tenant);
+  const credentials = { ...operator, client: context.credentials?.client ?? '' };
+  const { deadline } = context;
   return (await askPlan({ env, tenant: tenant.id, credentials, deadline }, plan)).ok;
 }

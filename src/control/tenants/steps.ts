@@ -11,12 +11,12 @@ import { memberPaths, type TenantId } from '../../api/member.ts';
 import { remainingMs, within } from '../../group/deadline.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { memberStub } from '../../group/post.ts';
-import { type Asker, commit, dueKey, RegistryFault } from '../registry.ts';
+import { type ControlContext, commit, dueKey, RegistryError } from '../registry.ts';
+import { endOfUse } from '../usage/daily.ts';
 import { copyKeys } from './copy.ts';
-import { deletedKey, envFor, type Kept, type Tenant } from './record.ts';
+import { deletedKey, envFor, type Tenant, type TenantRecord } from './record.ts';
 import { firstDue, writeRecord } from './records.ts';
 import { applySettings, resize } from './settings.ts';
-import { endOfUse } from '../usage/daily.ts';
 
 /**
  * The result of a step, or `unfinished` if the registry does not answer. The record was written by
@@ -26,68 +26,86 @@ export async function unlessCutOff<T>(step: Promise<T>, unfinished: T): Promise<
   try {
     return await step;
   } catch (error) {
-    if (error instanceof RegistryFault) return unfinished;
+    if (error instanceof RegistryError) return unfinished;
     throw error;
   }
 }
 
 /**
- * Null: the step is not done yet, or another request has changed the record meanwhile. Throws Refusal if
+ * Null: the step is not done yet, or another request has changed the record meanwhile. Throws TenantError if
  * the tenant cannot be created; its record is gone then.
  */
-export async function finishCreation(asker: Asker, begun: Kept): Promise<Tenant | null> {
+export async function finishCreation(
+  context: ControlContext,
+  begun: TenantRecord,
+): Promise<Tenant | null> {
   const { tenant } = begun;
-  const env = envFor(asker.env, tenant);
-  if (tenant.regions.length > 0 && !(await placeObjects({ ...asker, env }, tenant.id))) return null;
-  const kept = await copyKeys(asker, begun);
-  if (kept === null) return null;
-  if (!(await hasLeader(env, tenant.id, Math.max(1, remainingMs(asker.deadline))))) return null;
-  if (!(await applySettings(asker, tenant))) return null;
+  const env = envFor(context.env, tenant);
+  if (tenant.regions.length > 0 && !(await placeObjects({ ...context, env }, tenant.id)))
+    return null;
+  const record = await copyKeys(context, begun);
+  if (record === null) return null;
+  if (!(await hasLeader(env, tenant.id, Math.max(1, remainingMs(context.deadline))))) return null;
+  if (!(await applySettings(context, tenant))) return null;
   const active: Tenant = { ...tenant, state: 'active' };
-  if (!kept.isResizing) return settle(asker, kept, active);
+  if (!record.isResizing) return settle(context, record, active);
   // A copy begins with one member, which serves while the others come.
-  const growing = { ...kept, tenant: active, due: firstDue(active), copy: undefined };
-  const served = await writeRecord(asker, kept, growing);
-  return served && ((await unlessCutOff(finishChange(asker, served), null)) ?? active);
+  const growing = { ...record, tenant: active, due: firstDue(active), copy: undefined };
+  const served = await writeRecord(context, record, growing);
+  return served && ((await unlessCutOff(finishChange(context, served), null)) ?? active);
 }
 
 /** The group has the settings and the size of the record in the end. Null: as above. */
-export async function finishChange(asker: Asker, kept: Kept): Promise<Tenant | null> {
-  const { tenant, isResizing } = kept;
-  if (!(await applySettings(asker, tenant))) return null;
-  if (isResizing && !(await resize(asker, tenant))) return null;
-  return settle(asker, kept, tenant);
+export async function finishChange(
+  context: ControlContext,
+  record: TenantRecord,
+): Promise<Tenant | null> {
+  const { tenant, isResizing } = record;
+  if (!(await applySettings(context, tenant))) return null;
+  if (isResizing && !(await resize(context, tenant))) return null;
+  return settle(context, record, tenant);
 }
 
-async function settle(asker: Asker, kept: Kept, tenant: Tenant): Promise<Tenant | null> {
-  const { growsWithNodes } = kept;
+async function settle(
+  context: ControlContext,
+  record: TenantRecord,
+  tenant: Tenant,
+): Promise<Tenant | null> {
+  const { growsWithNodes } = record;
   const settled = { tenant, due: null, isResizing: false, growsWithNodes, stateBefore: null };
-  return (await writeRecord(asker, kept, settled)) && tenant;
+  return (await writeRecord(context, record, settled)) && tenant;
 }
 
 /**
  * Closes the group of a deleted tenant, or begins to wipe it when its time to be undeleted is over.
  * False: not done yet, or another request has changed the record meanwhile.
  */
-export async function finishDeletion(asker: Asker, kept: Kept): Promise<boolean> {
-  const { tenant } = kept;
+export async function finishDeletion(
+  context: ControlContext,
+  record: TenantRecord,
+): Promise<boolean> {
+  const { tenant } = record;
   const purgeAt = Date.parse(tenant.purge_at ?? tenant.created_at);
   if (dateMs() >= purgeAt) {
-    const purging = await beginPurge(asker, kept);
-    return purging !== null && finishPurge(asker, purging);
+    const purging = await beginPurge(context, record);
+    return purging !== null && finishPurge(context, purging);
   }
-  if (!(await applySettings(asker, tenant))) return false;
-  const closed = { ...kept, due: dueKey(purgeAt, tenant.id) };
-  return (await writeRecord(asker, kept, closed)) !== null;
+  if (!(await applySettings(context, tenant))) return false;
+  const closed = { ...record, due: dueKey(purgeAt, tenant.id) };
+  return (await writeRecord(context, record, closed)) !== null;
 }
 
 /**
  * From now on the tenant cannot be undeleted. `isAsked`: by the operator, and not because its time is
  * over. Null: another request has changed the record.
  */
-export function beginPurge(asker: Asker, kept: Kept, isAsked = false): Promise<Kept | null> {
+export function beginPurge(
+  context: ControlContext,
+  record: TenantRecord,
+  isAsked = false,
+): Promise<TenantRecord | null> {
   const updated_at = new Date().toISOString();
-  const tenant: Tenant = { ...kept.tenant, state: 'purging', updated_at };
+  const tenant: Tenant = { ...record.tenant, state: 'purging', updated_at };
   const purging = {
     tenant,
     due: firstDue(tenant),
@@ -95,28 +113,31 @@ export function beginPurge(asker: Asker, kept: Kept, isAsked = false): Promise<K
     growsWithNodes: false,
     stateBefore: null,
   };
-  const deed = ['tenant-purge', tenant.name, { id: tenant.id }] as const;
-  return writeRecord(asker, kept, purging, isAsked ? { deed } : {});
+  const audit = ['tenant-purge', tenant.name, { id: tenant.id }] as const;
+  return writeRecord(context, record, purging, isAsked ? { audit } : {});
 }
 
 /** False: some place has not been wiped yet, or another request has changed the record meanwhile. */
 export async function finishPurge(
-  asker: Asker,
-  { tenant, due, modRevision }: Kept,
+  context: ControlContext,
+  { tenant, due, modRevision }: TenantRecord,
 ): Promise<boolean> {
-  if (!(await wipePlaces(asker, tenant.id))) return false;
+  if (!(await wipePlaces(context, tenant.id))) return false;
   const key = deletedKey(tenant.id);
-  const { unchanged, put } = await endOfUse(asker, tenant.id);
+  const { unchanged, put } = await endOfUse(context, tenant.id);
   const drop = due === null ? [key] : [key, due];
   const change = { unchanged: [[key, modRevision] as const, ...unchanged], put, drop };
-  return (await commit(asker, change)) !== null;
+  return (await commit(context, change)) !== null;
 }
 
 /**
  * The founding places, and those that each place names: the group may have moved since. A place
  * that has been wiped still names them.
  */
-export async function wipePlaces({ env, deadline }: Asker, id: TenantId): Promise<boolean> {
+export async function wipePlaces(
+  { env, deadline }: ControlContext,
+  id: TenantId,
+): Promise<boolean> {
   const wipe = async (place: number) => {
     const reply = await memberStub(env, id, place).fetch(memberPaths.wipe, { method: 'POST' });
     if (reply.status !== 200) throw new Error(`place ${place} answered with ${reply.status}`);
@@ -139,7 +160,7 @@ export async function wipePlaces({ env, deadline }: Asker, id: TenantId): Promis
  * deployment's variable says, so the router comes first. It asks whether the place was ever born.
  * False: some place did not answer.
  */
-async function placeObjects({ env, deadline }: Asker, id: TenantId): Promise<boolean> {
+async function placeObjects({ env, deadline }: ControlContext, id: TenantId): Promise<boolean> {
   const ask = async (place: number) => {
     const question = create(BirthQuestionSchema, { isLook: true });
     const body = toBinary(BirthQuestionSchema, question) as Uint8Array<ArrayBuffer>;

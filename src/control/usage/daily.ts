@@ -7,11 +7,11 @@
  */
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
-import type { RouterEnv } from '../../router/env.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import type { ControlEnv } from '../env.ts';
 import {
-  type Asker,
   type Change,
+  type ControlContext,
   commit,
   dueKey,
   type Row,
@@ -50,29 +50,29 @@ export const usedOf = ({ text }: Row) => JSON.parse(text) as Used;
 export const dayOf = (atMs: number) => Math.floor(atMs / dayMs);
 
 /** Called at the member that has counted. False: the report has to come again. */
-export async function reportUse(env: RouterEnv, use: CountedUse): Promise<boolean> {
-  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
+export async function reportUse(env: ControlEnv, use: CountedUse): Promise<boolean> {
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   const key = usedKey(use.id);
   for (let round = 0; round < roundsMax; round += 1) {
-    const record = await recordOf(asker, use);
+    const guard = await recordOf(context, use);
     // The registry does not know the tenant, or has wiped it.
-    if (record === null) return true;
-    const row = await readRow(asker, key);
+    if (guard === null) return true;
+    const row = await readRow(context, key);
     const text = JSON.stringify(withReport(row && usedOf(row), use, dayOf(dateMs())));
     if (text === row?.text) return true;
-    const unchanged = [record, [key, row?.modRevision ?? 0n]] as const;
-    if ((await commit(asker, { unchanged, put: [[key, text]], drop: [] })) !== null) return true;
+    const unchanged = [guard, [key, row?.modRevision ?? 0n]] as const;
+    if ((await commit(context, { unchanged, put: [[key, text]], drop: [] })) !== null) return true;
   }
   return false;
 }
 
 async function recordOf(
-  asker: Asker,
+  context: ControlContext,
   { id, name }: CountedUse,
 ): Promise<readonly [key: string, modRevision: bigint] | null> {
   for (const key of [tenantKey(name), deletedKey(id)]) {
-    const kept = await readRecord(asker, key);
-    if (kept?.tenant.id === id) return [key, kept.modRevision];
+    const record = await readRecord(context, key);
+    if (record?.tenant.id === id) return [key, record.modRevision];
   }
   return null;
 }
@@ -112,11 +112,11 @@ function withLife(
 
 /** What changes with the record of a tenant whose data have been wiped. */
 export async function endOfUse(
-  asker: Asker,
+  context: ControlContext,
   id: string,
 ): Promise<Pick<Change, 'unchanged' | 'put'>> {
   const key = usedKey(id);
-  const row = await readRow(asker, key);
+  const row = await readRow(context, key);
   if (row === null) return { unchanged: [], put: [] };
   const now = dateMs();
   const ended: Used = { ...usedOf(row), wipedOn: dayOf(now) };

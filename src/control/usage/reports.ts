@@ -4,13 +4,14 @@
  */
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { isNews, type TenantUsage } from '../../api/usage.ts';
-import { groupSize, type RouterEnv } from '../../router/env.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { type Asker, commit, type Row, readRow, tenantKey } from '../registry.ts';
+import { groupSize } from '../../group/env.ts';
 import { alertsOf } from '../alerts.ts';
-import { attentionTo } from '../tenants/attention.ts';
 import { isUnsaved, notesOf } from '../backups/notes.ts';
-import { type Kept, type Tenant, usageKey } from '../tenants/record.ts';
+import type { ControlEnv } from '../env.ts';
+import { type ControlContext, commit, type Row, readRow, tenantKey } from '../registry.ts';
+import { attentionTo } from '../tenants/attention.ts';
+import { type Tenant, type TenantRecord, usageKey } from '../tenants/record.ts';
 import { readRecord, rowsBeside, writeRecord } from '../tenants/records.ts';
 
 const workMs = 10_000;
@@ -21,27 +22,27 @@ export const usageOf = ({ text }: Row) => JSON.parse(text) as TenantUsage;
  * Called at the tenant's leader (src/member-node.ts). A tenant that is not known is not written. False: the
  * record changed meanwhile, and the report has to come again.
  */
-export async function reportUsage(env: RouterEnv, usage: TenantUsage): Promise<boolean> {
-  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
-  const kept = await readRecord(asker, tenantKey(usage.name));
-  if (kept?.tenant.id !== usage.id) return true;
-  const known = await readRow(asker, usageKey(usage.name));
+export async function reportUsage(env: ControlEnv, usage: TenantUsage): Promise<boolean> {
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
+  const record = await readRecord(context, tenantKey(usage.name));
+  if (record?.tenant.id !== usage.id) return true;
+  const known = await readRow(context, usageKey(usage.name));
   // An earlier life of the leader may have told the same.
   if (known !== null && !isNews(usageOf(known), usage)) return true;
-  const { tenant, growsWithNodes, modRevision } = kept;
+  const { tenant, growsWithNodes, modRevision } = record;
   const size = groupSize(env);
   const hasGrown = growsWithNodes && size > tenant.size && usage.members.length === size;
   const grown = { ...tenant, size, revision: tenant.revision + 1 };
-  const next = hasGrown ? { ...kept, tenant: grown, growsWithNodes: false } : kept;
+  const next = hasGrown ? { ...record, tenant: grown, growsWithNodes: false } : record;
   const nowMs = dateMs();
-  const before = attentionTo(kept, known === null ? undefined : usageOf(known), nowMs);
+  const before = attentionTo(record, known === null ? undefined : usageOf(known), nowMs);
   const put = [
     [usageKey(usage.name), JSON.stringify(usage)] as const,
-    ...alertsOf(env, kept, before, attentionTo(next, usage, nowMs)),
+    ...alertsOf(env, record, before, attentionTo(next, usage, nowMs)),
   ];
   const written = hasGrown
-    ? await writeRecord(asker, kept, next, { put })
-    : await commit(asker, { unchanged: [[tenantKey(usage.name), modRevision]], put, drop: [] });
+    ? await writeRecord(context, record, next, { put })
+    : await commit(context, { unchanged: [[tenantKey(usage.name), modRevision]], put, drop: [] });
   return written !== null;
 }
 
@@ -49,15 +50,18 @@ export async function reportUsage(env: RouterEnv, usage: TenantUsage): Promise<b
  * The records, which are in the order of their names, with what was last reported of each. A deleted
  * tenant has its last report in its record.
  */
-export async function withUsage(asker: Asker, records: readonly Kept[]): Promise<Tenant[]> {
+export async function withUsage(
+  context: ControlContext,
+  records: readonly TenantRecord[],
+): Promise<Tenant[]> {
   const living = records.filter(({ stateBefore }) => stateBefore === null);
-  const found = await reportsOf(asker, living);
-  const notes = asker.env.BACKUP_EVERY ? await notesOf(asker, living) : null;
+  const found = await reportsOf(context, living);
+  const notes = context.env.BACKUP_EVERY ? await notesOf(context, living) : null;
   const nowMs = dateMs();
-  return records.map((kept) => {
-    const { tenant } = kept;
-    const usage = kept.usage ?? found.get(tenant.id);
-    const reasons = attentionTo(kept, usage, nowMs, isUnsaved(notes?.get(tenant.id)));
+  return records.map((record) => {
+    const { tenant } = record;
+    const usage = record.usage ?? found.get(tenant.id);
+    const reasons = attentionTo(record, usage, nowMs, isUnsaved(notes?.get(tenant.id)));
     const attention = reasons.length > 0 ? { attention: reasons } : {};
     if (usage === undefined) return { ...tenant, ...attention };
     const { atMs, members, bytes, revision } = usage;
@@ -73,9 +77,9 @@ export async function withUsage(asker: Asker, records: readonly Kept[]): Promise
 
 /** By the ids of tenants. */
 export async function reportsOf(
-  asker: Asker,
-  records: readonly Kept[],
+  context: ControlContext,
+  records: readonly TenantRecord[],
 ): Promise<ReadonlyMap<string, TenantUsage>> {
-  const reports = (await rowsBeside(asker, usageKey, records)).map(usageOf);
+  const reports = (await rowsBeside(context, usageKey, records)).map(usageOf);
   return new Map(reports.map((usage) => [usage.id, usage]));
 }

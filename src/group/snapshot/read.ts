@@ -18,12 +18,12 @@ import {
 } from '../../api/gen/backup_pb.js';
 import type { TenantId } from '../../api/member.ts';
 import { callBytes, SnapshotWriter } from '../../backup/format.ts';
-import type { Credentials } from '../../router/auth/credentials.ts';
-import type { RouterEnv } from '../../router/env.ts';
-import type { Deadline } from '../deadline.ts';
 import { type Refused, refused } from '../answer.ts';
 import { askGroup } from '../ask.ts';
 import { type Attempt, callMember, type MemberOp } from '../call.ts';
+import type { Credentials } from '../credentials.ts';
+import type { Deadline } from '../deadline.ts';
+import type { GroupEnv } from '../env.ts';
 
 /** A busy member takes seconds to read so much. */
 const readTimeoutMs = 20_000;
@@ -31,7 +31,7 @@ const readAttempts = 4;
 const pauseMs = 250;
 
 interface BackupCall {
-  readonly env: RouterEnv;
+  readonly env: GroupEnv;
   readonly tenant: TenantId;
   readonly credentials: Credentials;
   readonly deadline: Deadline;

@@ -14,10 +14,10 @@ import { foundingPlaces } from '../../api/limits.ts';
 import { memberPaths, type TenantId } from '../../api/member.ts';
 import { callBytes } from '../../backup/format.ts';
 import { together } from '../../backup/parts.ts';
-import type { RouterEnv } from '../../router/env.ts';
 import { within } from '../deadline.ts';
-import { memberStub } from '../post.ts';
+import type { GroupEnv } from '../env.ts';
 import { platformFault } from '../platform-errors.ts';
+import { memberStub } from '../post.ts';
 
 /** The birth of a group asks four places, and the first chunk may have to clear much. */
 const stepTimeoutMs = 20_000;
@@ -41,7 +41,7 @@ export class Silence extends Error {
  */
 export async function restoreFrom(
   frames: AsyncIterable<Uint8Array>,
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   bumpRevision: number,
   beforeBirth: () => Promise<void>,
@@ -94,7 +94,7 @@ async function commit(
 
 /** Throws Silence. */
 export async function sendStep(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   id: string,
   step: RestoreRequest['step'],

@@ -10,15 +10,15 @@ import type { AuthCaller } from '../../api/gen/member_pb.js';
 import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
 import { type TenantId, watchPing } from '../../api/member.ts';
 import type { Connection, ConnectionUser } from '../../watch/session.ts';
-import type { Credentials } from '../../router/auth/credentials.ts';
-import type { RouterEnv } from '../../router/env.ts';
+import type { Credentials } from '../credentials.ts';
 import { isCutOff } from '../cut-off.ts';
+import type { GroupEnv } from '../env.ts';
 import { hasLeader } from '../leader.ts';
 import { openMemberSocket } from './member-socket.ts';
 import { watcherOf } from './watcher.ts';
 
 export interface ConnectionOptions {
-  readonly env: RouterEnv;
+  readonly env: GroupEnv;
   readonly tenant: TenantId;
   readonly credentials: Credentials;
   /** Gives up when nobody leads the group. */

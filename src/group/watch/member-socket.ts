@@ -7,10 +7,10 @@ import { create } from '@bufbuild/protobuf';
 import { steadyMs } from '../../api/clock.ts';
 import { PingSchema } from '../../api/gen/member_pb.js';
 import { memberPaths, type TenantId } from '../../api/member.ts';
-import { nobody } from '../../router/auth/credentials.ts';
-import type { RouterEnv } from '../../router/env.ts';
-import { startDeadline, within } from '../deadline.ts';
 import { askGroup } from '../ask.ts';
+import { nobody } from '../credentials.ts';
+import { startDeadline, within } from '../deadline.ts';
+import type { GroupEnv } from '../env.ts';
 import { groupOf } from '../group.ts';
 import { memberStub } from '../post.ts';
 
@@ -22,7 +22,7 @@ const firstPlace = 1;
  * tenant that has none. Null: no member serves watches at the moment.
  */
 export async function openMemberSocket(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   look: boolean,
 ): Promise<WebSocket | null> {
@@ -43,7 +43,7 @@ export async function openMemberSocket(
   return (await open(env, tenant, leader)) ?? open(env, tenant, place);
 }
 
-async function open(env: RouterEnv, tenant: TenantId, place: number): Promise<WebSocket | null> {
+async function open(env: GroupEnv, tenant: TenantId, place: number): Promise<WebSocket | null> {
   const opening = memberStub(env, tenant, place).fetch(memberPaths.watch, {
     headers: { upgrade: 'websocket' },
   });

@@ -4,10 +4,10 @@ import { create, fromBinary } from '@bufbuild/protobuf';
 import { steadyMs } from '../../api/clock.ts';
 import { type AuthCaller, AuthCallerSchema, AuthWhoIsSchema } from '../../api/gen/member_pb.js';
 import type { TenantId } from '../../api/member.ts';
-import type { Credentials } from '../../router/auth/credentials.ts';
-import type { RouterEnv } from '../../router/env.ts';
-import { startDeadline } from '../deadline.ts';
 import { askGroup } from '../ask.ts';
+import type { Credentials } from '../credentials.ts';
+import { startDeadline } from '../deadline.ts';
+import type { GroupEnv } from '../env.ts';
 
 const askWithinMs = 5_000;
 
@@ -16,7 +16,7 @@ const stranger = create(AuthCallerSchema, { caller: { case: 'user', value: { nam
 
 /** Null: no member can tell at the moment. */
 export async function watcherOf(
-  env: RouterEnv,
+  env: GroupEnv,
   tenant: TenantId,
   credentials: Credentials,
 ): Promise<AuthCaller | null> {

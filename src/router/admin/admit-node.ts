@@ -5,10 +5,10 @@
  */
 import { steadyMs } from '../../api/clock.ts';
 import { equalBytes } from '../../api/constant-time.ts';
-import type { RouterEnv } from '../env.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import { RegistryFault } from '../../control/registry.ts';
 import { changeNodes, joining, newestNodes } from '../../control/nodes/change.ts';
+import { RegistryError } from '../../control/registry.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import type { RouterEnv } from '../env.ts';
 
 export const joiningPath = '/joining';
 const workMs = 10_000;
@@ -36,20 +36,20 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
   if (secret !== '' && !isKnown) return refusal(403, 'the secret is another one');
   if (token !== env.CLUSTER_TOKEN && !takesToken)
     return refusal(409, 'it has another --initial-cluster-token');
-  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   try {
-    let list = await newestNodes(asker);
+    let list = await newestNodes(context);
     const node = list.nodes.find((one) => one.url === url);
     const hasJoined = node !== undefined && node.name !== '';
     if (!node || (hasJoined && !(isKnown && node.name === name)))
       return refusal(409, `no node at ${url} is expected; first: etcdctl member add`);
     if (list.nodes.some((one) => one.name === name && one !== node))
       return refusal(409, `another node has the name ${name}`);
-    if (isReady && isKnown && !hasJoined) list = await changeNodes(asker, joining(node, name));
+    if (isReady && isKnown && !hasJoined) list = await changeNodes(context, joining(node, name));
     const { CLUSTER_ID: id, CLUSTER_TOKEN: known } = env;
     return Response.json({ id, token: known, secret: own, number: node.number, ...list });
   } catch (error) {
-    if (!(error instanceof RegistryFault)) throw error;
+    if (!(error instanceof RegistryError)) throw error;
     return refusal(503, error.message);
   }
 }

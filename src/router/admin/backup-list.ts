@@ -6,15 +6,15 @@ import type { Files } from '../../backup/files.ts';
 import { framesOf } from '../../backup/format.ts';
 import { contentOf } from '../../backup/parts.ts';
 import { type Backup, backupsIn, chainOf, folderOf } from '../../backup/saved.ts';
+import { nameOfLast, noteIn, noteKey } from '../../control/backups/notes.ts';
 import { backupFiles } from '../../control/backups/storage.ts';
-import type { RouterEnv } from '../env.ts';
-import { remainingMs, TimeIsUp, within } from '../../group/deadline.ts';
 import { readRows, tenantKey } from '../../control/registry.ts';
+import { readRecord } from '../../control/tenants/records.ts';
+import { remainingMs, TimeIsUp, within } from '../../group/deadline.ts';
+import type { RouterEnv } from '../env.ts';
 import { type Call, json } from '../rest/call.ts';
 import { flag, integer, param, type QueryOf, timeout } from '../rest/params.ts';
 import { Refusal } from '../rest/problems.ts';
-import { nameOfLast, noteIn, noteKey } from '../../control/backups/notes.ts';
-import { readRecord } from '../../control/tenants/records.ts';
 
 const pageDefault = 100;
 const pageMax = 1_000;
@@ -87,8 +87,8 @@ const shown = ({ name, atMs, revision, bytes }: Omit<Backup, 'parts' | 'since'>)
 /** The newest first, with those of the first tenant of that name. */
 async function allOf(call: Call, tenant: string, isChecked: boolean) {
   const files = filesOf(call.env);
-  const kept = await readRecord(call, tenantKey(tenant));
-  const folders = new Set([folderOf(kept?.tenant ?? { name: tenant, id: tenant }), tenant]);
+  const record = await readRecord(call, tenantKey(tenant));
+  const folders = new Set([folderOf(record?.tenant ?? { name: tenant, id: tenant }), tenant]);
   const found = await Promise.all([...folders].map((folder) => files.list(folder)));
   const checksums: Checksums = new Map();
   const items: Item[] = [];

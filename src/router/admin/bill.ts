@@ -2,13 +2,20 @@
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
 import { dayMs } from '../../api/usage.ts';
-import { prefers } from '../http/accept.ts';
 import { readRow, readRows } from '../../control/registry.ts';
+import {
+  dayOf,
+  keptDays,
+  type Used,
+  type UsedDay,
+  usedKey,
+  usedOf,
+} from '../../control/usage/daily.ts';
+import { prefers } from '../http/accept.ts';
 import { type Call, json } from '../rest/call.ts';
 import { nextLink } from '../rest/list.ts';
 import { choice, param, type QueryOf, timeout } from '../rest/params.ts';
 import { Refusal } from '../rest/problems.ts';
-import { dayOf, keptDays, type Used, type UsedDay, usedKey, usedOf } from '../../control/usage/daily.ts';
 
 const rowsMax = 10_000;
 /** Each may have some 20 kB. */

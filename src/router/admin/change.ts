@@ -3,14 +3,15 @@
  * enforces it.
  */
 import { tenantKey } from '../../control/registry.ts';
+import { labelsMax, type Tenant, type TenantRecord } from '../../control/tenants/record.ts';
+import { firstDue, readRecord, writeRecord } from '../../control/tenants/records.ts';
+import { finishChange, unlessCutOff } from '../../control/tenants/steps.ts';
+import { withUsage } from '../../control/usage/reports.ts';
 import type { Call } from '../rest/call.ts';
 import { problem, Refusal } from '../rest/problems.ts';
 import { refuseOthers } from './delete.ts';
 import { noSuchTenant } from './list.ts';
-import { type Kept, labelsMax, shown, type Tenant, type TenantPatch } from '../../control/tenants/record.ts';
-import { firstDue, readRecord, writeRecord } from '../../control/tenants/records.ts';
-import { finishChange, unlessCutOff } from '../../control/tenants/steps.ts';
-import { withUsage } from '../../control/usage/reports.ts';
+import { shown, type TenantPatch } from './tenant-forms.ts';
 
 const roundsMax = 4;
 
@@ -26,19 +27,19 @@ export async function changeTenant(
     refuseOthers(call, before.tenant);
     if (before.tenant.state === 'creating')
       return problem('not-ready', `${name} is being created; send its PUT again to finish that`);
-    const kept = await save(call, before, patched(before.tenant, patch), patch);
-    if (kept === null) continue;
-    if (kept.due === null) return shown(kept.tenant);
-    const isDone = (await unlessCutOff(finishChange(call, kept), null)) !== null;
-    return shown(kept.tenant, isDone ? 200 : 202);
+    const record = await save(call, before, patched(before.tenant, patch), patch);
+    if (record === null) continue;
+    if (record.due === null) return shown(record.tenant);
+    const isDone = (await unlessCutOff(finishChange(call, record), null)) !== null;
+    return shown(record.tenant, isDone ? 200 : 202);
   }
   return problem('overloaded', `${name} changes all the time`);
 }
 
 /** etcd's calls that add and remove members do not change the record. */
-async function hasOtherSize(call: Call, kept: Kept): Promise<boolean> {
-  const [{ members } = kept.tenant] = await withUsage(call, [kept]);
-  return members !== undefined && members.length !== kept.tenant.size;
+async function hasOtherSize(call: Call, record: TenantRecord): Promise<boolean> {
+  const [{ members } = record.tenant] = await withUsage(call, [record]);
+  return members !== undefined && members.length !== record.tenant.size;
 }
 
 /** The same tenant if the patch changes nothing. Throws Refusal. */
@@ -47,11 +48,11 @@ function patched(tenant: Tenant, patch: TenantPatch): Tenant {
   const { quota_bytes = tenant.quota_bytes } = patch;
   const { requests_per_second = tenant.requests_per_second } = patch;
   const merged = { ...(labels !== null && tenant.labels), ...labels };
-  const kept = Object.entries(merged).filter((one): one is [string, string] => one[1] !== null);
-  if (kept.length > labelsMax)
-    throw new Refusal('bad-request', `labels: ${kept.length} are more than ${labelsMax}`);
+  const record = Object.entries(merged).filter((one): one is [string, string] => one[1] !== null);
+  if (record.length > labelsMax)
+    throw new Refusal('bad-request', `labels: ${record.length} are more than ${labelsMax}`);
   const settings = { size, state, quota_bytes, requests_per_second };
-  const next = { ...tenant, ...settings, labels: Object.fromEntries(kept) };
+  const next = { ...tenant, ...settings, labels: Object.fromEntries(record) };
   if (JSON.stringify(next) === JSON.stringify(tenant)) return tenant;
   const updated_at = new Date().toISOString();
   // The places that are removed are the last ones.
@@ -62,10 +63,10 @@ function patched(tenant: Tenant, patch: TenantPatch): Tenant {
 /** Null: another request has changed the record meanwhile. */
 async function save(
   call: Call,
-  before: Kept,
+  before: TenantRecord,
   tenant: Tenant,
   patch: TenantPatch,
-): Promise<Kept | null> {
+): Promise<TenantRecord | null> {
   const isOtherSize = patch.size !== undefined && (await hasOtherSize(call, before));
   const growsWithNodes = before.growsWithNodes && patch.size === undefined;
   const isSame = tenant === before.tenant && growsWithNodes === before.growsWithNodes;
@@ -74,11 +75,11 @@ async function save(
   const ofGroup = ['state', 'quota_bytes', 'requests_per_second'] as const;
   const isForGroup = isResizing || ofGroup.some((field) => tenant[field] !== before.tenant[field]);
   const due = isForGroup ? firstDue(tenant) : before.due;
-  const deed = ['tenant-change', tenant.name, { id: tenant.id, ...patch }] as const;
+  const audit = ['tenant-change', tenant.name, { id: tenant.id, ...patch }] as const;
   return writeRecord(
     call,
     before,
     { ...before, tenant, due, isResizing, growsWithNodes },
-    { deed },
+    { audit },
   );
 }

@@ -2,25 +2,19 @@
  * POST /admin/tenants/{name}/clone: a new tenant with the keys that this one has, or had. Writes the record
  * of the new tenant first, and then copies (copy.ts).
  */
-import { operator } from '../auth/credentials.ts';
+
 import { readRow, tenantKey } from '../../control/registry.ts';
+import { retiredKey, type Tenant, type TenantRecord } from '../../control/tenants/record.ts';
+import { readRecord } from '../../control/tenants/records.ts';
+import { finishCreation, unlessCutOff } from '../../control/tenants/steps.ts';
+import { operator } from '../../group/credentials.ts';
 import { revisionToTake } from '../rest/at.ts';
 import type { Call } from '../rest/call.ts';
 import { momentIn } from '../rest/moment.ts';
 import { problem } from '../rest/problems.ts';
 import { enter, newTenant, refuseName } from './create.ts';
 import { noSuchTenant } from './list.ts';
-import {
-  type CloneBody,
-  type Kept,
-  retiredKey,
-  shown,
-  type Tenant,
-  type TenantBody,
-  tenantNameOf,
-} from '../../control/tenants/record.ts';
-import { readRecord } from '../../control/tenants/records.ts';
-import { finishCreation, unlessCutOff } from '../../control/tenants/steps.ts';
+import { type CloneBody, shown, type TenantBody, tenantNameOf } from './tenant-forms.ts';
 
 /** 202: the copy goes on by itself, and the state of the tenant says when it serves. */
 export async function cloneTenant(call: Call, name: string, body: CloneBody): Promise<Response> {
@@ -43,12 +37,12 @@ export async function cloneTenant(call: Call, name: string, body: CloneBody): Pr
     });
   const retired = await readRow(call, retiredKey(as));
   const tenant = await newTenant(call, as, likeIt(source, body), retired !== null);
-  const deed = ['tenant-clone', as, { id: tenant.id, from: name, revision }] as const;
+  const audit = ['tenant-clone', as, { id: tenant.id, from: name, revision }] as const;
   const copy = { from: source.id, revision, stream: null };
-  const kept = await enter(call, tenant, retired?.modRevision ?? 0n, deed, growsWithNodes, copy);
-  return kept === null
+  const record = await enter(call, tenant, retired?.modRevision ?? 0n, audit, growsWithNodes, copy);
+  return record === null
     ? problem('tenant-exists', `${as} was created meanwhile`)
-    : finished(call, kept);
+    : finished(call, record);
 }
 
 function likeIt(source: Tenant, { labels }: CloneBody): TenantBody {
@@ -61,7 +55,7 @@ function likeIt(source: Tenant, { labels }: CloneBody): TenantBody {
   };
 }
 
-async function finished(call: Call, kept: Kept): Promise<Response> {
-  const tenant = await unlessCutOff(finishCreation(call, kept), null);
-  return tenant === null ? shown(kept.tenant, 202) : shown(tenant, 201);
+async function finished(call: Call, record: TenantRecord): Promise<Response> {
+  const tenant = await unlessCutOff(finishCreation(call, record), null);
+  return tenant === null ? shown(record.tenant, 202) : shown(tenant, 201);
 }

@@ -1,24 +1,33 @@
 /** PUT /admin/tenants/{name}: writes the record of a new tenant first, and then makes its group. */
 import { jurisdictions, objectsOf } from '../../api/jurisdiction.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { groupSize, type RouterEnv } from '../env.ts';
-import { type Asker, type Deed, readRow, tenantKey } from '../../control/registry.ts';
-import { groupStatus } from '../../group/status.ts';
-import { problem, Refusal } from '../rest/problems.ts';
+import {
+  type AuditEvent,
+  type ControlContext,
+  readRow,
+  tenantKey,
+} from '../../control/registry.ts';
 import { firstIdOf, newIdIn } from '../../control/tenants/names.ts';
 import {
   type Copy,
   envFor,
-  type Kept,
   retiredKey,
-  shown,
   type Tenant,
-  type TenantBody,
+  type TenantRecord,
 } from '../../control/tenants/record.ts';
 import { firstDue, readRecord, writeRecord } from '../../control/tenants/records.ts';
 import { finishCreation, unlessCutOff } from '../../control/tenants/steps.ts';
+import { groupSize } from '../../group/env.ts';
+import { groupStatus } from '../../group/status.ts';
+import type { RouterEnv } from '../env.ts';
+import { problem, Refusal } from '../rest/problems.ts';
+import { shown, type TenantBody } from './tenant-forms.ts';
 
-export async function createTenant(call: Asker, name: string, body: TenantBody): Promise<Response> {
+export async function createTenant(
+  call: ControlContext,
+  name: string,
+  body: TenantBody,
+): Promise<Response> {
   if (name === defaultTenant) refuseName(name);
   const known = await readRecord(call, tenantKey(name));
   if (known !== null) return repeated(call, known, body);
@@ -26,10 +35,10 @@ export async function createTenant(call: Asker, name: string, body: TenantBody):
   if (!body.adopt) refuseName(name);
   const retired = await readRow(call, retiredKey(name));
   const tenant = await newTenant(call, name, body, retired !== null);
-  const deed = ['tenant-create', name, { id: tenant.id, ...body }] as const;
+  const audit = ['tenant-create', name, { id: tenant.id, ...body }] as const;
   const isUsual = body.size === undefined;
-  const kept = await enter(call, tenant, retired?.modRevision ?? 0n, deed, isUsual);
-  if (kept !== null) return created(call, kept);
+  const record = await enter(call, tenant, retired?.modRevision ?? 0n, audit, isUsual);
+  if (record !== null) return created(call, record);
   const other = await readRecord(call, tenantKey(name));
   if (other === null) return problem('overloaded', `${name} was created and deleted meanwhile`);
   return repeated(call, other, body);
@@ -49,38 +58,42 @@ export function refuseName(name: string): void {
  * away or retired meanwhile.
  */
 export function enter(
-  call: Asker,
+  call: ControlContext,
   tenant: Tenant,
   retired: bigint,
-  deed: Deed,
+  audit: AuditEvent,
   isUsual = true,
   copy?: Copy,
-): Promise<Kept | null> {
+): Promise<TenantRecord | null> {
   const none = { tenant, due: null, modRevision: 0n };
   const growsWithNodes = isUsual && tenant.size === 1;
   const due = firstDue(tenant);
   const entered = { tenant, due, isResizing: false, growsWithNodes, stateBefore: null, copy };
   return writeRecord(call, none, entered, {
     unchanged: [[retiredKey(tenant.name), retired]],
-    deed,
+    audit,
   });
 }
 
 /** The same request again finishes a creation that was interrupted. */
-function repeated(call: Asker, kept: Kept, body: TenantBody): Promise<Response> | Response {
-  const { tenant } = kept;
+function repeated(
+  call: ControlContext,
+  record: TenantRecord,
+  body: TenantBody,
+): Promise<Response> | Response {
+  const { tenant } = record;
   const other = differences(tenant, body);
   if (other.length > 0) {
     const detail = `${tenant.name} exists with other settings: ${other.join(' and ')}`;
     return problem('tenant-exists', detail, { extras: { tenant } });
   }
-  return tenant.state === 'creating' ? created(call, kept) : shown(tenant);
+  return tenant.state === 'creating' ? created(call, record) : shown(tenant);
 }
 
-async function created(call: Asker, kept: Kept): Promise<Response> {
-  const tenant = await unlessCutOff(finishCreation(call, kept), null);
+async function created(call: ControlContext, record: TenantRecord): Promise<Response> {
+  const tenant = await unlessCutOff(finishCreation(call, record), null);
   if (tenant !== null) return shown(tenant, 201);
-  const detail = `${kept.tenant.name} is being created, and does not serve yet; send the request again`;
+  const detail = `${record.tenant.name} is being created, and does not serve yet; send the request again`;
   return problem('not-ready', detail, { outcome: 'unknown' });
 }
 
@@ -105,7 +118,7 @@ function sorted(labels: Readonly<Record<string, string>>): string {
 }
 
 export async function newTenant(
-  { env }: Asker,
+  { env }: ControlContext,
   name: string,
   body: TenantBody,
   isRetired: boolean,

@@ -4,18 +4,30 @@
  */
 import { dateMs } from '../../api/clock.ts';
 import { dayMs } from '../../api/usage.ts';
-import { keptDays } from '../env.ts';
-import { groupOf } from '../../group/group.ts';
+import { keptDays } from '../../control/env.ts';
 import { readRow, tenantKey } from '../../control/registry.ts';
+import {
+  deletedKey,
+  retiredKey,
+  type Tenant,
+  type TenantRecord,
+  usageKey,
+} from '../../control/tenants/record.ts';
+import { firstDue, readRecord, writeRecord } from '../../control/tenants/records.ts';
+import {
+  beginPurge,
+  finishDeletion,
+  finishPurge,
+  unlessCutOff,
+} from '../../control/tenants/steps.ts';
+import { usageOf } from '../../control/usage/reports.ts';
+import { groupOf } from '../../group/group.ts';
 import type { Call } from '../rest/call.ts';
 import { flag, type QueryOf, text, timeout } from '../rest/params.ts';
 import { matches, readCondition } from '../rest/preconditions.ts';
 import { problem, Refusal } from '../rest/problems.ts';
 import { noSuchTenant } from './list.ts';
-import { deletedKey, type Kept, retiredKey, shown, type Tenant, usageKey } from '../../control/tenants/record.ts';
-import { firstDue, readRecord, writeRecord } from '../../control/tenants/records.ts';
-import { beginPurge, finishDeletion, finishPurge, unlessCutOff } from '../../control/tenants/steps.ts';
-import { usageOf } from '../../control/usage/reports.ts';
+import { shown } from './tenant-forms.ts';
 
 export const deleteQuery = { purge: flag, id: text, timeout };
 
@@ -31,12 +43,14 @@ export async function deleteTenant(
   for (let round = 0; round < roundsMax; round += 1) {
     const present = await readRecord(call, tenantKey(name));
     const isMeant = id === null || present?.tenant.id === id;
-    const kept = isMeant ? present : await deletedOne(call, name, id);
-    if (kept === null) return noSuchTenant(call, name);
-    refuseOthers(call, kept.tenant);
+    const record = isMeant ? present : await deletedOne(call, name, id);
+    if (record === null) return noSuchTenant(call, name);
+    refuseOthers(call, record.tenant);
     // Nothing is lost with half a copy.
-    const days = kept.copy ? 0 : daysKept;
-    const gone = isMeant ? await takeName(call, kept, days) : await beginPurge(call, kept, true);
+    const days = record.copy ? 0 : daysKept;
+    const gone = isMeant
+      ? await takeName(call, record, days)
+      : await beginPurge(call, record, true);
     if (gone === null) continue;
     if (days > 0) {
       const isClosed = await unlessCutOff(finishDeletion(call, gone), false);
@@ -49,9 +63,9 @@ export async function deleteTenant(
 }
 
 /** A tenant that was deleted before, and that is kept still. */
-async function deletedOne(call: Call, name: string, id: string): Promise<Kept | null> {
-  const kept = await readRecord(call, deletedKey(id));
-  return kept?.tenant.name === name ? kept : null;
+async function deletedOne(call: Call, name: string, id: string): Promise<TenantRecord | null> {
+  const record = await readRecord(call, deletedKey(id));
+  return record?.tenant.name === name ? record : null;
 }
 
 /** If-Match holds the revision of the record. */
@@ -64,8 +78,12 @@ export function refuseOthers({ request }: Call, { name, revision }: Tenant): voi
 }
 
 /** Null: another request has changed the record meanwhile. `days`: 0, the data are not kept. */
-async function takeName(call: Call, kept: Kept, days: number): Promise<Kept | null> {
-  const { tenant } = kept;
+async function takeName(
+  call: Call,
+  record: TenantRecord,
+  days: number,
+): Promise<TenantRecord | null> {
+  const { tenant } = record;
   const now = dateMs();
   const deleted_at = new Date(now).toISOString();
   const gone: Tenant = {
@@ -77,11 +95,17 @@ async function takeName(call: Call, kept: Kept, days: number): Promise<Kept | nu
   };
   const reported = days > 0 ? await readRow(call, usageKey(tenant.name)) : null;
   const usage = reported === null ? undefined : usageOf(reported);
-  const deleted = { ...kept, tenant: gone, due: firstDue(gone), stateBefore: tenant.state, usage };
-  const written = await writeRecord(call, kept, deleted, {
+  const deleted = {
+    ...record,
+    tenant: gone,
+    due: firstDue(gone),
+    stateBefore: tenant.state,
+    usage,
+  };
+  const written = await writeRecord(call, record, deleted, {
     put: [[retiredKey(tenant.name), '']],
     drop: [usageKey(tenant.name)],
-    deed: [days > 0 ? 'tenant-delete' : 'tenant-purge', tenant.name, { id: tenant.id }],
+    audit: [days > 0 ? 'tenant-delete' : 'tenant-purge', tenant.name, { id: tenant.id }],
   });
   // Otherwise the first request for the next tenant of the name would find that out, and be refused.
   if (written !== null) groupOf(tenant.id).isDeleted = true;

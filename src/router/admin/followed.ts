@@ -3,10 +3,10 @@
  * is wanted from now on.
  */
 import { steadyMs } from '../../api/clock.ts';
-import type { RouterEnv } from '../env.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import { RegistryFault, tenantKey } from '../../control/registry.ts';
+import { RegistryError, tenantKey } from '../../control/registry.ts';
 import { readRecord, writeRecord } from '../../control/tenants/records.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import type { RouterEnv } from '../env.ts';
 
 const workMs = 5_000;
 const roundsMax = 4;
@@ -23,7 +23,7 @@ export async function followMembers(
   try {
     await noteSize(env, name, id, voters.length);
   } catch (error) {
-    if (!(error instanceof RegistryFault)) throw error;
+    if (!(error instanceof RegistryError)) throw error;
     // The members are as the caller wants them. Only the record is behind.
     console.error(`the size of ${name} is not in the registry:`, error.message);
   }
@@ -31,17 +31,17 @@ export async function followMembers(
 }
 
 async function noteSize(env: RouterEnv, name: string, id: string, size: number): Promise<void> {
-  const asker = { env, deadline: startDeadline(workMs, steadyMs()) };
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   for (let round = 0; round < roundsMax; round += 1) {
-    const kept = await readRecord(asker, tenantKey(name));
-    if (kept === null) return;
-    const { tenant, isResizing, growsWithNodes } = kept;
+    const record = await readRecord(context, tenantKey(name));
+    if (record === null) return;
+    const { tenant, isResizing, growsWithNodes } = record;
     if (tenant.id !== id || (tenant.size === size && !isResizing && !growsWithNodes)) return;
     const changed = {
       ...{ ...tenant, size, regions: tenant.regions.slice(0, size) },
       ...{ revision: tenant.revision + 1, updated_at: new Date().toISOString() },
     };
-    const followed = { ...kept, tenant: changed, isResizing: false, growsWithNodes: false };
-    if ((await writeRecord(asker, kept, followed)) !== null) return;
+    const followed = { ...record, tenant: changed, isResizing: false, growsWithNodes: false };
+    if ((await writeRecord(context, record, followed)) !== null) return;
   }
 }

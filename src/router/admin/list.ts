@@ -1,11 +1,18 @@
 /** GET /admin/tenants and /admin/tenants/{name}: what the registry says. No tenant is asked. */
 
-import { type Asker, readRow, readRows, tenantKey } from '../../control/registry.ts';
+import { type ControlContext, readRow, readRows, tenantKey } from '../../control/registry.ts';
+import {
+  deletedKey,
+  parseRecord,
+  type Tenant,
+  type TenantRecord,
+  tenantStates,
+} from '../../control/tenants/record.ts';
+import { withUsage } from '../../control/usage/reports.ts';
 import { type Call, json } from '../rest/call.ts';
 import { choice, flag, integer, param, type QueryOf, timeout } from '../rest/params.ts';
 import { problem, Refusal } from '../rest/problems.ts';
-import { deletedKey, type Kept, keptOf, shown, type Tenant, tenantStates } from '../../control/tenants/record.ts';
-import { withUsage } from '../../control/usage/reports.ts';
+import { shown } from './tenant-forms.ts';
 
 const pageDefault = 100;
 const pageMax = 1_000;
@@ -37,7 +44,7 @@ export const tenantsQuery = {
 export async function readTenant(call: Call, name: string): Promise<Response> {
   const row = await readRow(call, tenantKey(name));
   if (row === null) return noSuchTenant(call, name);
-  const [tenant] = await withUsage(call, [keptOf(row)]);
+  const [tenant] = await withUsage(call, [parseRecord(row)]);
   return shown(tenant as Tenant);
 }
 
@@ -62,16 +69,16 @@ export async function listTenants(
   if (query.sort !== null || query.attention) return overview(call, query);
   if (query.cursor?.includes('.')) throw new Refusal('bad-request', otherList);
   const wanted = query.limit ?? pageDefault;
-  const items: Kept[] = [];
+  const items: TenantRecord[] = [];
   const place = placeOf(query);
   let from = place.after(query.cursor);
   for (let looked = 0; looked < looksMax; looked += pageMax) {
     const rows = await readRows(call, from, place.end, pageMax);
-    for (const kept of rows.map(keptOf)) {
-      if (!isWanted(kept, query)) continue;
+    for (const record of rows.map(parseRecord)) {
+      if (!isWanted(record, query)) continue;
       // One more than fits is there: the page ends before it.
       if (items.length === wanted) return page(call, items, place.nameOf(items.at(-1)?.tenant));
-      items.push(kept);
+      items.push(record);
     }
     const last = rows.at(-1);
     if (last === undefined || rows.length < pageMax) return page(call, items, null);
@@ -82,7 +89,7 @@ export async function listTenants(
 
 async function page(
   call: Call,
-  found: readonly Kept[],
+  found: readonly TenantRecord[],
   next_cursor: string | null,
 ): Promise<Response> {
   return json({ items: await withUsage(call, found), next_cursor }, noStore);
@@ -127,16 +134,16 @@ async function overview(call: Call, query: QueryOf<typeof tenantsQuery>): Promis
 
 /** The tenants that `query` leaves, in pages. `isLast` never comes if there are too many. */
 export async function* lookAt(
-  asker: Asker,
+  context: ControlContext,
   query: Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'>,
 ): AsyncGenerator<{ readonly tenants: readonly Tenant[]; readonly isLast: boolean }> {
   const place = placeOf(query);
   let from = place.after(null);
   for (let looked = 0; looked < overviewMax; looked += pageMax) {
-    const rows = await readRows(asker, from, place.end, pageMax);
-    const records = rows.map(keptOf).filter((kept) => isWanted(kept, query));
+    const rows = await readRows(context, from, place.end, pageMax);
+    const records = rows.map(parseRecord).filter((record) => isWanted(record, query));
     const isLast = rows.length < pageMax;
-    yield { tenants: await withUsage(asker, records), isLast };
+    yield { tenants: await withUsage(context, records), isLast };
     if (isLast) return;
     from = `${rows.at(-1)?.key} `;
   }
@@ -160,7 +167,7 @@ function placeOf({ state }: Pick<QueryOf<typeof tenantsQuery>, 'state'>) {
 }
 
 function isWanted(
-  { tenant }: Kept,
+  { tenant }: TenantRecord,
   { label, state }: Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'>,
 ): boolean {
   return (state === null || tenant.state === state) && (label === null || hasLabel(tenant, label));

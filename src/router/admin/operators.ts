@@ -15,17 +15,18 @@ import {
   TokenScope,
 } from '../../api/gen/tenant_pb.js';
 import { systemTenant } from '../../api/member.ts';
-import { credentialsOf, nobody, operator, vouchFor } from '../auth/credentials.ts';
+import { type ControlContext, exists, RegistryError } from '../../control/registry.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { nobody, operator } from '../../group/credentials.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { planTenantQuery } from '../../group/plan.ts';
+import { credentialsOf, vouchFor } from '../auth/credentials.ts';
 import { shownSecret } from '../auth/gate.ts';
+import { personHere } from '../auth/person.ts';
 import { jwtIn } from '../auth/persons.ts';
+import { openSealed } from '../auth/token-keys.ts';
 import { hashOfToken } from '../auth/token-text.ts';
 import type { RouterEnv } from '../env.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import { askPlan } from '../../group/ask-plan.ts';
-import { personHere } from '../auth/person.ts';
-import { planTenantQuery } from '../../group/plan.ts';
-import { type Asker, exists, RegistryFault } from '../../control/registry.ts';
-import { openSealed } from '../auth/token-keys.ts';
 import { type Call, json } from '../rest/call.ts';
 import { problem } from '../rest/problems.ts';
 import type { OperatorScope, Who } from '../rest/route.ts';
@@ -47,7 +48,7 @@ const shownToken = {
 export const operatorTokenSchema = v.strictObject(shownToken);
 export const newOperatorTokenSchema = v.strictObject({ ...shownToken, token: v.string() });
 
-/** What the client may do below /admin; null: nothing. Throws RegistryFault. */
+/** What the client may do below /admin; null: nothing. Throws RegistryError. */
 export async function rightsOf(request: Request, env: RouterEnv): Promise<Who | null> {
   const jwt = jwtIn(request, env);
   if (jwt !== null) {
@@ -57,8 +58,8 @@ export async function rightsOf(request: Request, env: RouterEnv): Promise<Who | 
   if (credentialsOf(request, env).operator) return 'operator';
   const text = shownSecret(request);
   if (!text?.startsWith('operator_')) return null;
-  const asker = { env, deadline: startDeadline(null, steadyMs()) };
-  const claims = await openSealed(asker, 'operator', text);
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  const claims = await openSealed(context, 'operator', text);
   if (claims?.tenant !== systemTenant) return null;
   const { tokenId } = claims;
   // The registry's member compares the hash of the text, so the key of the MAC alone makes no token.
@@ -66,14 +67,14 @@ export async function rightsOf(request: Request, env: RouterEnv): Promise<Who | 
   const whoIs = { case: 'authWhoIs', value: create(AuthWhoIsSchema) } as const;
   const credentials = { ...nobody, apiToken };
   const known = await askPlan(
-    { ...asker, tenant: systemTenant, credentials },
+    { ...context, tenant: systemTenant, credentials },
     { kind: 'read', op: whoIs },
   );
   if (!known.ok) {
     if (known.error === 'InvalidAuthToken') return null;
-    throw new RegistryFault(known);
+    throw new RegistryError(known);
   }
-  const token = (await tokensOf(asker)).find(({ id }) => id === tokenId);
+  const token = (await tokensOf(context)).find(({ id }) => id === tokenId);
   if (token === undefined) return null;
   vouchFor(request, { operatorToken: tokenId });
   return scopeOf(token);
@@ -115,14 +116,14 @@ export async function revokeOperatorToken(call: Call, id: string): Promise<Respo
   return json(shown(token), headers);
 }
 
-async function tokensOf(from: Asker): Promise<ApiToken[]> {
+async function tokensOf(from: ControlContext): Promise<ApiToken[]> {
   // Asking a registry that does not exist would found it.
   if (!(await exists(from))) return [];
   const { env, deadline } = from;
-  const asker = { env, deadline, tenant: systemTenant, credentials: operator };
+  const context = { env, deadline, tenant: systemTenant, credentials: operator };
   const value = create(ListTokensSchema);
-  const answer = await askPlan(asker, planTenantQuery({ case: 'listTokens', value }));
-  if (!answer.ok) throw new RegistryFault(answer);
+  const answer = await askPlan(context, planTenantQuery({ case: 'listTokens', value }));
+  if (!answer.ok) throw new RegistryError(answer);
   return fromBinary(ApiTokensSchema, answer.response).tokens;
 }
 

@@ -12,14 +12,17 @@ import { AuthQuerySchema } from '../../api/gen/member_pb.js';
 import { AuthUserListRequestSchema, AuthUserListResponseSchema } from '../../api/gen/rpc_pb.js';
 import { ApiTokensSchema, ListTokensSchema } from '../../api/gen/tenant_pb.js';
 import { defaultTenant, systemTenant } from '../../api/member.ts';
-import { operator } from '../auth/credentials.ts';
-import type { KeepGoing, RequestLife, RouterEnv } from '../env.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import type { Site } from '../http/path.ts';
+import { RegistryError, readRow, tenantKey } from '../../control/registry.ts';
+import { newIdIn } from '../../control/tenants/names.ts';
+import { envFor, parseRecord, retiredKey, type Tenant } from '../../control/tenants/record.ts';
 import { askPlan } from '../../group/ask-plan.ts';
+import { operator } from '../../group/credentials.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import type { KeepGoing } from '../../group/env.ts';
 import { type Plan, planTenantQuery } from '../../group/plan.ts';
-import { RegistryFault, readRow, tenantKey } from '../../control/registry.ts';
 import { groupStatus } from '../../group/status.ts';
+import type { RequestLife, RouterEnv } from '../env.ts';
+import type { Site } from '../http/path.ts';
 import type { Call } from '../rest/call.ts';
 import { finderOf } from '../rest/find.ts';
 import type { QueryOf } from '../rest/params.ts';
@@ -29,10 +32,9 @@ import { serveTable } from '../rest/routes.ts';
 import { restoreQuery, restoreTenant, type Source, uploadOf } from '../rest/snapshot.ts';
 import { openBackup } from './backup-list.ts';
 import { newTenant, refuseName } from './create.ts';
-import { newIdIn } from '../../control/tenants/names.ts';
 import { mayUse, rightsOf } from './operators.ts';
-import { envFor, keptOf, retiredKey, type Tenant, tenantNameOf } from '../../control/tenants/record.ts';
 import { RestoredName, revisionsToReplace } from './restored-name.ts';
+import { tenantNameOf } from './tenant-forms.ts';
 
 /** Some rounds between members, which may be far apart. Shorter than `firstLookMs`. */
 const stepMs = 30_000;
@@ -47,7 +49,7 @@ const find = finderOf([
   }),
 ]);
 
-/** Null: this client may not create a tenant of that name, or needs not. Throws RegistryFault. */
+/** Null: this client may not create a tenant of that name, or needs not. Throws RegistryError. */
 export async function restoreAsOperator(
   request: Request,
   env: RouterEnv,
@@ -86,13 +88,13 @@ async function restoreNamed(
   // The upload may take long, so each step has a time of its own.
   const call = () => ({ ...given, deadline: startDeadline(stepMs, steadyMs()) });
   const row = await readRow(call(), tenantKey(name));
-  const kept = row === null ? null : keptOf(row);
-  const present = kept?.tenant ?? null;
+  const record = row === null ? null : parseRecord(row);
+  const present = record?.tenant ?? null;
   if (present !== null && !(await isEmpty(call(), present)))
     throw new Refusal('tenant-exists', `${name} ${whyNot(present)}; restore under another name`);
   const tenant = await successorOf(call(), name, present);
   const restored = { ...given, env: envFor(given.env, tenant), tenant: tenant.id };
-  const naming = new RestoredName(call, tenant, kept, (one) => isEmpty(call(), one));
+  const naming = new RestoredName(call, tenant, record, (one) => isEmpty(call(), one));
   return restoreTenant(restored, source, query, keepGoing, naming);
 }
 
@@ -113,7 +115,7 @@ async function isEmpty({ env, deadline }: Call, { id, state }: Tenant): Promise<
   const ask = async (plan: Plan) => {
     const answer = await askPlan({ env, deadline, tenant: id, credentials: operator }, plan);
     if (answer.ok) return answer.response;
-    throw new RegistryFault(answer);
+    throw new RegistryError(answer);
   };
   if (state !== 'active') return false;
   const userList = { case: 'userList', value: create(AuthUserListRequestSchema) } as const;

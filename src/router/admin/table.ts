@@ -1,6 +1,7 @@
 /** The table of routes below /admin, in the form of that of /v1 (rest/table.ts). */
 import * as v from 'valibot';
 import { systemTenant } from '../../api/member.ts';
+import { tenantSchema } from '../../control/tenants/record.ts';
 import type { RequestLife, RouterEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';
 import { answers } from '../rest/answers.ts';
@@ -30,15 +31,8 @@ import {
   rightsOf,
   whoOperates,
 } from './operators.ts';
-import {
-  cloneBody,
-  tenantBody,
-  tenantNameOf,
-  tenantPatch,
-  tenantSchema,
-  undeleteBody,
-} from '../../control/tenants/record.ts';
 import { restoreBackup, restoreBody } from './restore.ts';
+import { cloneBody, tenantBody, tenantNameOf, tenantPatch, undeleteBody } from './tenant-forms.ts';
 import { undeleteTenant } from './undelete.ts';
 
 const tenant = { 'application/json': tenantSchema };
@@ -177,7 +171,7 @@ const find = finderOf(adminRoutes);
 
 /**
  * Only a client with API_TOKEN or an operator's token is served, in an open
- * deployment too. Throws RegistryFault.
+ * deployment too. Throws RegistryError.
  */
 export async function serveAdmin(
   request: Request,

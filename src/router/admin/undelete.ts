@@ -1,17 +1,16 @@
 /** POST /admin/tenants/{name}/undelete: a deleted tenant gets its name back, if the name is free. */
 import { tenantKey } from '../../control/registry.ts';
-import type { Call } from '../rest/call.ts';
-import { problem } from '../rest/problems.ts';
 import {
   deletedKey,
-  type Kept,
-  shown,
   type Tenant,
-  type UndeleteBody,
+  type TenantRecord,
   usageKey,
 } from '../../control/tenants/record.ts';
 import { firstDue, readRecord, writeRecord } from '../../control/tenants/records.ts';
 import { finishChange, finishCreation, unlessCutOff } from '../../control/tenants/steps.ts';
+import type { Call } from '../rest/call.ts';
+import { problem } from '../rest/problems.ts';
+import { shown, type UndeleteBody } from './tenant-forms.ts';
 
 const roundsMax = 4;
 
@@ -31,21 +30,21 @@ export async function undeleteTenant(
     const deleted = await readRecord(call, deletedKey(id));
     if (deleted?.tenant.name !== name || deleted.tenant.state !== 'deleted')
       return problem('tenant-not-found', `no deleted tenant ${name} with the id ${id} is kept`);
-    const kept = await giveBack(call, deleted);
-    if (kept !== null) return opened(call, kept);
+    const record = await giveBack(call, deleted);
+    if (record !== null) return opened(call, record);
   }
   return problem('overloaded', `${name} changes all the time`);
 }
 
-async function opened(call: Call, kept: Kept): Promise<Response> {
-  if (kept.due === null) return shown(kept.tenant);
-  const finish = kept.tenant.state === 'creating' ? finishCreation : finishChange;
-  const isDone = (await unlessCutOff(finish(call, kept), null)) !== null;
-  return shown(kept.tenant, isDone ? 200 : 202);
+async function opened(call: Call, record: TenantRecord): Promise<Response> {
+  if (record.due === null) return shown(record.tenant);
+  const finish = record.tenant.state === 'creating' ? finishCreation : finishChange;
+  const isDone = (await unlessCutOff(finish(call, record), null)) !== null;
+  return shown(record.tenant, isDone ? 200 : 202);
 }
 
 /** Null: another request was faster. */
-function giveBack(call: Call, deleted: Kept): Promise<Kept | null> {
+function giveBack(call: Call, deleted: TenantRecord): Promise<TenantRecord | null> {
   const { tenant, isResizing, growsWithNodes, stateBefore, usage } = deleted;
   const { deleted_at: _, purge_at: __, ...rest } = tenant;
   const back: Tenant = {
@@ -55,10 +54,10 @@ function giveBack(call: Call, deleted: Kept): Promise<Kept | null> {
     updated_at: new Date().toISOString(),
   };
   const due = firstDue(back);
-  const kept = { tenant: back, due, isResizing, growsWithNodes, stateBefore: null };
-  return writeRecord(call, deleted, kept, {
+  const record = { tenant: back, due, isResizing, growsWithNodes, stateBefore: null };
+  return writeRecord(call, deleted, record, {
     unchanged: [[tenantKey(tenant.name), 0n]],
     put: usage === undefined ? [] : [[usageKey(tenant.name), JSON.stringify(usage)]],
-    deed: ['tenant-undelete', tenant.name, { id: tenant.id }],
+    audit: ['tenant-undelete', tenant.name, { id: tenant.id }],
   });
 }

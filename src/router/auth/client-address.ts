@@ -1,6 +1,7 @@
 /** Finds the address by which attempts at passwords are counted. */
+
+import type { Credentials } from '../../group/credentials.ts';
 import type { RouterEnv } from '../env.ts';
-import type { Credentials } from './credentials.ts';
 import { isDeploymentSecret, shownSecret } from './gate.ts';
 
 /** No address is longer. */

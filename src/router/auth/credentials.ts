@@ -5,44 +5,13 @@ import { fromBinary } from '@bufbuild/protobuf';
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { type TokenClaims, TokenClaimsSchema } from '../../api/gen/auth_records_pb.js';
 import type { Identity } from '../../api/gen/tenant_pb.js';
+import { type Credentials, nobody, operator } from '../../group/credentials.ts';
 import type { RouterEnv } from '../env.ts';
 import { isDeploymentSecret } from './gate.ts';
 import { jwtIn, knownPerson, type Person } from './persons.ts';
 import { hashOfToken, shownTexts, tokenOf } from './token-text.ts';
 
-export interface Credentials {
-  /** The client has API_TOKEN and may do anything in every tenant. */
-  readonly operator: boolean;
-  /** Empty: there is none. */
-  readonly token: string;
-  /**
-   * The user for whom a client with the secret asks; empty: nobody. In that case there is no token.
-   */
-  readonly user: string;
-  /** The client has an API token, and nothing else that it shows counts. */
-  readonly apiToken?: {
-    readonly id: string;
-    readonly hash: Uint8Array;
-    readonly identity?: Identity;
-  };
-  /** Nothing but `token` lets the client in: a user has logged in without API_TOKEN. */
-  readonly needsAuth?: true;
-  /** The id of an operator's token. It opens routes below /admin, and nothing of a group. */
-  readonly operatorToken?: string;
-  /** An operator whom the platform's identity provider has named. */
-  readonly person?: string;
-  /** A watch ends then, in milliseconds since the epoch. Absent: it may outlive its token. */
-  readonly untilMs?: number;
-  /** The client's address, where the audit log tells of the request. */
-  readonly client?: string;
-}
-
 const decoder = new TextDecoder();
-
-/** For pings, whose answers reveal nothing. */
-export const nobody: Credentials = { operator: false, token: '', user: '' };
-/** For what the router itself keeps in a group. */
-export const operator: Credentials = { operator: true, token: '', user: '' };
 
 /**
  * A valid ticket counts as the secret itself, because only a client with the secret can make

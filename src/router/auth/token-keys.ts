@@ -10,9 +10,9 @@ import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import type { SealedClaims } from '../../api/gen/tenant_pb.js';
 import type { TenantId } from '../../api/member.ts';
-import { type Sealed, unseal } from './token-text.ts';
+import { type ControlContext, commit, RegistryError, readRows } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { type Asker, commit, RegistryFault, readRows } from '../../control/registry.ts';
+import { type Sealed, unseal } from './token-text.ts';
 
 const prefix = 'token-keys/';
 const afterPrefix = 'token-keys0';
@@ -49,49 +49,49 @@ export interface SigningKey {
 
 /**
  * The first token makes the first key. `ageMsMax`: how old this isolate's knowledge of the keys may
- * be. Throws RegistryFault.
+ * be. Throws RegistryError.
  */
-export async function signingKey(asker: Asker, ageMsMax = 0): Promise<SigningKey> {
-  if (keys.size === 0 || steadyMs() - readAt >= ageMsMax) await readKeys(asker);
-  return newest() ?? addKey(asker);
+export async function signingKey(context: ControlContext, ageMsMax = 0): Promise<SigningKey> {
+  if (keys.size === 0 || steadyMs() - readAt >= ageMsMax) await readKeys(context);
+  return newest() ?? addKey(context);
 }
 
-/** New tokens are signed by a new key. Null: there are too many keys. Throws RegistryFault. */
-export async function rotateKeys(asker: Asker): Promise<number | null> {
-  await readKeys(asker);
-  return keys.size >= keysMax ? null : (await addKey(asker, true)).id;
+/** New tokens are signed by a new key. Null: there are too many keys. Throws RegistryError. */
+export async function rotateKeys(context: ControlContext): Promise<number | null> {
+  await readKeys(context);
+  return keys.size >= keysMax ? null : (await addKey(context, true)).id;
 }
 
-/** By their numbers; the last one signs. Throws RegistryFault. */
-export async function keyNumbers(asker: Asker): Promise<number[]> {
-  await readKeys(asker);
+/** By their numbers; the last one signs. Throws RegistryError. */
+export async function keyNumbers(context: ControlContext): Promise<number[]> {
+  await readKeys(context);
   return [...keys.keys()].sort((a, b) => a - b);
 }
 
-/** No token of that key is good any more. Throws RegistryFault. */
-export async function dropKey(asker: Asker, id: number): Promise<void> {
-  await commit(asker, {
+/** No token of that key is good any more. Throws RegistryError. */
+export async function dropKey(context: ControlContext, id: number): Promise<void> {
+  await commit(context, {
     unchanged: [],
     put: [],
     drop: [`${prefix}${id}`],
-    deed: ['token-key-drop', String(id), {}],
+    audit: ['token-key-drop', String(id), {}],
   });
   keys.delete(id);
 }
 
 /** `isAsked`: by the operator, and not by the first token. */
-async function addKey(asker: Asker, isAsked = false): Promise<SigningKey> {
+async function addKey(context: ControlContext, isAsked = false): Promise<SigningKey> {
   const id = String((newest()?.id ?? 0) + 1);
   const next = `${prefix}${id}`;
   const secret = base64Encode(crypto.getRandomValues(new Uint8Array(secretBytes)), 'url');
   // Another router may have been faster; then its key counts.
-  await commit(asker, {
+  await commit(context, {
     unchanged: [[next, 0n]],
     put: [[next, secret]],
     drop: [],
-    ...(isAsked && { deed: ['token-key-add', id, {}] }),
+    ...(isAsked && { audit: ['token-key-add', id, {}] }),
   });
-  await readKeys(asker);
+  await readKeys(context);
   return newest() as SigningKey;
 }
 
@@ -106,13 +106,13 @@ export type Claims = SealedClaims & { readonly tenant: TenantId };
 
 /** What the text says, if this deployment has made it and it has not expired; else null. */
 export async function openSealed(
-  asker: Asker,
+  context: ControlContext,
   kind: Parameters<typeof unseal>[0],
   text: string,
 ): Promise<Claims | null> {
   const sealed = unseal(kind, text);
   if (sealed === null || dateMs() >= Number(sealed.claims.expires) * 1_000) return null;
-  const key = await keyNumbered(asker, sealed.claims.keyId);
+  const key = await keyNumbered(context, sealed.claims.keyId);
   return key !== null && (await isSignedBy(key, sealed)) ? (sealed.claims as Claims) : null;
 }
 
@@ -120,15 +120,15 @@ function isSignedBy(key: CryptoKey, { mac, signed }: Sealed): Promise<boolean> {
   return crypto.subtle.verify('HMAC', key, mac, signed);
 }
 
-async function keyNumbered(asker: Asker, id: number): Promise<CryptoKey | null> {
+async function keyNumbered(context: ControlContext, id: number): Promise<CryptoKey | null> {
   const askedAt = steadyMs();
   for (;;) {
     const key = keys.get(id);
-    if (key !== undefined) return steadyMs() < refreshAt ? key : refreshed(asker, id);
+    if (key !== undefined) return steadyMs() < refreshAt ? key : refreshed(context, id);
     if (readAt > askedAt) return null;
     if (steadyMs() >= mayReadAt) {
       mayReadAt = steadyMs() + distanceMs;
-      await readKeys(asker);
+      await readKeys(context);
       return keys.get(id) ?? null;
     }
     // Another request reads them, or has just done so.
@@ -137,20 +137,20 @@ async function keyNumbered(asker: Asker, id: number): Promise<CryptoKey | null> 
 }
 
 /** One request reads the keys. The others go on with those that are known. */
-async function refreshed({ env }: Asker, id: number): Promise<CryptoKey | null> {
+async function refreshed({ env }: ControlContext, id: number): Promise<CryptoKey | null> {
   refreshAt = steadyMs() + refreshAgainMs;
   try {
     await readKeys({ env, deadline: startDeadline(refreshWithinMs, steadyMs()) });
   } catch (error) {
     // The known keys are good until the registry can be read.
-    if (!(error instanceof RegistryFault)) throw error;
+    if (!(error instanceof RegistryError)) throw error;
   }
   return keys.get(id) ?? null;
 }
 
-async function readKeys(asker: Asker): Promise<void> {
+async function readKeys(context: ControlContext): Promise<void> {
   const beganAt = steadyMs();
-  const rows = await readRows(asker, prefix, afterPrefix, keysMax);
+  const rows = await readRows(context, prefix, afterPrefix, keysMax);
   const algorithm = { name: 'HMAC', hash: 'SHA-256' };
   const found = await Promise.all(
     rows.map(async ({ key, text }) => {

@@ -24,8 +24,13 @@ import {
   AuthUserChangePasswordResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { defaultTenant } from '../../api/member.ts';
+import type { Answer } from '../../group/answer.ts';
+import { askPlan } from '../../group/ask-plan.ts';
+import { nobody } from '../../group/credentials.ts';
+import { groupOf } from '../../group/group.ts';
+import { groupStatus } from '../../group/status.ts';
 import { clientAddressOf } from '../auth/client-address.ts';
-import { nobody, userClaims } from '../auth/credentials.ts';
+import { userClaims } from '../auth/credentials.ts';
 import { isAuthorized } from '../auth/gate.ts';
 import {
   forgetLogin,
@@ -39,14 +44,10 @@ import {
 } from '../auth/known-passwords.ts';
 import { forgive, mayName, mayTry, takeTurn, waitForTurn } from '../auth/login-limits.ts';
 import { hashPassword, isPassword } from '../auth/passwords.ts';
-import { isJwt } from '../auth/persons.ts';
-import { hashOfToken, seal, unseal } from '../auth/token-text.ts';
-import type { Answer } from '../../group/answer.ts';
-import { askPlan } from '../../group/ask-plan.ts';
-import { groupOf } from '../../group/group.ts';
 import { personHere } from '../auth/person.ts';
-import { groupStatus } from '../../group/status.ts';
+import { isJwt } from '../auth/persons.ts';
 import { keyAgeMsMax, openSealed, signingKey } from '../auth/token-keys.ts';
+import { hashOfToken, seal, unseal } from '../auth/token-text.ts';
 import { namedError } from './errors.ts';
 import { planChange } from './plans.ts';
 import { type GatewayCall, passOn, readOr } from './request.ts';

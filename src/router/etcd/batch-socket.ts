@@ -4,9 +4,9 @@
  */
 import { joinAnswers } from '../../api/batch-messages.ts';
 import { steadyMs } from '../../api/clock.ts';
+import { startDeadline } from '../../group/deadline.ts';
 import type { RequestLife } from '../env.ts';
 import { ClientSocket, tooMuch } from '../http/client-socket.ts';
-import { startDeadline } from '../../group/deadline.ts';
 import { SharedTimer } from '../http/shared-timer.ts';
 import { upgraded } from '../http/web-socket.ts';
 import { beginBatch, type ServeOne } from './batch.ts';

@@ -13,9 +13,9 @@ import {
   type LeaseKeepAliveResponse,
   LeaseKeepAliveResponseSchema,
 } from '../../api/gen/rpc_pb.js';
+import { askGroup } from '../../group/ask.ts';
 import { isOver, startDeadline } from '../../group/deadline.ts';
 import { streamLines } from '../http/lines.ts';
-import { askGroup } from '../../group/ask.ts';
 import { namedError, streamRefusal } from './errors.ts';
 import { tellParts } from './form.ts';
 import type { GatewayCall } from './request.ts';

@@ -2,11 +2,11 @@
 import { create } from '@bufbuild/protobuf';
 import { DeleteRangeRequestSchema, DeleteRangeResponseSchema } from '../../api/gen/rpc_pb.js';
 import { Lock } from '../../api/gen/v3lock_pb.js';
+import { planDelete } from '../../group/plan.ts';
 import { ask } from '../locks/caller.ts';
 import { prefixOf } from '../locks/keys.ts';
 import { acquire, headerOf } from '../locks/queue.ts';
 import { withSession } from '../locks/session.ts';
-import { planDelete } from '../../group/plan.ts';
 import { unary } from './lock-service.ts';
 
 const value = new Uint8Array();

@@ -17,10 +17,10 @@ import {
 } from '../../api/gen/rpc_pb.js';
 import { joinBytes } from '../../api/join-bytes.ts';
 import { hasPages, type Page, type PageSizes, pagesOf } from '../../api/range-pages.ts';
-import { streamBytes } from '../http/byte-stream.ts';
-import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import { askPlan } from '../../group/ask-plan.ts';
+import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import { planRange } from '../../group/plan.ts';
+import { streamBytes } from '../http/byte-stream.ts';
 import { gatewayError, streamRefusal } from './errors.ts';
 import { bytesOf, type Form } from './form.ts';
 import { type GatewayCall, readOr } from './request.ts';

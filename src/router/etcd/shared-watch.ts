@@ -5,11 +5,11 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
 import { sharedWatch } from '../../api/shared-watch.ts';
+import { type ConnectionOptions, MemberConnection } from '../../group/watch/connection.ts';
 import type { RequestLife } from '../env.ts';
 import { ClientSocket } from '../http/client-socket.ts';
 import { noteEnd, type StreamEnd } from '../http/stream-ends.ts';
 import { upgraded } from '../http/web-socket.ts';
-import { type ConnectionOptions, MemberConnection } from '../../group/watch/connection.ts';
 import { streamError } from './errors.ts';
 import { streamRequestsMax } from './stream-body.ts';
 

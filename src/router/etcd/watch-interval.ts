@@ -1,7 +1,7 @@
 /** How often the watches of a stream with `progress_notify` hear of progress. */
 import { timerMaxMs } from '../../api/limits.ts';
-import { notifyEveryMsDefault } from '../../watch/etcd-stream.ts';
 import { parseDuration } from '../../group/deadline.ts';
+import { notifyEveryMsDefault } from '../../watch/etcd-stream.ts';
 
 /** etcd's shortest interval. */
 const notifyEveryMsMin = 100;

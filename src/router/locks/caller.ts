@@ -8,11 +8,11 @@ import { steadyMs } from '../../api/clock.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { defaultRequestTimeoutMs, timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import type { Credentials } from '../auth/credentials.ts';
-import type { RouterEnv } from '../env.ts';
 import { askPlan } from '../../group/ask-plan.ts';
+import type { Credentials } from '../../group/credentials.ts';
 import type { Plan } from '../../group/plan.ts';
 import { WatchSession } from '../../group/watch/session.ts';
+import type { RouterEnv } from '../env.ts';
 
 export interface Caller {
   readonly env: RouterEnv;

@@ -23,8 +23,8 @@ import {
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { planRange, planRead, planWrite } from '../../group/plan.ts';
-import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
 import type { WatchSession } from '../../group/watch/session.ts';
+import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
 import { ask, askPatiently, type Caller, Unanswered, WaitOver, waiting } from './caller.ts';
 import { firstOf, keyOf, lastBefore, type Prefix } from './keys.ts';
 

@@ -5,12 +5,12 @@
  * `?place=tenants` what the registry knows of all tenants.
  */
 import { defaultTenant, type MemberStatus, type TenantId, withMetrics } from '../../api/member.ts';
+import { RegistryError } from '../../control/registry.ts';
+import { groupStatus, memberStatus } from '../../group/status.ts';
 import type { RouterEnv } from '../env.ts';
 import { corsHeaders, getOnly, plainText } from '../etcd/headers.ts';
 import { takesGzip } from '../http/accept.ts';
 import { rawQuery } from '../http/path.ts';
-import { RegistryFault } from '../../control/registry.ts';
-import { groupStatus, memberStatus } from '../../group/status.ts';
 import { memberMetrics } from './member-metrics.ts';
 import { routerMetrics } from './router-metrics.ts';
 import { tenantMetrics } from './tenant-metrics.ts';
@@ -49,7 +49,7 @@ export async function serveMetrics(
 }
 
 function unanswered(error: unknown): null {
-  if (error instanceof RegistryFault) return null;
+  if (error instanceof RegistryError) return null;
   throw error;
 }
 

@@ -3,10 +3,10 @@
  * that scrapes do not keep its members awake.
  */
 import { steadyMs } from '../../api/clock.ts';
-import type { RouterEnv } from '../env.ts';
+import { attentionReasons } from '../../control/tenants/record.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { lookAt } from '../admin/list.ts';
-import { attentionReasons } from '../../control/tenants/record.ts';
+import type { RouterEnv } from '../env.ts';
 import { family, type Sample } from './text.ts';
 
 const keptMs = 300_000;
@@ -19,7 +19,7 @@ export function forgetUnwell(): void {
   kept = null;
 }
 
-/** Throws RegistryFault. */
+/** Throws RegistryError. */
 export async function tenantMetrics(env: RouterEnv): Promise<string> {
   const now = steadyMs();
   if (kept !== null && now < kept.until) return kept.text;

@@ -2,9 +2,10 @@
  * `/openapi.json`, `/llms.txt`, and `/docs` for programs. Everybody may read them: they say what any
  * copy of this version serves, and nothing of this deployment.
  */
+
+import { adminRoutes } from '../admin/table.ts';
 import { getOnly, pageNotFound } from '../etcd/headers.ts';
 import { routes } from '../rest/table.ts';
-import { adminRoutes } from '../admin/table.ts';
 import { chapterAt, indexOf } from './book.ts';
 import { describeRoutes, type OpenApi } from './document.ts';
 import { pageOf } from './page.ts';

@@ -1,7 +1,7 @@
 /** GET /v1/audit: who has changed users, roles, tokens and members of the tenant. */
 import { type AuditEntry, type AuditPage, AuditPageSchema } from '../../api/gen/tenant_pb.js';
-import { prefers } from '../http/accept.ts';
 import { planTenantQuery } from '../../group/plan.ts';
+import { prefers } from '../http/accept.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { integer, type QueryOf, revision, timeout } from './params.ts';
 

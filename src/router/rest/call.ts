@@ -10,14 +10,16 @@ import { AuthCallerSchema, AuthWhoIsSchema, type Server } from '../../api/gen/me
 import type { ResponseHeader } from '../../api/gen/rpc_pb.js';
 import type { TenantId } from '../../api/member.ts';
 import { parentIn } from '../../api/spans.ts';
-import { type Credentials, credentialsOf } from '../auth/credentials.ts';
-import type { KeepGoing, RouterEnv } from '../env.ts';
-import { type Deadline, startDeadline } from '../../group/deadline.ts';
-import type { Site } from '../http/path.ts';
-import type { RequestTimer } from '../../group/request-timer.ts';
 import { askPlan } from '../../group/ask-plan.ts';
 import { nameOf } from '../../group/call.ts';
+import type { Credentials } from '../../group/credentials.ts';
+import { type Deadline, startDeadline } from '../../group/deadline.ts';
+import type { KeepGoing } from '../../group/env.ts';
 import type { Plan } from '../../group/plan.ts';
+import type { RequestTimer } from '../../group/request-timer.ts';
+import { credentialsOf } from '../auth/credentials.ts';
+import type { RouterEnv } from '../env.ts';
+import type { Site } from '../http/path.ts';
 import { storeRefusal } from './problems.ts';
 import type { ReadOptions } from './read-options.ts';
 

@@ -14,9 +14,9 @@ import {
   ReadChangesSchema,
 } from '../../api/gen/history_pb.js';
 import { Event_EventType, EventSchema } from '../../api/gen/mvcc_pb.js';
+import { planRead } from '../../group/plan.ts';
 import { prefers } from '../http/accept.ts';
 import { utf8Text } from '../http/query.ts';
-import { planRead } from '../../group/plan.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { withPrefix } from './interval.ts';
 import { nextLink } from './list.ts';

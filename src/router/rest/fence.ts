@@ -18,10 +18,10 @@ import {
   TxnRequestSchema,
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
+import { type OnceMark, planRange, planWrite } from '../../group/plan.ts';
 import { percentEncoded } from '../http/path.ts';
 import { percentDecode } from '../http/query.ts';
 import { type Prefix, prefixOf } from '../locks/keys.ts';
-import { type OnceMark, planRange, planWrite } from '../../group/plan.ts';
 import { compareOf, deleteOp } from '../txn-parts.ts';
 import { ask, type Call, type Data } from './call.ts';
 import { Refusal } from './problems.ts';

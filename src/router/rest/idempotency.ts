@@ -6,9 +6,9 @@
 
 import { dateMs } from '../../api/clock.ts';
 import { joinBytes } from '../../api/join-bytes.ts';
+import type { OnceMark } from '../../group/plan.ts';
 import { claimedUser } from '../auth/credentials.ts';
 import { rawQuery, type Site } from '../http/path.ts';
-import type { OnceMark } from '../../group/plan.ts';
 import type { Call } from './call.ts';
 import { Refusal } from './problems.ts';
 

@@ -10,9 +10,9 @@ import {
   RangeRequestSchema,
   RangeRequest_SortTarget as Target,
 } from '../../api/gen/rpc_pb.js';
+import { planRange, planRead } from '../../group/plan.ts';
 import { prefers } from '../http/accept.ts';
 import { rawQuery } from '../http/path.ts';
-import { planRange, planRead } from '../../group/plan.ts';
 import { nameRevision, pastQuery, revisionOf } from './at.ts';
 import { ask, type Call, type Data, json, safeNumber } from './call.ts';
 import { type Cursor, cursor, encodeCursor, findMarked, type SentCursor } from './cursor.ts';

@@ -1,8 +1,8 @@
 /** GET /v1/locks: who holds what, and who waits for it. Elections have the same keys, so they are listed too. */
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { LockPageSchema, type LockPlace } from '../../api/gen/browse_pb.js';
-import { utf8Text } from '../http/query.ts';
 import { planRead } from '../../group/plan.ts';
+import { utf8Text } from '../http/query.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { keyText, wholeCharacters } from './item.ts';
 import { nextLink } from './list.ts';

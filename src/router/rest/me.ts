@@ -4,10 +4,10 @@ import type { KeyInterval } from '../../api/gen/browse_pb.js';
 import { type CallerRights, CallerRightsSchema } from '../../api/gen/member_pb.js';
 import { TokenScope } from '../../api/gen/tenant_pb.js';
 import { tenantPattern } from '../../api/member.ts';
+import { isProduction } from '../../control/tenants/production.ts';
+import { planRead } from '../../group/plan.ts';
 import { isCustomer } from '../auth/credentials.ts';
 import { utf8Text } from '../http/query.ts';
-import { planRead } from '../../group/plan.ts';
-import { isProduction } from '../../control/tenants/production.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { compareBytes, isOpen, keyAfter, withPrefix } from './interval.ts';
 

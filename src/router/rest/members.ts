@@ -12,8 +12,8 @@ import { RangeResponseSchema } from '../../api/gen/rpc_pb.js';
 import { memberPaths, type RecoverRequest } from '../../api/member.ts';
 import { placeMax } from '../../api/peer-urls.ts';
 import { within } from '../../group/deadline.ts';
-import { memberStub } from '../../group/post.ts';
 import { platformFault } from '../../group/platform-errors.ts';
+import { memberStub } from '../../group/post.ts';
 import { ask, type Call, json } from './call.ts';
 import { problem, storeRefusal } from './problems.ts';
 

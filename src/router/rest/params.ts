@@ -3,8 +3,8 @@
  * other one is refused, because a client that sends an option relies on what the option promises.
  */
 import { maxRequestTimeoutMs } from '../../api/limits.ts';
-import { decodeBase64 } from '../etcd/base64.ts';
 import { parseDuration } from '../../group/deadline.ts';
+import { decodeBase64 } from '../etcd/base64.ts';
 import { percentDecode, utf8Text } from '../http/query.ts';
 import { Refusal } from './problems.ts';
 

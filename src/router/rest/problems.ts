@@ -3,6 +3,7 @@
  * and the code that each error of the store becomes. No other file maps errors of /v1.
  */
 import { type EtcdErrorName, etcdErrors } from '../../api/errors.ts';
+import type { TenantProblem } from '../../control/tenants/errors.ts';
 import { rateHeaders } from '../../group/rate.ts';
 
 /** Whether the write of a refused request may have taken effect. */
@@ -142,6 +143,14 @@ const codeOf: Readonly<Record<EtcdErrorName, ProblemCode>> = {
   MemberNotLearner: 'bad-request',
   TooManyLearners: 'bad-request',
   BadLeaderTransferee: 'bad-request',
+};
+
+export const codeOfTenantProblem: Readonly<Record<TenantProblem, ProblemCode>> = {
+  invalid: 'bad-request',
+  exists: 'tenant-exists',
+  'not-found': 'tenant-not-found',
+  'not-ready': 'not-ready',
+  contended: 'overloaded',
 };
 
 export function problemOf(error: EtcdErrorName): ProblemCode {

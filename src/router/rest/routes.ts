@@ -4,16 +4,23 @@
  */
 
 import type { TenantId } from '../../api/member.ts';
+import { RegistryError } from '../../control/registry.ts';
+import { SourceError, TenantError } from '../../control/tenants/errors.ts';
 import { withClient } from '../auth/client-address.ts';
 import { isCustomer } from '../auth/credentials.ts';
 import type { RequestLife, RouterEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';
-import { RegistryFault } from '../../control/registry.ts';
 import { parseBody, readText } from './body.ts';
 import { type Call, startCall } from './call.ts';
 import { type Finder, finderOf } from './find.ts';
 import { readQuery } from './params.ts';
-import { methodNotAllowed, problem, Refusal, storeRefusal } from './problems.ts';
+import {
+  codeOfTenantProblem,
+  methodNotAllowed,
+  problem,
+  Refusal,
+  storeRefusal,
+} from './problems.ts';
 import { meaningfulHeaders, type Route, type TicketScope, type Who } from './route.ts';
 import { routes } from './table.ts';
 
@@ -77,7 +84,12 @@ export async function serveTable(
 
 function answerTo(error: unknown): Response {
   if (error instanceof Refusal) return error.answer();
-  if (!(error instanceof RegistryFault)) throw error;
+  if (error instanceof SourceError) return storeRefusal(error.error, false, error.message).answer();
+  if (error instanceof TenantError) {
+    const { tenant } = error;
+    return problem(codeOfTenantProblem[error.problem], error.message, { extras: { tenant } });
+  }
+  if (!(error instanceof RegistryError)) throw error;
   const { error: name, outcomeUnknown } = error.refused;
   return storeRefusal(name, outcomeUnknown, error.message).answer();
 }

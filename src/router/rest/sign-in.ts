@@ -6,7 +6,7 @@
  */
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
-import { operator } from '../auth/credentials.ts';
+import { operator } from '../../group/credentials.ts';
 import { openSealed } from '../auth/token-keys.ts';
 import { type Call, json } from './call.ts';
 import { isRefusal, Refusal } from './problems.ts';

@@ -13,10 +13,10 @@ import {
   TenantChangedSchema,
   TokenScope,
 } from '../../api/gen/tenant_pb.js';
-import { hashOfToken, seal } from '../auth/token-text.ts';
 import { parseDuration } from '../../group/deadline.ts';
 import { planTenantChange, planTenantQuery } from '../../group/plan.ts';
 import { signingKey } from '../auth/token-keys.ts';
+import { hashOfToken, seal } from '../auth/token-text.ts';
 import { ask, type Call, json } from './call.ts';
 import { Refusal } from './problems.ts';
 

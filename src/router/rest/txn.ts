@@ -10,8 +10,8 @@ import {
   TxnRequestSchema,
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { decodeBase64 } from '../etcd/base64.ts';
 import { type OnceMark, planTxn } from '../../group/plan.ts';
+import { decodeBase64 } from '../etcd/base64.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { askWrite } from './fence.ts';

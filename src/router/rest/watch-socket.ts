@@ -11,11 +11,11 @@
  * closes the socket.
  */
 import * as v from 'valibot';
+import { WatchSession } from '../../group/watch/session.ts';
 import type { WatchMessage } from '../../watch/message.ts';
 import type { RequestLife } from '../env.ts';
 import { ClientSocket } from '../http/client-socket.ts';
 import { upgraded } from '../http/web-socket.ts';
-import { WatchSession } from '../../group/watch/session.ts';
 import { parseJson } from './body.ts';
 import { type Call, safeNumber } from './call.ts';
 import { type Interval, notEmpty } from './interval.ts';

@@ -4,10 +4,10 @@
  * continues after it.
  */
 
+import { WatchSession } from '../../group/watch/session.ts';
 import type { WatchMessage } from '../../watch/message.ts';
 import { prefers } from '../http/accept.ts';
 import { type Lines, streamLines } from '../http/lines.ts';
-import { WatchSession } from '../../group/watch/session.ts';
 import { type Call, safeNumber } from './call.ts';
 import { eventId, later, type QueryOf } from './params.ts';
 import { problem, problemOf, storeRefusal } from './problems.ts';

@@ -18,9 +18,9 @@ import {
 } from '../../api/gen/rpc_pb.js';
 import { maxRequestBytes } from '../../api/limits.ts';
 import { type CountedAnswer, readCountedAnswer } from '../../api/usual-messages.ts';
-import { readBody } from '../http/body.ts';
-import { RequestTimer } from '../../group/request-timer.ts';
 import { type OnceMark, planCountedPut, planRange } from '../../group/plan.ts';
+import { RequestTimer } from '../../group/request-timer.ts';
+import { readBody } from '../http/body.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';
 import { ask, askAndRead, type Call, type Data, json } from './call.ts';
 import { askWrite } from './fence.ts';

@@ -1,6 +1,7 @@
 /** Who a request is of, by its headers. */
 import { describe, expect, it } from 'vitest';
-import { credentialsOf, nobody, operator } from '../../../src/router/auth/credentials.ts';
+import { nobody, operator } from '../../../src/group/credentials.ts';
+import { credentialsOf } from '../../../src/router/auth/credentials.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 
 const env = { API_TOKEN: 's3cret', OPEN_DEFAULT: 'true' } as unknown as RouterEnv;

@@ -3,9 +3,9 @@
 
 import { beforeEach, describe, expect, test } from 'vitest';
 import { defaultTenant } from '../../../src/api/member.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import { nobody } from '../../../src/router/auth/credentials.ts';
+import { nobody } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
+import { createRouter } from '../../../src/router/app.ts';
 import { bytes, del, revoke, set } from '../../kv/support.ts';
 import { Group } from '../watch/group.ts';
 

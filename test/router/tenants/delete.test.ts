@@ -1,7 +1,7 @@
 /** A deleted tenant leaves nothing, and nobody meets its successor in its place. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import type { RouterEnv } from '../../../src/router/env.ts';
 import { finishTenants } from '../../../src/control/jobs.ts';
+import type { RouterEnv } from '../../../src/router/env.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { asker, crashingAfter, type Deployment, deployment } from './support.ts';
 

@@ -2,8 +2,8 @@
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../../src/api/clock.ts';
-import { startDeadline } from '../../../src/group/deadline.ts';
 import { commit } from '../../../src/control/registry.ts';
+import { startDeadline } from '../../../src/group/deadline.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 

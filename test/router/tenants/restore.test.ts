@@ -8,9 +8,9 @@ import {
 } from '../../../src/api/gen/backup_pb.js';
 import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
 import { SnapshotWriter } from '../../../src/backup/format.ts';
+import { finishTenants } from '../../../src/control/jobs.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
-import { finishTenants } from '../../../src/control/jobs.ts';
 import { set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { failure } from '../support/members.ts';

@@ -1,9 +1,9 @@
 /** Members of any number of tenants, each with a real state machine of its own. */
 import * as v from 'valibot';
 import { memberPaths, parseMemberName, systemTenant } from '../../../src/api/member.ts';
+import { adminRoutes } from '../../../src/router/admin/table.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
-import { adminRoutes } from '../../../src/router/admin/table.ts';
 import { type Fake, failure, fakeMembers } from '../support/members.ts';
 import { storeLeader } from '../support/store.ts';
 

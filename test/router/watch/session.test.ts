@@ -2,7 +2,7 @@
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { defaultTenant } from '../../../src/api/member.ts';
-import { nobody } from '../../../src/router/auth/credentials.ts';
+import { nobody } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
 import type { WatchMessage } from '../../../src/watch/message.ts';
 import type { SessionOptions } from '../../../src/watch/session.ts';

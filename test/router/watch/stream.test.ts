@@ -10,10 +10,10 @@ import {
   WatchRequestSchema,
 } from '../../../src/api/gen/rpc_pb.js';
 import { defaultTenant } from '../../../src/api/member.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import { nobody } from '../../../src/router/auth/credentials.ts';
-import { notifyEveryMs, notifyHeader } from '../../../src/router/etcd/watch-interval.ts';
+import { nobody } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
+import { createRouter } from '../../../src/router/app.ts';
+import { notifyEveryMs, notifyHeader } from '../../../src/router/etcd/watch-interval.ts';
 import { EtcdWatchStream } from '../../../src/watch/etcd-stream.ts';
 import { bytes, del, set } from '../../kv/support.ts';
 import { Group } from './group.ts';

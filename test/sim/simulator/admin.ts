@@ -1,9 +1,9 @@
 /** Whoever changes the group's members and leader: sensible steps from where the group stands. */
 
+import type { MemberOp } from '../../../src/group/call.ts';
 import { memberId, placeOf } from '../../../src/node-do/ids.ts';
 import { allMembers, type Configuration } from '../../../src/raft/configuration.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
-import type { MemberOp } from '../../../src/group/call.ts';
 import { Client, type Outcome } from './clients.ts';
 import { add, callOf, idIn, remove } from './member-calls.ts';
 import { type Admin as AdminDecision, type ChangeKind, placesMax } from './plan.ts';

@@ -21,12 +21,12 @@ import {
   remove,
   txn,
 } from '../../../src/cli/linearizability/history.ts';
-import { type Credentials, nobody } from '../../../src/router/auth/credentials.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { startDeadline } from '../../../src/group/deadline.ts';
 import type { Answer } from '../../../src/group/answer.ts';
 import { askGroup } from '../../../src/group/ask.ts';
 import type { AskKind, MemberOp } from '../../../src/group/call.ts';
+import { type Credentials, nobody } from '../../../src/group/credentials.ts';
+import { startDeadline } from '../../../src/group/deadline.ts';
+import type { RouterEnv } from '../../../src/router/env.ts';
 import { remember } from '../../support/isolate.ts';
 import { sentTo } from '../../support/message.ts';
 import { Random } from '../../support/random.ts';

@@ -3,9 +3,9 @@ import { create, fromBinary } from '@bufbuild/protobuf';
 import { MemberAddResponseSchema } from '../../../src/api/gen/cluster_pb.js';
 import { type Cluster, ClusterSchema } from '../../../src/api/gen/member_pb.js';
 import { urlOfPlace } from '../../../src/api/peer-urls.ts';
+import type { MemberOp } from '../../../src/group/call.ts';
 import { incarnationOf, numericId, placeOf } from '../../../src/node-do/ids.ts';
 import { allMembers, type Configuration } from '../../../src/raft/configuration.ts';
-import type { MemberOp } from '../../../src/group/call.ts';
 import type { Wanted } from './admin.ts';
 import type { ChangeKind } from './plan.ts';
 

@@ -1,5 +1,5 @@
 /**
- * A client that watches all keys, in a quarter of the seeds, with the router's own session (src/router/watch): whatever
+ * A client that watches all keys, in a quarter of the seeds, with the router's own session (src/group/watch): whatever
  * happens to the members that serve it, it is told the history, whole and in order, each change once.
  */
 import { Event_EventType as EventType } from '../../../src/api/gen/mvcc_pb.js';

@@ -1,0 +1,35 @@
+/** The bindings and variables of the control plane. */
+import type { S3Variables } from '../backup/s3.ts';
+import type { GroupEnv } from '../group/env.ts';
+
+export interface ControlEnv extends GroupEnv, S3Variables {
+  /** "true": any valid name under /t/ is a tenant. */
+  readonly OPEN_TENANTS?: string;
+  /** For how many days a deleted tenant can be undeleted: 0 to 365. */
+  readonly KEEP_DELETED_DAYS?: string;
+  /** The webhook that receives alerts (alerts.ts). */
+  readonly ALERT_URL?: string;
+  /** Signs alerts. Without it, they are sent unsigned. */
+  readonly ALERT_SECRET?: string;
+  /** Reaches private addresses too, which the runtime's own `fetch` does not. */
+  readonly ALERTS?: Pick<Fetcher, 'fetch'>;
+  /** How often changed tenants are backed up: "1h". By default, never (backups/storage.ts). */
+  readonly BACKUP_EVERY?: string;
+  /** Which backups are kept: "24 hourly, 7 daily". By default, all. */
+  readonly BACKUP_KEEP?: string;
+  /** The destination: "s3://bucket/prefix", or the path of BACKUP_DIRECTORY. By default, BACKUPS. */
+  readonly BACKUP_TO?: string;
+  readonly BACKUPS?: R2Bucket;
+  /** A directory on the machine that runs the service. */
+  readonly BACKUP_DIRECTORY?: Pick<Fetcher, 'fetch'>;
+  /** Like `ALERTS`, for S3. */
+  readonly BACKUP_NETWORK?: Pick<Fetcher, 'fetch'>;
+}
+
+const keptDaysDefault = 7;
+const keptDaysMax = 365;
+
+export function keptDays({ KEEP_DELETED_DAYS: text = '' }: ControlEnv): number {
+  const days = /^\d{1,3}$/.test(text) ? Number(text) : keptDaysDefault;
+  return days <= keptDaysMax ? days : keptDaysDefault;
+}

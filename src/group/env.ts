@@ -1,0 +1,51 @@
+/** The bindings and variables that a client of Raft groups needs. */
+import type { Failure, Server } from '../api/gen/member_pb.js';
+import { joined, nodeList } from '../api/node-list.ts';
+import type { NodesEnv } from '../api/nodes.ts';
+import type { SpanEnv } from '../api/spans.ts';
+
+export interface GroupEnv extends NodesEnv, SpanEnv {
+  /** The size of a new group: 1, 3 or 5. By default, as many as the nodes allow, or 3. */
+  readonly MEMBERS?: string;
+  /** The region in which each place's object is created: "1=weur,2=enam". */
+  readonly LOCATION_HINTS?: string;
+  /** The trace of the request that this env serves, if it is traced or may be logged. */
+  readonly followed?: FollowedRequest;
+}
+
+/** A request that the operator wants to see (router/followed.ts). */
+export interface FollowedRequest {
+  /** It has spans. */
+  readonly isSampled: boolean;
+  /** A member is asked for the request. */
+  ask(place: number, op: string, startedMs: number): AskedMember;
+}
+
+export interface AskedMember {
+  /** The span that the member's spans belong to; empty: the request is not sampled. */
+  readonly traceparent: string;
+  heard(said: MemberSaid): void;
+}
+
+/** What a member answered, or how the call to it ended. */
+export interface MemberSaid {
+  readonly kind: string;
+  readonly failure?: Failure;
+  readonly servedBy?: Server | undefined;
+}
+
+/** Lets work go on although the client of its request has gone. */
+export type KeepGoing = (work: Promise<unknown>) => void;
+
+const groupSizes = [5, 3, 1] as const;
+const defaultGroupSize = 3;
+
+export function groupSize(env: GroupEnv): 1 | 3 | 5 {
+  const chosen = groupSizes.find((size) => env.MEMBERS === String(size));
+  if (chosen !== undefined) return chosen;
+  const list = nodeList(env);
+  if (list === null) return defaultGroupSize;
+  // A node that has left is to be replaced, so the nodes of the founding count.
+  const nodes = Math.max(list.ring.length, joined(list).length);
+  return groupSizes.find((size) => size <= nodes) ?? 1;
+}
