@@ -10,7 +10,7 @@ import { serializeRecord } from '../../src/control/tenants/record.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { crashingAfter } from '../router/tenants/support.ts';
+import { crashingAfter } from '../control/support.ts';
 
 const own = { ...(env as unknown as RouterEnv), API_TOKEN: 's', OPEN_TENANTS: 'false' };
 const app = createRouter();

@@ -5,8 +5,8 @@ import { type CryptoKey, exportJWK, generateKeyPair, type JWTPayload, SignJWT } 
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { TokenScope } from '../../src/api/gen/tenant_pb.js';
 import { createRouter } from '../../src/router/app.ts';
+import { type Deployment, deployment } from '../control/support.ts';
 import { beginIsolate } from '../support/isolate.ts';
-import { type Deployment, deployment } from './tenants/support.ts';
 
 const app = createRouter();
 const issuer = 'https://login.example';

@@ -9,9 +9,9 @@ import { systemTenant } from '../../../src/api/member.ts';
 import { signToken } from '../../../src/kv/auth/tokens.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { hashPassword } from '../../../src/router/auth/passwords.ts';
+import { asker, type Deployment, deployment } from '../../control/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { failure, respondWith } from '../support/members.ts';
-import { asker, type Deployment, deployment } from '../tenants/support.ts';
 
 const app = createRouter();
 const kept = await hashPassword('right');

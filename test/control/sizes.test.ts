@@ -1,16 +1,16 @@
 /** How many members tenants have in one process, and how they grow when it gets companions. */
 import { beforeEach, expect, it } from 'vitest';
-import { steadyMs } from '../../../src/api/clock.ts';
-import type { MemberStatus, TenantId } from '../../../src/api/member.ts';
-import { adoptList, type NodeList } from '../../../src/api/node-list.ts';
-import { loneTenants } from '../../../src/control/nodes/sizes.ts';
-import { wanted } from '../../../src/control/nodes/spread.ts';
-import { reportUsage } from '../../../src/control/usage/reports.ts';
-import { startDeadline } from '../../../src/group/deadline.ts';
-import { groupSize } from '../../../src/group/env.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { beginIsolate } from '../../support/isolate.ts';
-import { asker, deployment } from '../tenants/support.ts';
+import { steadyMs } from '../../src/api/clock.ts';
+import type { MemberStatus, TenantId } from '../../src/api/member.ts';
+import { adoptList, type NodeList } from '../../src/api/node-list.ts';
+import { loneTenants } from '../../src/control/nodes/sizes.ts';
+import { wanted } from '../../src/control/nodes/spread.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { groupSize } from '../../src/group/env.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { beginIsolate } from '../support/isolate.ts';
+import { asker, deployment } from './support.ts';
 
 function nodesOf(count: number, ring = count, version = 1): NodeList {
   const numbers = Array.from({ length: count }, (_, at) => at + 1);

@@ -1,6 +1,6 @@
 /** The operator's audit log: each change below /admin once, by whom and from where. */
 import { beforeEach, expect, test } from 'vitest';
-import { beginIsolate } from '../../support/isolate.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { saysProduction } from '../../../src/control/tenants/production.ts';
+import { saysProduction } from '../../src/control/tenants/production.ts';
 
 test.each([
   [{}, false],

@@ -1,10 +1,10 @@
 /** The operator's webhook is told when a tenant begins to need somebody, and when that is over. */
 import { createHmac } from 'node:crypto';
 import { beforeEach, expect, test, vi } from 'vitest';
-import type { TenantUsage } from '../../../src/api/usage.ts';
-import { finishTenants } from '../../../src/control/jobs.ts';
-import { reportUsage } from '../../../src/control/usage/reports.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import type { TenantUsage } from '../../src/api/usage.ts';
+import { finishTenants } from '../../src/control/jobs.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 interface Told {

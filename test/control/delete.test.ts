@@ -1,8 +1,8 @@
 /** A deleted tenant leaves nothing, and nobody meets its successor in its place. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { finishTenants } from '../../../src/control/jobs.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import { finishTenants } from '../../src/control/jobs.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, crashingAfter, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

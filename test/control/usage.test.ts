@@ -1,8 +1,8 @@
 /** Records show what each tenant's leader last reported, and follow a change of members. */
 import { beforeEach, expect, test } from 'vitest';
-import type { TenantUsage } from '../../../src/api/usage.ts';
-import { reportUsage } from '../../../src/control/usage/reports.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import type { TenantUsage } from '../../src/api/usage.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

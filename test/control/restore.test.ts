@@ -5,16 +5,16 @@ import {
   RestoreReply_Outcome as Outcome,
   RestoreReplySchema,
   RestoreRequestSchema,
-} from '../../../src/api/gen/backup_pb.js';
-import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
-import { SnapshotWriter } from '../../../src/backup/format.ts';
-import { finishTenants } from '../../../src/control/jobs.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { set } from '../../kv/support.ts';
-import { beginIsolate } from '../../support/isolate.ts';
-import { failure } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+} from '../../src/api/gen/backup_pb.js';
+import { memberPaths, parseMemberName } from '../../src/api/member.ts';
+import { SnapshotWriter } from '../../src/backup/format.ts';
+import { finishTenants } from '../../src/control/jobs.ts';
+import { createRouter } from '../../src/router/app.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { set } from '../kv/support.ts';
+import { failure } from '../router/support/members.ts';
+import { storeLeader } from '../router/support/store.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment, dyingAfter } from './support.ts';
 
 let here: Deployment;

@@ -1,10 +1,10 @@
 /** A request at a node that may be cut off from the others. */
 import { beforeEach, expect, test, vi } from 'vitest';
-import { welcome } from '../../../src/api/nodes.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { remember } from '../../support/isolate.ts';
-import { beginsCold, fakeMembers, success } from '../support/members.ts';
+import { welcome } from '../../src/api/nodes.ts';
+import { createRouter } from '../../src/router/app.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { beginsCold, fakeMembers, success } from '../router/support/members.ts';
+import { remember } from '../support/isolate.ts';
 
 const app = createRouter();
 const nodes = ['a', 'b', 'c'].map((name, at) => ({ number: at + 1, name, url: `http://${name}` }));

@@ -1,11 +1,11 @@
 /** Members of any number of tenants, each with a real state machine of its own. */
 import * as v from 'valibot';
-import { memberPaths, parseMemberName, systemTenant } from '../../../src/api/member.ts';
-import { adminRoutes } from '../../../src/router/admin/table.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { type Fake, failure, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { memberPaths, parseMemberName, systemTenant } from '../../src/api/member.ts';
+import { adminRoutes } from '../../src/router/admin/table.ts';
+import { createRouter } from '../../src/router/app.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { type Fake, failure, fakeMembers } from '../router/support/members.ts';
+import { storeLeader } from '../router/support/store.ts';
 
 export interface Deployment {
   readonly fake: Fake;

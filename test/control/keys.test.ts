@@ -1,10 +1,10 @@
 /** The key that signs tokens can be changed while tokens are in use. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../../src/api/clock.ts';
-import { commit } from '../../../src/control/registry.ts';
-import { startDeadline } from '../../../src/group/deadline.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import { steadyMs } from '../../src/api/clock.ts';
+import { commit } from '../../src/control/registry.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

@@ -6,14 +6,9 @@ import {
   ReadAuditSchema,
   RevokeTokenSchema,
   TenantSettingsSchema,
-} from '../../../src/api/gen/tenant_pb.js';
-import {
-  memberName,
-  parseMemberName,
-  systemTenant,
-  tenantPattern,
-} from '../../../src/api/member.ts';
-import { planTenantChange, planTenantQuery } from '../../../src/group/plan.ts';
+} from '../../src/api/gen/tenant_pb.js';
+import { memberName, parseMemberName, systemTenant, tenantPattern } from '../../src/api/member.ts';
+import { planTenantChange, planTenantQuery } from '../../src/group/plan.ts';
 
 test('what changes the state of a tenant is sent once, as a write', () => {
   const writes = [

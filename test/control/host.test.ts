@@ -1,7 +1,7 @@
 /** With TENANT_HOST, a host names a tenant, and reaches no other one. */
 import { beforeEach, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../src/router/app.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { type Deployment, deployment } from './support.ts';
 
 const app = createRouter();

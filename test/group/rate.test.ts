@@ -1,7 +1,7 @@
 /** A router that was told "too many" refuses the tenant's requests by itself for that long. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
-import { beginsCold, type Fake, fakeMembers, reply, success } from '../support/members.ts';
+import { createRouter } from '../../src/router/app.ts';
+import { beginsCold, type Fake, fakeMembers, reply, success } from '../router/support/members.ts';
 
 beginsCold();
 

@@ -1,10 +1,10 @@
 /** GET /admin/tenants for operators: who needs attention, who is large, and how much there is of all. */
 import { beforeEach, expect, test, vi } from 'vitest';
-import type { TenantUsage } from '../../../src/api/usage.ts';
-import { reportUsage } from '../../../src/control/usage/reports.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import { beginIsolate } from '../../support/isolate.ts';
-import { readMetrics, sampleValue } from '../../support/prometheus.ts';
+import type { TenantUsage } from '../../src/api/usage.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
+import { createRouter } from '../../src/router/app.ts';
+import { beginIsolate } from '../support/isolate.ts';
+import { readMetrics, sampleValue } from '../support/prometheus.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

@@ -1,6 +1,6 @@
 /** Tenants are created by one call, and can be read and listed without waking them. */
 import { beforeEach, describe, expect, test } from 'vitest';
-import { beginIsolate } from '../../support/isolate.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, crashingAfter, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

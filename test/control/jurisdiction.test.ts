@@ -1,7 +1,7 @@
 /** A tenant's jurisdiction is part of its id, and every call goes to objects of that jurisdiction. */
 import { beforeEach, expect, test } from 'vitest';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

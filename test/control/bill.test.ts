@@ -1,11 +1,11 @@
 /** GET /admin/usage: what the members have counted, by tenant and day. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { type CountedDay, dayMs } from '../../../src/api/usage.ts';
-import { finishTenants } from '../../../src/control/jobs.ts';
-import { reportUse } from '../../../src/control/usage/daily.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import { beginIsolate } from '../../support/isolate.ts';
-import { storeLeader } from '../support/store.ts';
+import { type CountedDay, dayMs } from '../../src/api/usage.ts';
+import { finishTenants } from '../../src/control/jobs.ts';
+import { reportUse } from '../../src/control/usage/daily.ts';
+import { createRouter } from '../../src/router/app.ts';
+import { storeLeader } from '../router/support/store.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

@@ -1,7 +1,7 @@
 /** Operators' tokens open routes below /admin by their scope, and no tenant. */
 import { beforeEach, expect, test } from 'vitest';
-import { adminRoutes } from '../../../src/router/admin/table.ts';
-import { beginIsolate } from '../../support/isolate.ts';
+import { adminRoutes } from '../../src/router/admin/table.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 let here: Deployment;

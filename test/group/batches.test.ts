@@ -1,9 +1,9 @@
 /** Requests to one member share a batch where that pays, and no client depends on another one. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../../src/api/clock.ts';
-import { Batches } from '../../../src/group/batches.ts';
-import type { Address } from '../../../src/group/post.ts';
+import { steadyMs } from '../../src/api/clock.ts';
+import { Batches } from '../../src/group/batches.ts';
+import type { Address } from '../../src/group/post.ts';
 
 /** Later for each test: the router's clock does not go back. */
 let now = Date.now();

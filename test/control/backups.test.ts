@@ -1,18 +1,18 @@
 /** Backups on a schedule: of which tenants, in how many calls, and what a crash or a fault leaves. */
 import { beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../../src/api/clock.ts';
-import { framesOf } from '../../../src/backup/format.ts';
-import { contentOf } from '../../../src/backup/parts.ts';
-import { R2Files } from '../../../src/backup/r2.ts';
-import { backupsIn } from '../../../src/backup/saved.ts';
-import { scheduleBackups } from '../../../src/control/backups/round.ts';
-import { finishTenants } from '../../../src/control/jobs.ts';
-import { commit, readRows } from '../../../src/control/registry.ts';
-import { reportUsage } from '../../../src/control/usage/reports.ts';
-import { startDeadline } from '../../../src/group/deadline.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
-import { beginIsolate } from '../../support/isolate.ts';
-import { failure } from '../support/members.ts';
+import { steadyMs } from '../../src/api/clock.ts';
+import { framesOf } from '../../src/backup/format.ts';
+import { contentOf } from '../../src/backup/parts.ts';
+import { R2Files } from '../../src/backup/r2.ts';
+import { backupsIn } from '../../src/backup/saved.ts';
+import { scheduleBackups } from '../../src/control/backups/round.ts';
+import { finishTenants } from '../../src/control/jobs.ts';
+import { commit, readRows } from '../../src/control/registry.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { failure } from '../router/support/members.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment, dyingAfter } from './support.ts';
 
 const minute = 60_000;
