@@ -1,6 +1,9 @@
 /**
- * Runs before every npm script that needs the tool chain, so that each of them works as the first
- * command on a fresh clone. Says nothing and takes milliseconds when nothing is missing.
+ * Every npm script starts with this one, so that each works as the first command on a fresh clone.
+ * It prints nothing and takes milliseconds when nothing is missing.
+ *
+ * package.json calls it as `env node …`. Without `env`, the shell would cache the path of the
+ * machine's Node and use it for the rest of the script, instead of the Node just installed.
  *
  * Plain JavaScript without dependencies: it is run by whatever Node the machine has (18 or later).
  * It never runs anything but `npm ci`, and what writes src/api/gen: `buf generate` and

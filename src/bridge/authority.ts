@@ -31,7 +31,7 @@ export class Opening {
   /**
    * Lacks the acknowledgement of SETTINGS that gRPC did not send: nghttp2 would call it an error.
    */
-  heard = Buffer.alloc(0);
+  heard: Buffer = Buffer.alloc(0);
   private at = preface.length;
   private isGreeted = false;
   private owesAck = false;

@@ -194,7 +194,7 @@ export class Connections {
       clearTimeout(timer);
       this.early.delete(socket);
     };
-    let heard = Buffer.alloc(0);
+    let heard: Buffer = Buffer.alloc(0);
     const hearMore = (data: Buffer) => {
       heard = heard.length === 0 ? data : Buffer.concat([heard, data]);
       const length = Math.min(heard.length, preface.length);

@@ -86,7 +86,7 @@ class SharedSocket {
   /** False: the service does not know the protocol. */
   readonly isServed: Promise<boolean>;
   readonly lines = new Set<Line>();
-  private readonly served: (isServed: boolean) => void;
+  private served: (isServed: boolean) => void = () => {};
   private readonly socket: WebSocket;
   private readonly gone: () => void;
   private readonly streams = new Map<number, Line>();
@@ -106,11 +106,11 @@ class SharedSocket {
       asking.userToken === '' ? Number.POSITIVE_INFINITY : performance.now() + tokenMs;
     const socket = upstream.openSharedWatches(asking);
     this.socket = socket;
-    const { promise, resolve } = Promise.withResolvers<boolean>();
-    this.isServed = promise;
-    this.served = resolve;
+    this.isServed = new Promise((resolve) => {
+      this.served = resolve;
+    });
     socket.on('open', () => {
-      resolve(socket.protocol === sharedWatch.protocol);
+      this.served(socket.protocol === sharedWatch.protocol);
       if (socket.protocol !== sharedWatch.protocol) this.close();
     });
     socket.on('message', (data: Buffer, isBinary) => {

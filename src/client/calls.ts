@@ -311,7 +311,7 @@ export const isPage = () => 'location' in globalThis;
 function uncached(): { readonly cache?: 'no-store' } {
   const option = { cache: 'no-store' } as const;
   try {
-    new Request('http://a', option);
+    new Request('http://a', { method: 'GET', ...option });
     return option;
   } catch {
     return {};

@@ -72,10 +72,10 @@ describe('the documentation', () => {
 
 it('every npm script works as the first command on a fresh clone', () => {
   const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> };
-  const install = 'node scripts/ensure-installed.mjs';
-  // npm runs these itself, after it has installed the packages.
-  const isNpms = (name: string) => ['prepare', 'prepack'].includes(name);
-  const names = Object.keys(scripts).filter((name) => scripts[name] !== install && !isNpms(name));
+  const install = 'env node scripts/ensure-installed.mjs && ';
+  // npm runs the first two itself, and `check` only runs other scripts.
+  const exempt = ['prepare', 'prepack', 'check'];
+  const names = Object.keys(scripts).filter((name) => !exempt.includes(name));
   expect(names).toContain('deploy');
-  expect(names.filter((name) => scripts[`pre${name}`] !== install)).toEqual([]);
+  expect(names.filter((name) => !scripts[name]?.startsWith(install))).toEqual([]);
 });
