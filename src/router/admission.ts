@@ -2,7 +2,7 @@
  * Who is let in, and to which tenant: a client with API_TOKEN, an API token, a login, or a ticket. The
  * caller is checked before anybody looks up the tenant.
  */
-import { steadyMs } from '../api/clock.ts';
+import { dateMs, steadyMs } from '../api/clock.ts';
 import { systemTenant, type TenantId } from '../api/member.ts';
 import { idOf, standsFor } from '../control/tenants/names.ts';
 import { startDeadline } from '../group/deadline.ts';
@@ -10,10 +10,9 @@ import { clientAddressOf } from './auth/client-address.ts';
 import { withSecret } from './auth/credentials.ts';
 import { isAuthorized, shownSecret } from './auth/gate.ts';
 import { mayName } from './auth/login-limits.ts';
-import { personHere } from './auth/person.ts';
-import { jwtIn } from './auth/persons.ts';
+import { adoptAccessJwt, jwtIn, personOf, reject } from './auth/persons.ts';
 import { type Claims, openSealed } from './auth/token-keys.ts';
-import { type ShownToken, shownTexts, tokenOf } from './auth/token-text.ts';
+import { type ShownToken, shownTexts, tokenOf, unseal } from './auth/token-text.ts';
 import type { RouterEnv } from './env.ts';
 import type { NamedSite } from './http/path.ts';
 import { type ShownTicket, ticketOf } from './rest/routes.ts';
@@ -35,20 +34,26 @@ export function admit(surface: Surface, serve: Serve, visit: Visit): Response | 
   const { request, env, site } = visit;
   // A browser's preflight carries no credentials.
   if (request.method === 'OPTIONS') return surface.options(request, env);
+  const jwt = jwtIn(request, env) ?? (surface.guardsItself ? adoptAccessJwt(request, env) : null);
+  if (jwt !== null) return undecidedOr(surface, admitPerson(surface, serve, visit, jwt));
   if (surface.guardsItself)
     return undecidedOr(surface, Promise.resolve(serve(visit, systemTenant)));
-  const jwt = jwtIn(request, env);
-  if (jwt !== null) return undecidedOr(surface, admitPerson(surface, serve, visit, jwt));
   const ticket = ticketOf(request, site);
   const sealed = surface.takesTokens ? shownSealed(request, ticket) : null;
   if (sealed !== null) return undecidedOr(surface, admitSealed(surface, serve, visit, sealed));
   if (isAuthorized(request, env))
     return serveNamed(surface, env, site.name, (tenant) => serve(visit, tenant));
   if (isLogin(request, site)) return undecidedOr(surface, admitLogin(surface, serve, visit));
-  if (ticket === null)
-    return surface.unauthenticated(env, shownSecret(request)?.startsWith('operator_'));
-  return undecidedOr(surface, admitTicket(surface, serve, visit, ticket));
+  if (ticket !== null) return undecidedOr(surface, admitTicket(surface, serve, visit, ticket));
+  const assertion = adoptAccessJwt(request, env);
+  if (assertion !== null)
+    return undecidedOr(surface, admitPerson(surface, serve, visit, assertion));
+  const isOfOperator = shownSecret(request)?.startsWith('operator_');
+  return surface.unauthenticated(env, isOfOperator ? adminOnly : undefined);
 }
+
+const adminOnly =
+  "an operator token has no access to a tenant's data; send API_TOKEN or a token for the tenant";
 
 /**
  * An operator's rights are those of API_TOKEN, unless they reach no further than /admin. Everybody else
@@ -61,15 +66,21 @@ async function admitPerson(
   jwt: string,
 ): Promise<Response> {
   const { env, site } = visit;
-  const person = await personHere(env, jwt);
-  if (person?.kind === 'operator' && person.scope === 'operator')
-    return serveNamed(surface, env, site.name, (tenant) => serve(visit, tenant));
-  if (person?.kind !== 'customer' || !surface.takesTokens)
-    return surface.unauthenticated(env, person?.kind === 'operator');
+  const person = await personOf(jwt, env);
+  if (person.kind === 'rejected') return surface.unauthenticated(env, person.reason);
+  if (surface.guardsItself) return serve(visit, systemTenant);
+  if (person.kind === 'operator')
+    return person.scope === 'operator'
+      ? serveNamed(surface, env, site.name, (tenant) => serve(visit, tenant))
+      : surface.unauthenticated(env, adminOnly);
+  if (!surface.takesTokens)
+    return surface.unauthenticated(env, reject('this path needs the scope "operator"').reason);
   // The provider may name a tenant that does not exist, and a request would create it.
   const name = site.namedBy === null ? person.tenant : site.name;
   const tenant = await idOf(env, name);
-  return tenant === person.tenant ? serve(visit, tenant) : surface.unauthenticated(env);
+  if (tenant === person.tenant) return serve(visit, tenant);
+  const why = `it is for the tenant ID "${person.tenant}", which is not the ID of the requested tenant or does not exist`;
+  return surface.unauthenticated(env, reject(why).reason);
 }
 
 /** The login itself judges the password, API token or link. */
@@ -108,10 +119,18 @@ async function admitSealed(
 ): Promise<Response> {
   const { request, env, site } = visit;
   const claims = await claimsHere(env, site, sealed);
-  if (claims === null) return surface.unauthenticated(env);
+  if (claims === null) return surface.unauthenticated(env, expiryOf(sealed));
   const refused =
     sealed.kind === 'ticket' ? await useTokenTicket(env, request, claims, sealed.scope) : null;
   return refused ?? serve(visit, claims.tenant);
+}
+
+/** The reason to report if the token has expired. Its holder can read the date anyway. */
+function expiryOf({ kind, text }: ShownSealed): string | undefined {
+  const expiresMs = Number(unseal(kind, text)?.claims.expires) * 1_000;
+  const what = kind === 'ticket' ? 'ticket' : 'token';
+  if (!(expiresMs <= dateMs())) return undefined;
+  return `the ${what} expired at ${new Date(expiresMs).toJSON()}; create a new ${what}`;
 }
 
 /** Null: the text is not of this deployment, or of another tenant than the request names. */

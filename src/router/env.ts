@@ -18,6 +18,8 @@ export interface RouterEnv extends ControlEnv {
   readonly JWT_KEYS?: string;
   readonly JWT_ISSUER?: string;
   readonly JWT_AUDIENCE?: string;
+  /** The path of the claim that holds a token's grant. By default, `quorate`. */
+  readonly JWT_CLAIM?: string;
   /** As ALERTS. */
   readonly JWT_NETWORK?: Pick<Fetcher, 'fetch'>;
   /** "true": requests without a token are served too. */

@@ -23,8 +23,8 @@ export interface Surface {
   readonly options: (request: Request, env: RouterEnv) => Response;
   /** Adds the headers that every answer has. */
   readonly finish: (response: Response, request: Request, env: RouterEnv) => Response;
-  /** `isOfOperator`: the client has shown a token that opens only /admin. */
-  readonly unauthenticated: (env: RouterEnv, isOfOperator?: boolean) => Response;
+  /** `reason`: why the client's token was rejected, if that is known. */
+  readonly unauthenticated: (env: RouterEnv, reason?: string) => Response;
   readonly noSuchTenant: (tenant: string) => Response;
   /** The registry of tenants did not say whether there is such a tenant. */
   readonly undecided: (fault: RegistryError) => Response;
@@ -34,7 +34,18 @@ export const etcdSurface: Surface = {
   name: 'v3',
   options: preflight,
   finish: (response) => response,
-  unauthenticated: () => gatewayError(GrpcCode.Unauthenticated, 'etcdserver: invalid auth token'),
+  unauthenticated: (_, reason) => {
+    // etcd's clients compare the message, so the reason goes into a header (RFC 6750).
+    const response = gatewayError(GrpcCode.Unauthenticated, 'etcdserver: invalid auth token');
+    if (reason === undefined) return response;
+    const description = reason
+      .slice(0, 500)
+      .replace(/"/g, "'")
+      .replace(/[^ -~]|\\/g, '?');
+    const challenge = `Bearer error="invalid_token", error_description="${description}"`;
+    response.headers.set('www-authenticate', challenge);
+    return response;
+  },
   noSuchTenant: (tenant) =>
     tenantPattern.test(tenant)
       ? gatewayError(GrpcCode.NotFound, `quorate: no tenant "${tenant}"`)
@@ -49,12 +60,8 @@ const restSurface: Surface = {
   name: 'v1',
   options: restPreflight,
   finish: withCors,
-  unauthenticated: ({ API_TOKEN }, isOfOperator) => {
-    if (isOfOperator)
-      return problem(
-        'unauthenticated',
-        "an operator's token opens no tenant's data; send API_TOKEN or a token of the tenant",
-      );
+  unauthenticated: ({ API_TOKEN }, reason) => {
+    if (reason !== undefined) return problem('unauthenticated', reason);
     return problem(
       'unauthenticated',
       API_TOKEN

@@ -22,8 +22,7 @@ import { startDeadline } from '../../group/deadline.ts';
 import { planTenantQuery } from '../../group/plan.ts';
 import { credentialsOf, vouchFor } from '../auth/credentials.ts';
 import { shownSecret } from '../auth/gate.ts';
-import { personHere } from '../auth/person.ts';
-import { jwtIn } from '../auth/persons.ts';
+import { jwtIn, personOf } from '../auth/persons.ts';
 import { openSealed } from '../auth/token-keys.ts';
 import { hashOfToken } from '../auth/token-text.ts';
 import type { RouterEnv } from '../env.ts';
@@ -52,8 +51,8 @@ export const newOperatorTokenSchema = v.strictObject({ ...shownToken, token: v.s
 export async function rightsOf(request: Request, env: RouterEnv): Promise<Who | null> {
   const jwt = jwtIn(request, env);
   if (jwt !== null) {
-    const person = await personHere(env, jwt);
-    return person?.kind === 'operator' ? person.scope : null;
+    const person = await personOf(jwt, env);
+    return person.kind === 'operator' ? person.scope : null;
   }
   if (credentialsOf(request, env).operator) return 'operator';
   const text = shownSecret(request);

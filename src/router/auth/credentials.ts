@@ -8,7 +8,8 @@ import type { Identity } from '../../api/gen/tenant_pb.js';
 import { type Credentials, nobody, operator } from '../../group/credentials.ts';
 import type { RouterEnv } from '../env.ts';
 import { isDeploymentSecret } from './gate.ts';
-import { jwtIn, knownPerson, type Person } from './persons.ts';
+import type { Person } from './jwt-claims.ts';
+import { jwtIn, knownPerson } from './persons.ts';
 import { hashOfToken, shownTexts, tokenOf } from './token-text.ts';
 
 const decoder = new TextDecoder();

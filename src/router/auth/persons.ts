@@ -1,147 +1,198 @@
 /**
- * People whom the platform's identity provider has named: a JWT says who somebody is, and its claim `quorate`
- * what he may do. The router checks it with the provider's keys, and members are told what it says.
- *
- * A token that was checked is known by its text until it expires, so the provider is hardly ever asked.
+ * Verifies JWTs of the platform's identity provider. The router checks the token, and members
+ * receive only the identity in it. A verified token is cached until it expires.
  */
-import { create, toBinary } from '@bufbuild/protobuf';
+import { base64Encode } from '@bufbuild/protobuf/wire';
 import {
-  createLocalJWKSet,
-  createRemoteJWKSet,
-  customFetch,
+  decodeProtectedHeader,
   errors,
-  type JSONWebKeySet,
   type JWTVerifyGetKey,
+  type JWTVerifyResult,
   jwtVerify,
 } from 'jose';
-import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
-import { type Identity, IdentitySchema, TokenScope } from '../../api/gen/tenant_pb.js';
+import { dateMs, steadyMs } from '../../api/clock.ts';
 import { RecentMap } from '../../api/recent-map.ts';
+import { RegistryError } from '../../control/registry.ts';
 import type { RouterEnv } from '../env.ts';
-import { shownTexts } from './token-text.ts';
+import { JwtRejected, type Person, personIn } from './jwt-claims.ts';
+import { forgetProviderKeys, providerKeys } from './provider-keys.ts';
+import { hashOfToken, shownTexts } from './token-text.ts';
 
-const form = /^eyJ[\w-]+\.[\w-]+\.[\w-]+$/;
-const lengthMax = 8_192;
-/** A command may be so much larger with its caller (src/kv/apply.ts). */
-const identityBytesMax = 2_048;
+/** A JSON header in base64url, then two more parts. An encrypted token has four more. */
+const form = /^e[wy][\w-]{10,}=*(\.[\w-]*=*){2,4}$/;
+/** Tokens that list hundreds of groups have tens of kilobytes. */
+const lengthMax = 65_536;
+/** Longer tokens are cached by their hash, which bounds the cache's memory. */
+const cachedLengthMax = 8_192;
 const personsMax = 2_000;
+/** For `nbf` only: the provider's clock may be ahead. */
 const clockToleranceSeconds = 10;
-const encoder = new TextEncoder();
-
-const scopes = {
-  read: TokenScope.READ,
-  write: TokenScope.WRITE,
-  admin: TokenScope.ADMIN,
-} as const;
-const operatorScopes = ['operator', 'tenants:read', 'tenants:write'] as const;
-
-const text = v.pipe(v.string(), v.minLength(1), v.maxLength(255));
-const claimsSchema = v.object({
-  sub: text,
-  email: v.optional(text),
-  exp: v.number(),
-  quorate: v.union([
-    v.strictObject({
-      /** Its id, which no other tenant ever has. */
-      tenant: text,
-      scope: v.picklist(['read', 'write', 'admin']),
-      /** Absent: all keys. */
-      prefixes: v.optional(v.pipe(v.array(text), v.minLength(1))),
-    }),
-    v.strictObject({ scope: v.picklist(operatorScopes) }),
-  ]),
-});
-
-export type Person = { readonly expiresMs: number } & (
-  | {
-      readonly kind: 'customer';
-      readonly tenant: string;
-      readonly identity: Identity;
-    }
-  | {
-      readonly kind: 'operator';
-      readonly who: string;
-      readonly scope: (typeof operatorScopes)[number];
-    }
-);
+/** JWTs that a provider signs with the same keys for other purposes (RFC 8725, section 3.11). */
+const otherTypes = /^(application\/)?(logout|secevent|dpop|token-introspection)\+jwt$/i;
+const logEveryMs = 60_000;
 
 const known = new RecentMap<string, Person>(personsMax);
-let provider: { readonly from: string; readonly keys: JWTVerifyGetKey } | null = null;
+/** When each reason for a rejection was last logged. */
+const logged = new RecentMap<string, number>(100);
+const assertions = new WeakMap<Request, string>();
 
 /** For tests: an isolate that has just started. */
 export function forgetPersons(): void {
   known.clear();
-  provider = null;
+  logged.clear();
+  forgetProviderKeys();
 }
 
 const hasProvider = ({ JWT_KEYS, JWT_ISSUER, JWT_AUDIENCE }: RouterEnv) =>
   Boolean(JWT_KEYS && JWT_ISSUER && JWT_AUDIENCE);
 
-/** False also if the deployment knows no provider. */
+/** False also if the deployment has no provider. */
 export const isJwt = (text: string, env: RouterEnv) => hasProvider(env) && form.test(text);
 
-/** Null: the request shows none, or the deployment knows no provider. */
+/** Null if the request has no JWT, or the deployment has no provider. */
 export function jwtIn(request: Request, env: RouterEnv): string | null {
   if (!hasProvider(env)) return null;
   const { token, secret } = shownTexts(request);
-  return [token, secret].find((one) => one !== null && form.test(one)) ?? null;
+  const sent = [token, secret].find((one) => one !== null && form.test(one));
+  return sent ?? assertions.get(request) ?? null;
 }
 
-/** A token that `personOf` has checked. Null: there is none, or it has expired. */
+/**
+ * Makes the JWT that Cloudflare Access has added the request's credential, if it has no other.
+ * Access derives that header from a cookie, which browsers also send on behalf of other sites, so
+ * cross-origin requests cannot use it.
+ */
+export function adoptAccessJwt(request: Request, env: RouterEnv): string | null {
+  const jwt = request.headers.get('cf-access-jwt-assertion');
+  if (jwt === null || !isJwt(jwt, env) || isCrossOrigin(request)) return null;
+  const { token, secret } = shownTexts(request);
+  if (token !== null || secret !== null) return null;
+  assertions.set(request, jwt);
+  return jwt;
+}
+
+function isCrossOrigin({ headers, url }: Request): boolean {
+  const site = headers.get('sec-fetch-site');
+  if (site !== null) return site !== 'same-origin' && site !== 'none';
+  const origin = headers.get('origin');
+  return origin !== null && origin.replace(/^https?:\/\//, '') !== new URL(url).host;
+}
+
+const cacheKey = (jwt: string) =>
+  jwt.length > cachedLengthMax ? base64Encode(hashOfToken(jwt)) : jwt;
+
+/** Null unless `personOf` has accepted the token and it has not expired. */
 export function knownPerson(jwt: string): Person | null {
-  const person = known.get(jwt);
+  const person = known.get(cacheKey(jwt));
   return person !== undefined && dateMs() < person.expiresMs ? person : null;
 }
 
-/** Null: the token is not good here. `unknown`: the provider does not tell its keys. */
-export async function personOf(jwt: string, env: RouterEnv): Promise<Person | null | 'unknown'> {
-  const person = knownPerson(jwt);
-  if (person !== null || jwt.length > lengthMax) return person;
+interface Rejected {
+  readonly kind: 'rejected';
+  readonly reason: string;
+}
+
+/** Throws RegistryError if the provider's keys are unavailable. */
+export async function personOf(jwt: string, env: RouterEnv): Promise<Person | Rejected> {
   try {
-    const { payload } = await jwtVerify(jwt, keysOf(env), {
-      issuer: env.JWT_ISSUER ?? '',
-      audience: env.JWT_AUDIENCE ?? '',
-      requiredClaims: ['exp'],
-      clockTolerance: clockToleranceSeconds,
-      currentDate: new Date(dateMs()),
-    });
-    const found = personIn(payload);
-    if (found !== null) known.set(jwt, found);
-    // The tolerance is for tokens that begin in the provider's time.
-    return knownPerson(jwt);
+    return knownPerson(jwt) ?? (await verify(jwt, env));
   } catch (error) {
-    if (error instanceof errors.JOSEError && !isOfProvider(error)) return null;
-    console.error(`JWT_KEYS: ${error}`);
-    return 'unknown';
+    if (error instanceof RegistryError) throw error;
+    return reject(reasonOf(error, env));
   }
 }
 
-function isOfProvider({ code }: errors.JOSEError): boolean {
-  return ['ERR_JOSE_GENERIC', 'ERR_JWKS_TIMEOUT', 'ERR_JWKS_INVALID'].includes(code);
+/** Also logs the reason, because etcd's protocol has no place for it. */
+export function reject(why: string): Rejected {
+  const reason = `the JWT was rejected: ${why}`;
+  if (steadyMs() >= (logged.get(reason) ?? Number.NEGATIVE_INFINITY) + logEveryMs) {
+    logged.set(reason, steadyMs());
+    console.warn(reason);
+  }
+  return { kind: 'rejected', reason };
 }
 
-function personIn(payload: unknown): Person | null {
-  const { success, output } = v.safeParse(claimsSchema, payload);
-  if (!success) return null;
-  const { sub, email, exp, quorate } = output;
-  const who = email === undefined ? sub : `${sub} ${email}`;
-  const expiresMs = exp * 1_000;
-  if (!('tenant' in quorate)) return { kind: 'operator', who, scope: quorate.scope, expiresMs };
-  const identity = create(IdentitySchema, {
-    ...{ who, scope: scopes[quorate.scope], expiresMs: BigInt(Math.floor(expiresMs)) },
-    prefixes: (quorate.prefixes ?? []).map((prefix) => encoder.encode(prefix)),
-  });
-  if (toBinary(IdentitySchema, identity).length > identityBytesMax) return null;
-  return { kind: 'customer', tenant: quorate.tenant, identity, expiresMs };
+async function verify(jwt: string, env: RouterEnv): Promise<Person> {
+  if (jwt.length > lengthMax) throw new JwtRejected(`it is longer than ${lengthMax} bytes`);
+  if (jwt.split('.').length > 3)
+    throw new JwtRejected('it is encrypted; request a signed access token for JWT_AUDIENCE');
+  const provider = providerKeys(env);
+  const { payload, protectedHeader } = await verifyWith(jwt, await provider.current(env), env)
+    // Without `kid`, a new key shows up as a wrong signature.
+    .catch(async (error) => {
+      const mayBeNewKey =
+        error instanceof errors.JWKSNoMatchingKey ||
+        (error instanceof errors.JWSSignatureVerificationFailed && !decodeProtectedHeader(jwt).kid);
+      if (!mayBeNewKey) throw error;
+      return verifyWith(jwt, await provider.latest(env), env);
+    });
+  // Amazon Cognito's access tokens have `client_id` instead of `aud`.
+  const audience = payload.aud ?? payload.client_id;
+  if (![audience].flat().includes(env.JWT_AUDIENCE))
+    throw new JwtRejected(mismatch('audience (aud)', audience, 'JWT_AUDIENCE', env));
+  if (otherTypes.test(protectedHeader.typ ?? ''))
+    throw new JwtRejected(`its type (typ) is ${protectedHeader.typ}; send an access token`);
+  if (payload.cnf)
+    throw new JwtRejected('it is bound to a key (cnf), and only bearer tokens are supported');
+  const person = personIn(payload, env.JWT_CLAIM || 'quorate');
+  if (dateMs() >= person.expiresMs) throw new JwtRejected(expiredAt(person.expiresMs));
+  known.set(cacheKey(jwt), person);
+  return person;
 }
 
-function keysOf({ JWT_KEYS: from = '', JWT_NETWORK: network = globalThis }: RouterEnv) {
-  if (provider?.from === from) return provider.keys;
-  const ask = (url: string, init: RequestInit) => network.fetch(url, init);
-  const keys = from.trimStart().startsWith('{')
-    ? createLocalJWKSet(JSON.parse(from) as JSONWebKeySet)
-    : createRemoteJWKSet(new URL(from), { [customFetch]: ask });
-  provider = { from, keys };
-  return keys;
+async function verifyWith(
+  jwt: string,
+  keys: JWTVerifyGetKey,
+  env: RouterEnv,
+): Promise<JWTVerifyResult> {
+  const options = {
+    issuer: env.JWT_ISSUER ?? '',
+    requiredClaims: ['exp'],
+    clockTolerance: clockToleranceSeconds,
+    currentDate: new Date(dateMs()),
+  };
+  try {
+    return await jwtVerify(jwt, keys, options);
+  } catch (error) {
+    if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
+    for await (const key of error)
+      try {
+        return await jwtVerify(jwt, key, options);
+      } catch (failure) {
+        if (!(failure instanceof errors.JWSSignatureVerificationFailed)) throw failure;
+      }
+    throw new errors.JWSSignatureVerificationFailed();
+  }
+}
+
+/** Claims and settings are quoted only for tokens that the provider has signed. */
+function reasonOf(error: unknown, env: RouterEnv): string {
+  if (error instanceof JwtRejected) return error.message;
+  if (error instanceof errors.JWTExpired) return expiredAt(Number(error.payload.exp) * 1_000);
+  if (error instanceof errors.JWTClaimValidationFailed) {
+    const { claim, reason, payload } = error;
+    if (claim === 'iss') return mismatch('issuer (iss)', payload.iss, 'JWT_ISSUER', env);
+    if (reason === 'missing') return `it has no claim "${claim}"`;
+    if (reason === 'invalid') return `its claim "${claim}" must be a number`;
+    return 'it is not valid yet (nbf); check the clocks of the provider and the service';
+  }
+  if (error instanceof errors.JWKSNoMatchingKey)
+    return 'JWT_KEYS has no key that matches its key ID (kid) and algorithm (alg)';
+  if (error instanceof errors.JWSSignatureVerificationFailed) return 'its signature is invalid';
+  if (error instanceof errors.JOSENotSupported)
+    return 'its algorithm (alg) is not supported; use a public-key algorithm such as RS256';
+  if (error instanceof errors.JWSInvalid || error instanceof errors.JWTInvalid)
+    return 'it is malformed';
+  return `its key in JWT_KEYS cannot be used: ${error instanceof Error ? error.message : error}`;
+}
+
+const expiredAt = (ms: number) => `it expired at ${new Date(ms).toJSON()}`;
+
+function mismatch(
+  claim: string,
+  value: unknown,
+  setting: 'JWT_ISSUER' | 'JWT_AUDIENCE',
+  env: RouterEnv,
+): string {
+  return `its ${claim} is ${JSON.stringify(value) ?? 'missing'}, but ${setting} is "${env[setting]}"`;
 }

@@ -44,8 +44,7 @@ import {
 } from '../auth/known-passwords.ts';
 import { forgive, mayName, mayTry, takeTurn, waitForTurn } from '../auth/login-limits.ts';
 import { hashPassword, isPassword } from '../auth/passwords.ts';
-import { personHere } from '../auth/person.ts';
-import { isJwt } from '../auth/persons.ts';
+import { isJwt, personOf, reject } from '../auth/persons.ts';
 import { keyAgeMsMax, openSealed, signingKey } from '../auth/token-keys.ts';
 import { hashOfToken, seal, unseal } from '../auth/token-text.ts';
 import { namedError } from './errors.ts';
@@ -114,10 +113,11 @@ async function logInByToken(call: GatewayCall, text: string): Promise<Response> 
 
 /** The same with a token of the platform's identity provider. */
 async function logInAsPerson(call: GatewayCall, jwt: string): Promise<Response> {
-  const person = await personHere(call.env, jwt);
-  const tenant = person?.kind === 'customer' ? person.tenant : null;
-  const isHere = tenant === call.tenant || call.tenant === defaultTenant;
-  return tenant !== null && isHere ? withToken(call, jwt) : namedError('AuthFailed');
+  const person = await personOf(jwt, call.env);
+  if (person.kind === 'customer' && [person.tenant, defaultTenant].includes(call.tenant))
+    return withToken(call, jwt);
+  if (person.kind !== 'rejected') reject('an etcd login needs a grant for the requested tenant');
+  return namedError('AuthFailed');
 }
 
 function withToken(call: GatewayCall, token: string): Response {

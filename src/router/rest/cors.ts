@@ -1,6 +1,6 @@
 /**
  * CORS of /v1. It is off unless CORS_ORIGINS names origins, because a page that may read may write
- * too. A caller is known by its token alone; cookies are never used.
+ * too. A caller is known by its token alone; cookies never count across origins.
  */
 import type { RouterEnv } from '../env.ts';
 
