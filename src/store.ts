@@ -42,10 +42,11 @@ export interface QuorateEnv {
   readonly AWS_SECRET_ACCESS_KEY?: string;
   readonly AWS_REGION?: string;
   readonly AWS_ENDPOINT_URL?: string;
-  /** The identity provider whose tokens let people in (docs/tenants.md). */
+  /** The identity provider whose JWTs are accepted (docs/identity-providers.md). */
   readonly JWT_KEYS?: string;
   readonly JWT_ISSUER?: string;
   readonly JWT_AUDIENCE?: string;
+  readonly JWT_CLAIM?: string;
   /** `cloudflare`, or `otlp` with the variables below (docs/tracing.md). */
   readonly OTEL_TRACES_EXPORTER?: string;
   readonly OTEL_EXPORTER_OTLP_ENDPOINT?: string;

@@ -39,7 +39,8 @@ Variables:
   BACKUP_TO                  where: a directory, or s3://bucket/prefix with the usual AWS_* variables
   BACKUP_KEEP                deletes older backups but these: 24 hourly, 7 daily, 4 weekly; none
   JWT_KEYS                   keys of your identity provider, whose tokens let people in: a JWKS or its URL; none
-  JWT_ISSUER, JWT_AUDIENCE   what these tokens have to say
+  JWT_ISSUER, JWT_AUDIENCE   the iss and aud that its tokens must have
+  JWT_CLAIM                  the claim that holds a token's grant, such as custom.quorate; quorate
   OTEL_EXPORTER_OTLP_ENDPOINT  sends spans to this collector: http://127.0.0.1:4318; none
 `;
 
@@ -133,13 +134,14 @@ export function backupsIn(
 
 function identityProvider(env: NodeJS.ProcessEnv): IdentityProvider | null {
   const { JWT_KEYS: keys = '', JWT_ISSUER: issuer = '', JWT_AUDIENCE: audience = '' } = env;
-  if (!keys && !issuer && !audience) return null;
+  const { JWT_CLAIM: claim = '' } = env;
+  if (!keys && !issuer && !audience && !claim) return null;
   if (!keys || !issuer || !audience)
     throw new Error('JWT_KEYS, JWT_ISSUER and JWT_AUDIENCE go together');
   const isUrl = URL.canParse(keys) && /^https?:$/.test(new URL(keys).protocol);
   if (!isUrl && !isKeySet(keys))
     throw new Error('JWT_KEYS is a URL of http or https, or a JWKS: {"keys":[…]}');
-  return { keys, issuer, audience };
+  return { keys, issuer, audience, ...(claim && { claim }) };
 }
 
 function isKeySet(text: string): boolean {

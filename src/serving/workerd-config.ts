@@ -93,6 +93,7 @@ export interface IdentityProvider {
   readonly keys: string;
   readonly issuer: string;
   readonly audience: string;
+  readonly claim?: string;
 }
 
 /** OpenTelemetry's settings for spans (src/api/spans.ts). */
@@ -235,8 +236,13 @@ function variableBindings(settings: WorkerSettings): string {
       lines.push(`    (name = "${name}", fromEnvironment = "${name}"),`);
   }
   if (settings.identityProvider) {
-    const { keys, issuer, audience } = settings.identityProvider;
-    const provider = { JWT_KEYS: keys, JWT_ISSUER: issuer, JWT_AUDIENCE: audience };
+    const { keys, issuer, audience, claim = '' } = settings.identityProvider;
+    const provider = {
+      JWT_KEYS: keys,
+      JWT_ISSUER: issuer,
+      JWT_AUDIENCE: audience,
+      JWT_CLAIM: claim,
+    };
     for (const [name, value] of Object.entries(provider))
       lines.push(`    (name = ${text(name)}, text = ${text(value)}),`);
     lines.push('    (name = "JWT_NETWORK", service = "outside"),');
