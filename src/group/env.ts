@@ -3,8 +3,9 @@ import type { Failure, Server } from '../api/gen/member_pb.js';
 import { joined, nodeList } from '../api/node-list.ts';
 import type { NodesEnv } from '../api/nodes.ts';
 import type { SpanEnv } from '../api/spans.ts';
+import type { SubrequestEnv } from '../api/subrequests.ts';
 
-export interface GroupEnv extends NodesEnv, SpanEnv {
+export interface GroupEnv extends NodesEnv, SpanEnv, SubrequestEnv {
   /** The size of a new group: 1, 3 or 5. By default, as many as the nodes allow, or 3. */
   readonly MEMBERS?: string;
   /** The region in which each place's object is created: "1=weur,2=enam". */

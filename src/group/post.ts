@@ -4,6 +4,7 @@ import { memberPaths, type TenantId } from '../api/member.ts';
 import { joinRequests, splitReplies } from '../api/member-messages.ts';
 import { messageIn, postMessage } from '../api/short-messages.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
+import { depthHeader } from '../api/subrequests.ts';
 import type { GroupEnv } from './env.ts';
 
 /** The member at a place. */
@@ -15,7 +16,16 @@ export interface Address {
 
 /** A new one for each attempt. */
 export function memberStub(env: GroupEnv, tenant: TenantId, place: number): MemberStub {
-  return stubOf(env, tenant, place, hintOf(env.LOCATION_HINTS, place), true);
+  const stub = stubOf(env, tenant, place, hintOf(env.LOCATION_HINTS, place), true);
+  const { subrequests } = env;
+  if (subrequests === undefined) return stub;
+  const fetch = (url: string, init: RequestInit = {}) =>
+    subrequests.run('internal', (depth) => {
+      const headers = new Headers(init.headers);
+      headers.set(depthHeader, String(depth));
+      return stub.fetch(url, { ...init, headers });
+    });
+  return { fetch: fetch as MemberStub['fetch'] };
 }
 
 /** An encoded MemberReply to an encoded MemberRequest. Throws what `stub.fetch` throws. */

@@ -57,6 +57,8 @@ export interface Platform {
    * alarm. A call that is made now is one deeper.
    */
   depth(): number;
+  /** Whether calls are waiting for the new invocation that an alarm begins (invocation.ts). */
+  needsAlarm?(): boolean;
   /** Sends one request to another member of this tenant. Rejects when no answer came in time. */
   call(
     place: number,

@@ -30,9 +30,11 @@ import {
 } from '../api/short-messages.ts';
 import { beginSpan, type Span, type SpanEnv } from '../api/spans.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
+import { depthHeader, type SubrequestEnv } from '../api/subrequests.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
 import { logChange } from './change-lines.ts';
 import { type Counters, newCounters } from './counters.ts';
+import { Invocation } from './invocation.ts';
 import { clockSetAt, type SetClockEnv } from './leases/set-clock.ts';
 import { Member } from './place/place.ts';
 import type { MemberPath, Platform, WatchSocket } from './platform.ts';
@@ -41,16 +43,13 @@ import { DurableObjectSql } from './storage/do-sql.ts';
 import { closeCode } from './watch/hub.ts';
 import { writeRefusal } from './write-refusals.ts';
 
-export interface RaftNodeEnv extends SettingsEnv, NodesEnv, SpanEnv, SetClockEnv {
+export interface RaftNodeEnv extends SettingsEnv, NodesEnv, SpanEnv, SetClockEnv, SubrequestEnv {
   readonly CHAOS?: string;
   /** Places that should lead, best first: "2,1,3". */
   readonly PREFERRED_LEADERS?: string;
   /** Where the objects of places are created: "1=weur,2=enam". */
   readonly LOCATION_HINTS?: string;
 }
-
-/** How deep a call between members is in its chain; absent: a Worker has called. */
-const depthHeader = 'quorate-depth';
 
 /** Until the next attempt, after an alarm whose handler failed. */
 const alarmRetryMs = 60_000;
@@ -61,7 +60,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   private readonly counters = newCounters();
   private timer: ReturnType<typeof setTimeout> | null = null;
   private timerAt = 0;
-  private depth = 0;
+  private readonly invocation: Invocation;
   /** As the router has chosen them; a place that is not there yet is created by them. */
   private hints = '';
   /** For this place, as another member has chosen it. */
@@ -71,7 +70,10 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   private readonly sockets = new Map<WebSocket, WatchSocket>();
 
   constructor(ctx: DurableObjectState, env: RaftNodeEnv) {
-    super(ctx, env);
+    const invocation = new Invocation(() => this.member.arrangeAlarm());
+    // Background work receives this env, so all of its calls count against the invocation.
+    super(ctx, { ...env, subrequests: invocation });
+    this.invocation = invocation;
     const name = parseMemberName(ctx.id.name ?? '');
     if (!name)
       throw new Error(`an object of this class is named {tenant}/{place}, not ${ctx.id.name}`);
@@ -91,7 +93,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   override async fetch(request: Request): Promise<Response> {
     // The next life has a clock that goes on, and timers that ring in time (api/clock.ts).
     if (setBackMs() > this.setBackMsBefore) this.ctx.abort('the clock was set back');
-    this.depth = Number(request.headers.get(depthHeader) ?? 1);
+    this.invocation.begin(Number(request.headers.get(depthHeader) ?? 1));
     this.hints = request.headers.get(hintsHeader) ?? this.hints;
     switch (memberPathOf(request)) {
       case memberPaths.client:
@@ -174,11 +176,13 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     socket: WebSocket,
     message: string | ArrayBuffer,
   ): Promise<void> | undefined {
+    this.invocation.begin(1);
     const data = typeof message === 'string' ? null : new Uint8Array(message);
     return this.member.onWatchMessage(this.socketOf(socket), data);
   }
 
   override webSocketClose(socket: WebSocket, code: number, reason: string): void {
+    this.invocation.begin(1);
     const ended = this.socketOf(socket);
     this.member.onWatchClosed(ended);
     this.sockets.delete(socket);
@@ -214,7 +218,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   override alarm(): void {
     if (this.member === undefined) return;
-    this.depth = 0;
+    this.invocation.begin(0);
     try {
       this.member.onAlarm();
     } catch (error) {
@@ -245,7 +249,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       setAlarm: (at) => this.setAlarm(at),
       setTimer: (at) => this.setTimer(at),
       yieldTurn: (pauseMs = 0) => new Promise((resolve) => setTimeout(resolve, pauseMs)),
-      depth: () => this.depth,
+      depth: () => this.invocation.depth,
+      needsAlarm: () => this.invocation.needsAlarm,
       call: (place, path, body, timeoutMs, hint) => {
         const at = hint ?? hintOf(this.env.LOCATION_HINTS || this.hints, place);
         const stub = stubOf(this.env, name.tenant, place, at);
@@ -334,7 +339,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     hint: LocationHint | null,
   ): Promise<Uint8Array> {
     const own = hint === null ? {} : { [ownHintHeader]: hint };
-    const headers = { [depthHeader]: String(this.depth + 1), ...own };
+    const headers = { [depthHeader]: String(this.invocation.countPeerCall()), ...own };
     return abortAfter(timeoutMs, async (signal) => {
       const response = await postMessage(stub, memberPaths[path], body, { headers, signal });
       if (!response.ok) throw new Error(`member answered ${response.status}`);

@@ -20,7 +20,9 @@ import { type Envelope, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
 import { protocolVersion } from '../../src/api/limits.ts';
 import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { MemberStatus } from '../../src/api/member.ts';
+import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
+import { Invocation } from '../../src/node-do/invocation.ts';
 import { Member } from '../../src/node-do/place/place.ts';
 import {
   type CodeVersion,
@@ -32,6 +34,7 @@ import type { Tuning } from '../../src/node-do/replica/home.ts';
 import { defaultSettings, type MemberSettings } from '../../src/node-do/settings.ts';
 import { writeRefusal } from '../../src/node-do/write-refusals.ts';
 import { NodeSql } from '../support/node-sql.ts';
+import { InvocationMeter } from '../support/platform-limits.ts';
 import type { SimSocket } from './watch/sim-socket.ts';
 import { type Cancellable, World } from './world.ts';
 
@@ -42,6 +45,8 @@ export interface Traffic {
   readonly envelope: Envelope | null;
   /** In its chain of calls; a client's has 1. */
   readonly depth: number;
+  /** What the call's header states, if that differs. */
+  readonly claimedDepth?: number;
   /** Where the object is to be created, should it not be there. */
   readonly hint?: LocationHint;
 }
@@ -54,6 +59,7 @@ export interface ClusterOptions {
   /** What a member of the registry does when its alarm says that a step is due. */
   readonly doChores?: (life: Life) => void;
   readonly reportUse?: NonNullable<Platform['reportUse']>;
+  readonly reportUsage?: (life: Life, usage: TenantUsage) => Promise<boolean>;
   readonly size?: 1 | 3 | 5;
   /** One way. `from` is a place, or whatever number the sender of a client's request goes by. */
   readonly latencyMs?: (from: number, to: number) => number;
@@ -97,8 +103,10 @@ export class Life {
   readonly member: Member;
   readonly clock: SteadyClock;
   ended = false;
-  /** Of the newest request, to whose chain all calls belong, also those of timers. */
-  depth = 0;
+  /** The product's bookkeeping, as RaftNode keeps it. */
+  readonly invocation = new Invocation(() => !this.ended && this.member.arrangeAlarm());
+  /** The platform's bookkeeping. All calls belong to the newest event, also those of timers. */
+  meter = new InvocationMeter(0);
   /** When all that this life has committed is durable. */
   durableAt = 0;
   timer: Cancellable | null = null;
@@ -109,6 +117,12 @@ export class Life {
     const counters = newCounters();
     const code = cluster.codeOf(place);
     this.member = new Member(platformOf(cluster, place, sql, this), counters, code, cluster.tuning);
+  }
+
+  /** An event arrives at `depth`. `claimed` is the depth that its header states. */
+  begin(depth: number, claimed = depth): void {
+    this.meter = new InvocationMeter(depth);
+    this.invocation.begin(claimed);
   }
 
   end(reason: string): void {
@@ -124,6 +138,7 @@ export class Cluster {
   readonly tenant: string;
   readonly doChores: ((life: Life) => void) | null;
   readonly reportUse: Platform['reportUse'] | null;
+  readonly reportUsage: ClusterOptions['reportUsage'];
   readonly size: 1 | 3 | 5;
   /** Every call between members, in order of sending; tests count it and clear it. */
   readonly traffic: Traffic[] = [];
@@ -157,6 +172,7 @@ export class Cluster {
     this.tenant = options.tenant ?? 'sim';
     this.doChores = options.doChores ?? null;
     this.reportUse = options.reportUse ?? null;
+    this.reportUsage = options.reportUsage;
     this.size = options.size ?? 3;
     this.latencyMs = options.latencyMs ?? (() => 1);
     this.commitMs = options.commitMs ?? 0;
@@ -190,7 +206,9 @@ export class Cluster {
       send: (run) => this.throughGate(life, () => this.world.schedule(1, run)),
       ask: (data) => {
         this.world.schedule(1, () => {
-          if (here.sockets.includes(socket)) this.life(number).member.onWatchMessage(socket, data);
+          if (!here.sockets.includes(socket)) return;
+          this.life(number).begin(1);
+          this.life(number).member.onWatchMessage(socket, data);
         });
       },
       left: () => {
@@ -277,6 +295,15 @@ export class Cluster {
     });
   }
 
+  /** A call beyond the limits of the free plan fails the test, even if its caller would retry. */
+  countCall(meter: InvocationMeter, kind: 'internal' | 'external'): void {
+    const refusal = meter.count(kind);
+    if (refusal === null) return;
+    this.world.schedule(0, () => {
+      throw new Error(`${this.tenant}: ${refusal}`);
+    });
+  }
+
   /** Brings a call to its place, and the answer back. */
   carry<Answer>(call: Traffic, serve: (life: Life) => Promise<Answer>): Promise<Answer> {
     const { from, to, depth } = call;
@@ -294,7 +321,7 @@ export class Cluster {
         if (this.refuse(call)) return fail(new Error('nothing runs there'));
         const life = this.life(to);
         life.inFlight.add(fail);
-        life.depth = depth;
+        life.begin(depth, call.claimedDepth);
         serve(life).then(
           (answer) => {
             life.inFlight.delete(fail);
@@ -345,7 +372,7 @@ export class Cluster {
   /** The alarm may ring at any time, and more than once; a handler that throws is called again. */
   ring(number: number): void {
     const life = this.life(number);
-    life.depth = 0;
+    life.begin(0);
     try {
       life.member.onAlarm();
     } catch {
@@ -393,7 +420,7 @@ export class Cluster {
 }
 
 function platformOf(cluster: Cluster, place: number, sql: NodeSql, life: Life): Platform {
-  const { world, doChores, reportUse } = cluster;
+  const { world, doChores, reportUse, reportUsage } = cluster;
   return {
     tenant: cluster.tenant,
     place,
@@ -425,7 +452,8 @@ function platformOf(cluster: Cluster, place: number, sql: NodeSql, life: Life): 
     },
     databaseBytes: () => sql.bytesInUse,
     log: (change) => cluster.log.push(`${place}: ${change}`),
-    depth: () => life.depth,
+    depth: () => life.invocation.depth,
+    needsAlarm: () => life.invocation.needsAlarm,
     wallTime: () => cluster.now(place),
     ...(cluster.tellsClockSet && {
       clockSetAt: () =>
@@ -451,6 +479,8 @@ function platformOf(cluster: Cluster, place: number, sql: NodeSql, life: Life): 
     call: (to, path, body, timeoutMs, hint) =>
       new Promise((resolve, reject) => {
         if (life.ended) return;
+        const depth = life.invocation.countPeerCall();
+        cluster.countCall(life.meter, 'internal');
         const timeout = world.schedule(timeoutMs, () => reject(new Error('timeout')));
         const done =
           <T>(settle: (value: T) => void) =>
@@ -459,14 +489,13 @@ function platformOf(cluster: Cluster, place: number, sql: NodeSql, life: Life): 
             if (!life.ended) settle(value);
           };
         cluster.throughGate(life, () => {
-          cluster
-            .deliver(place, to, path, body, hint, life.depth + 1)
-            .then(done(resolve), done(reject));
+          cluster.deliver(place, to, path, body, hint, depth).then(done(resolve), done(reject));
         });
       }),
     sockets: () => cluster.socketsAt(place, life),
     ...(doChores && { doChores: () => doChores(life) }),
     ...(reportUse && { reportUse }),
+    ...(reportUsage && { reportUsage: (usage) => reportUsage(life, usage) }),
     abort: (reason) => {
       // Of one that has ended already: it takes nobody else along.
       if (life.ended) return;

@@ -9,13 +9,17 @@ import { create } from '@bufbuild/protobuf';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
 import { memberPaths, parseMemberName, systemTenant } from '../../src/api/member.ts';
 import { nothingThere } from '../../src/api/short-messages.ts';
+import { depthHeader } from '../../src/api/subrequests.ts';
+import type { TenantUsage } from '../../src/api/usage.ts';
 import { finishTenants } from '../../src/control/jobs.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
 import { drain } from '../../src/kv/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { sentTo } from '../support/message.ts';
+import { InvocationMeter } from '../support/platform-limits.ts';
 import { Cluster, type Life } from './cluster.ts';
 import { machineAt } from './support.ts';
 import { runOnClockOf } from './virtual-clock.ts';
@@ -43,6 +47,8 @@ export class Fleet {
   readonly world: World;
   /** By the ids of tenants. */
   readonly groups = new Map<string, Cluster>();
+  /** Whether the leaders of tenants that are created from now on report to the registry. */
+  reportsUsage = false;
   private readonly vars: Partial<RouterEnv>;
   private isolate: Isolate = { isOver: true, callsLeft: 0 };
 
@@ -94,10 +100,11 @@ export class Fleet {
     path: string,
     body: unknown,
   ): Promise<Answered | null> {
+    const meter = new InvocationMeter(0);
     const env = this.envFor(() => {
       isolate.callsLeft -= 1;
       if (isolate.callsLeft < 0) isolate.isOver = true;
-      return !isolate.isOver;
+      return isolate.isOver ? null : meter;
     });
     const headers = { authorization: 'Bearer secret' };
     const init = { method, headers, ...(body !== undefined && { body: JSON.stringify(body) }) };
@@ -112,21 +119,34 @@ export class Fleet {
     if (known !== undefined) return known;
     // The chores end with the life of the member that does them.
     const doChores = (life: Life) => {
-      finishTenants(this.envFor(() => !life.ended)).catch(() => {});
+      finishTenants(this.envOf(life)).catch(() => {});
     };
     const isRegistry = tenant === systemTenant;
-    const group = new Cluster({ world: this.world, tenant, ...(isRegistry && { doChores }) });
+    const report = (life: Life, usage: TenantUsage) =>
+      reportUsage(this.envOf(life), usage).catch(() => false);
+    const work = isRegistry ? { doChores } : this.reportsUsage && { reportUsage: report };
+    const group = new Cluster({ world: this.world, tenant, ...work });
     this.groups.set(tenant, group);
     return group;
   }
 
-  /** `mayCall`: false, the caller is gone, and its call does not leave. */
-  private envFor(mayCall: () => boolean): RouterEnv {
+  /** The env of the background work in a member's object. */
+  envOf(life: Life): RouterEnv {
+    const env = this.envFor(() => (life.ended ? null : life.meter));
+    return { ...env, subrequests: life.invocation };
+  }
+
+  /** `caller` returns the invocation that makes a call, or null if it is gone and nothing leaves. */
+  private envFor(caller: () => InvocationMeter | null): RouterEnv {
     const get = (name: string) => ({
       fetch: (url: string, init?: RequestInit): Promise<Response> => {
-        if (!mayCall()) return new Promise(() => {});
+        const meter = caller();
+        if (meter === null) return new Promise(() => {});
         const { tenant, place } = parseMemberName(name) ?? { tenant: '', place: 0 };
-        const call = { from: 0, to: place, path: 'client', envelope: null, depth: 1 } as const;
+        this.group(tenant).countCall(meter, 'internal');
+        const claimedDepth = Number(new Headers(init?.headers).get(depthHeader) ?? 1);
+        const depths = { depth: meter.depth + 1, claimedDepth };
+        const call = { from: 0, to: place, path: 'client', envelope: null, ...depths } as const;
         const { path, body } = sentTo(url, init);
         const serve = (life: Life) => answerOf(life, path, body);
         return this.group(tenant).carry(call, serve);

@@ -1,9 +1,11 @@
 /**
  * The Sql interface (src/kv/sql.ts) on node:sqlite, for unit tests and simulations. Statements are
- * prepared once per text, as the platform does; blobs go in and come out as Uint8Array.
+ * prepared once per text, as the platform does; blobs go in and come out as Uint8Array. A
+ * statement that exceeds a Durable Object's limits throws.
  */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import type { Row, Sql, SqlValue } from '../../src/kv/sql.ts';
+import { sqlRefusal } from './platform-limits.ts';
 
 export interface NodeSqlCounters {
   /** Rows handed to the caller (the platform bills rows visited, which are at least as many). */
@@ -29,24 +31,24 @@ export class NodeSql implements Sql {
   }
 
   run(query: string, ...bindings: SqlValue[]): void {
-    const { changes } = this.prepare(query, true).run(...bindings);
+    const { changes } = this.prepare(query, bindings, true).run(...bindings);
     this.counters.rowsWritten += Number(changes);
   }
 
   all(query: string, ...bindings: SqlValue[]): Row[] {
-    const rows = this.prepare(query).all(...bindings) as unknown as Row[];
+    const rows = this.prepare(query, bindings).all(...bindings) as unknown as Row[];
     this.counters.rowsRead += rows.length;
     return rows;
   }
 
   first(query: string, ...bindings: SqlValue[]): Row | undefined {
-    const row = this.prepare(query).get(...bindings) as unknown as Row | undefined;
+    const row = this.prepare(query, bindings).get(...bindings) as unknown as Row | undefined;
     if (row) this.counters.rowsRead += 1;
     return row;
   }
 
   *iterate(query: string, ...bindings: SqlValue[]): Generator<Row, void> {
-    const statement = this.prepare(query);
+    const statement = this.prepare(query, bindings);
     this.busy.add(statement);
     try {
       for (const row of statement.iterate(...bindings)) {
@@ -85,7 +87,9 @@ export class NodeSql implements Sql {
     this.database.close();
   }
 
-  private prepare(query: string, isWrite = false): StatementSync {
+  private prepare(query: string, bindings: SqlValue[], isWrite = false): StatementSync {
+    const refusal = sqlRefusal(query, bindings);
+    if (refusal !== null) throw new Error(`${refusal}, in ${query.slice(0, 80)}`);
     this.counters.statements += 1;
     const cached = this.statements.get(query);
     if (cached && !this.busy.has(cached)) return cached;

@@ -1,4 +1,5 @@
 /** What the deployment says about its backups: where they are kept, how often one is made, and for how long. */
+import { limited } from '../../api/subrequests.ts';
 import { DiskFiles } from '../../backup/disk.ts';
 import type { Files } from '../../backup/files.ts';
 import { R2Files } from '../../backup/r2.ts';
@@ -16,9 +17,10 @@ export interface Schedule {
 /** Null: there are no backups. Throws an error that says which variable is missing. */
 export function backupFiles(env: ControlEnv): Files | null {
   const { BACKUP_TO: place = '', BACKUP_DIRECTORY: directory, BACKUPS: bucket } = env;
-  if (isS3(place)) return new S3Files(place, env, env.BACKUP_NETWORK);
+  const { BACKUP_NETWORK: network = globalThis } = env;
+  if (isS3(place)) return new S3Files(place, env, limited(env, 'external', network));
   if (directory) return new DiskFiles(directory);
-  return bucket ? new R2Files(bucket) : null;
+  return bucket ? new R2Files(limited(env, 'internal', bucket)) : null;
 }
 
 /** Tells the place of backups from another one. Nobody knows the name of a bucket of R2. */

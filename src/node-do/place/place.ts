@@ -319,6 +319,11 @@ export class Member {
     else if (this.group.onAlarm()) this.service?.cluster.resume();
   }
 
+  /** Sets the alarm if `Platform.needsAlarm` asks for it. */
+  arrangeAlarm(): void {
+    this.group?.turn(() => {});
+  }
+
   status(withMetrics = false): MemberStatus {
     this.counters.requestsIn.status += 1;
     const metrics =

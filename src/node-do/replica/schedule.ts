@@ -61,7 +61,7 @@ export class Schedule {
     this.alarms.arrange({
       atRest,
       needsRepair: atRest && (core.needsRepair || this.hasToPromote),
-      hasHeldBack: this.member.peers.areHeldBack,
+      hasHeldBack: this.member.peers.areHeldBack || this.platform.needsAlarm?.() === true,
       isHeldUp: atRest && core.isHeldUp,
       leaseEndsAt: clock.isRunning ? leases.alarmAt() : undefined,
       readsLeases: clock.isLoading,

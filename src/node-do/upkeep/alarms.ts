@@ -41,7 +41,7 @@ export interface Duties {
   /** This member waits for nothing. */
   readonly atRest: boolean;
   readonly needsRepair: boolean;
-  /** Messages wait for an alarm, because it begins a new chain of calls (peers/peers.ts). */
+  /** Calls wait for an alarm, which begins a new invocation (peers/peers.ts, invocation.ts). */
   readonly hasHeldBack: boolean;
   /** Work does not help here: only the alarm repairs it. */
   readonly isHeldUp: boolean;

@@ -1,0 +1,37 @@
+/**
+ * Calls that background work makes from inside a member's Durable Object. Cloudflare limits their
+ * number and their depth for each invocation, so they go through the object's `Invocation`
+ * (node-do/invocation.ts). The router has none, and its calls leave directly.
+ */
+
+/** Says how deep a call to a member is in its chain. Without it, a Worker has called. */
+export const depthHeader = 'quorate-depth';
+
+/** `internal`: to a Durable Object or another binding, such as R2. `external`: to the Internet. */
+export type SubrequestKind = 'internal' | 'external';
+
+export interface Subrequests {
+  /** Runs `call` as soon as the limits allow it. Throws NotSent if that takes too long. */
+  run<T>(kind: SubrequestKind, call: (depth: number) => Promise<T>): Promise<T>;
+}
+
+export interface SubrequestEnv {
+  /** Present only inside a member's object. */
+  readonly subrequests?: Subrequests;
+}
+
+/**
+ * Makes the calls of a binding's methods, or of `globalThis.fetch`, count against the invocation.
+ * All methods that are used must be asynchronous.
+ */
+export function limited<T extends object>(env: SubrequestEnv, kind: SubrequestKind, target: T): T {
+  const { subrequests } = env;
+  if (subrequests === undefined) return target;
+  return new Proxy({} as T, {
+    get(_, name) {
+      const method: unknown = Reflect.get(target, name);
+      if (typeof method !== 'function') return method;
+      return (...values: unknown[]) => subrequests.run(kind, () => method.apply(target, values));
+    },
+  });
+}
