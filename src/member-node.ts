@@ -1,6 +1,6 @@
 /**
- * The Durable Object of one member, as it is deployed. The members of the registry finish what the
- * router has begun with a tenant, so this file joins the two.
+ * The Durable Object of one member, as it is deployed. The registry's members run the control plane's
+ * jobs, and every leader reports to it, so this file joins the two.
  */
 import * as runtime from 'cloudflare:workers';
 import type { TenantId } from './api/member.ts';
@@ -9,8 +9,8 @@ import { platform } from './api/spans.ts';
 import type { CountedUse, TenantUsage } from './api/usage.ts';
 import { scheduleBackups } from './control/backups/round.ts';
 import type { ControlEnv } from './control/env.ts';
-import { finishTenants } from './control/jobs.ts';
-import { askToSpread, keepNodes } from './control/nodes/change.ts';
+import { runDueJobs } from './control/jobs/runner.ts';
+import { requestRebalance, storeNodeList } from './control/nodes/change.ts';
 import { reportUse } from './control/usage/daily.ts';
 import { reportUsage } from './control/usage/reports.ts';
 import { RaftNode as Node } from './node-do/raft-node.ts';
@@ -21,20 +21,20 @@ platform.tracing = runtime.tracing;
 export class RaftNode extends Node {
   protected override begun(tenant: TenantId): void {
     const env = this.env as ControlEnv;
-    void keepNodes(env);
+    void storeNodeList(env);
     void scheduleBackups(env);
-    void noteTenant(env, tenant).then((isNew) => (isNew ? askToSpread(env) : undefined));
+    void noteTenant(env, tenant).then((isNew) => (isNew ? requestRebalance(env) : undefined));
   }
 
   protected override doChores(): Promise<void> {
-    return finishTenants(this.env as ControlEnv);
+    return runDueJobs(this.env as ControlEnv);
   }
 
   protected override reportUsage(usage: TenantUsage): Promise<boolean> {
-    return reportUsage(this.env as ControlEnv, usage);
+    return reportUsage(this.env as ControlEnv, usage).then(() => true);
   }
 
   protected override reportUse(use: CountedUse): Promise<boolean> {
-    return reportUse(this.env as ControlEnv, use);
+    return reportUse(this.env as ControlEnv, use).then(() => true);
   }
 }

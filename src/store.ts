@@ -6,7 +6,7 @@
  */
 import * as runtime from 'cloudflare:workers';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
-import { ownIdOf } from './router/admin/own.ts';
+import { ownIdOf } from './control/tenants/own.ts';
 import { rawPath, rawQuery } from './router/http/path.ts';
 import { serveRest } from './router/rest/routes.ts';
 import { orSuccessor, restCalls, undecidedOr } from './router/surfaces.ts';

@@ -7,14 +7,14 @@
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../api/clock.ts';
 import type { ControlEnv } from './env.ts';
-import { type ControlContext, commit, dueKey, type Row, tenantKey } from './registry.ts';
+import { dueKey, jobIds, type Outcome, type Reconciler } from './jobs/job.ts';
+import { tenantKey } from './registry.ts';
 import type { attentionTo } from './tenants/attention.ts';
 import type { Tenant, TenantRecord } from './tenants/record.ts';
 import { readRecord } from './tenants/records.ts';
+import { withUsage } from './usage/reports.ts';
 
 const takenWithinMs = 10_000;
-const pauseMinMs = 60_000;
-const pauseMaxMs = 3_600_000;
 
 type Reasons = ReturnType<typeof attentionTo>;
 
@@ -23,12 +23,9 @@ interface Step {
   readonly name: string;
   /** The same in each attempt. */
   readonly message: string;
+  /** Version 0.1.0 needs it to retry the job. */
   readonly pauseMs: number;
 }
-
-/** No tenant's id has a slash. */
-const stepKey = (atMs: number, id: string) => dueKey(atMs, `alert/${id}`);
-export const isAlert = ({ key }: Row) => key.split('/')[2] === 'alert';
 
 /** The steps to write with a change from some reasons to others. */
 export function alertsOf(
@@ -39,33 +36,24 @@ export function alertsOf(
 ): [key: string, text: string][] {
   if (!url || before.join() === after.join()) return [];
   const step: Step = { name, message: `msg_${crypto.randomUUID()}`, pauseMs: 0 };
-  return [[stepKey(dateMs(), id), JSON.stringify(step)]];
+  return [[dueKey(dateMs(), jobIds.alert(id)), JSON.stringify(step)]];
 }
 
-/** `shown`: the record as the operator's API shows it. */
-export async function tell(
-  context: ControlContext,
-  { key, text, modRevision }: Row,
-  shown: (record: TenantRecord) => Promise<Tenant>,
-): Promise<void> {
-  const step = JSON.parse(text) as Step;
-  const record = await readRecord(context, tenantKey(step.name));
-  const id = key.slice(key.lastIndexOf('/') + 1);
-  const isTaken =
-    record?.tenant.id !== id || (await isTakenBy(context.env, step.message, await shown(record)));
-  const pauseMs = Math.min(pauseMaxMs, Math.max(pauseMinMs, 2 * step.pauseMs));
-  const next = [stepKey(dateMs() + pauseMs, id), JSON.stringify({ ...step, pauseMs })] as const;
-  await commit(context, {
-    unchanged: [[key, modRevision]],
-    put: isTaken ? [] : [next],
-    drop: [key],
-  });
-}
+export const alertReconciler: Reconciler = {
+  isExclusive: true,
+  async reconcile(context, { subject: id, state }) {
+    const step = JSON.parse(state.text) as Step;
+    const record = await readRecord(context, tenantKey(step.name));
+    if (record?.tenant.id !== id) return { status: 'done' };
+    const [tenant] = await withUsage(context, [record]);
+    return deliverAlert(context.env, step.message, tenant as Tenant);
+  },
+};
 
-async function isTakenBy(env: ControlEnv, message: string, tenant: Tenant): Promise<boolean> {
+async function deliverAlert(env: ControlEnv, message: string, tenant: Tenant): Promise<Outcome> {
   const { ALERT_URL: url, ALERT_SECRET: secret, ALERTS: network = globalThis } = env;
   // The operator wants no alerts any more.
-  if (!url) return true;
+  if (!url) return { status: 'done' };
   const time = new Date(dateMs());
   const seconds = String(Math.floor(time.getTime() / 1_000));
   const data = { attention: [], ...tenant };
@@ -82,12 +70,11 @@ async function isTakenBy(env: ControlEnv, message: string, tenant: Tenant): Prom
     const init = { method: 'POST', headers, body, signal, redirect: 'manual' } as const;
     const answer = await network.fetch(url, init);
     await answer.body?.cancel();
-    if (answer.ok) return true;
-    console.error(`ALERT_URL answered with status ${answer.status}`);
+    if (answer.ok) return { status: 'done' };
+    return { status: 'retry', error: `ALERT_URL returned status ${answer.status}` };
   } catch (error) {
-    console.error(`ALERT_URL: ${error}`);
+    return { status: 'retry', error: `ALERT_URL: ${error}` };
   }
-  return false;
 }
 
 /** `secret`: base64, behind `whsec_`. */

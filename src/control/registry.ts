@@ -32,7 +32,7 @@ import type { ControlEnv } from './env.ts';
 /** The record of the tenant that the name stands for (tenants/record.ts). */
 export const tenantKey = (name: string) => `tenants/${name}`;
 
-/** On whose request, and until when. */
+/** The deployment, the deadline, and the caller that the audit log names. */
 export interface ControlContext {
   readonly env: ControlEnv;
   readonly deadline: Deadline;
@@ -54,12 +54,11 @@ export interface Change {
   readonly audit?: AuditEvent;
 }
 
-/** What was done, to what, and more. */
 export type AuditEvent = readonly [action: string, subject: string, detail: object];
 
 /** The registry did not serve a request. */
 export class RegistryError extends Error {
-  override readonly name = 'RegistryError';
+  override readonly name: string = 'RegistryError';
   readonly refused: Refused;
   constructor(refused: Refused, who = 'the registry of tenants') {
     super(`${who}: ${refused.detail || refused.error}`);
@@ -67,6 +66,14 @@ export class RegistryError extends Error {
   }
 }
 
+/** Another writer has changed what a write was based on, so nothing was written. */
+export class Conflict extends RegistryError {
+  constructor() {
+    super(refused('TooManyRequests', false, 'another request changed the same record; try again'));
+  }
+}
+
+const attemptsMax = 4;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 const markBytes = 16;
@@ -89,12 +96,6 @@ export function forgetRegistry(): void {
   isKnownToExist = false;
   missing.clear();
 }
-
-/**
- * The key of a step that is due at that time, in milliseconds (src/node-do/upkeep/chores.ts). Times have 13
- * digits until the year 2286, so keys are in the order of time.
- */
-export const dueKey = (atMs: number, id: string) => `due/${atMs}/${id}`;
 
 /** Throws RegistryError, like all functions here. */
 export async function exists({ env }: ControlContext): Promise<boolean> {
@@ -141,11 +142,49 @@ export async function readRows(
   return fromBinary(RangeResponseSchema, await ask(context, planRange(request))).kvs.map(rowOf);
 }
 
-/** The revision of the change. Null: some key has changed, and nothing was written. */
+/** The first key after all that start with the prefix, which ends in a slash. */
+export const endOf = (prefix: string) => `${prefix.slice(0, -1)}0`;
+
+/** The first possible key after this one: no key has a character that sorts before a space. */
+export const keyAfter = (key: string) => `${key} `;
+
+/** All rows from `from` on, below `end`, in pages. Only the last page is short, and it may be empty. */
+export async function* scanRows(
+  context: ControlContext,
+  from: string,
+  end: string,
+  pageSize = 1_000,
+): AsyncGenerator<Row[]> {
+  for (let next = from; ; ) {
+    const rows = await readRows(context, next, end, pageSize);
+    yield rows;
+    const last = rows.at(-1);
+    if (last === undefined || rows.length < pageSize) return;
+    next = keyAfter(last.key);
+  }
+}
+
+/** Repeats a read-modify-write that met a Conflict. The last attempt's Conflict is thrown. */
+export async function retryOnConflict<T>(attempt: () => Promise<T>): Promise<T> {
+  for (let attempts = 1; ; attempts += 1) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!(error instanceof Conflict) || attempts === attemptsMax) throw error;
+    }
+  }
+}
+
+/** For a write that another writer may as well have made: `commit(…).catch(ignoreConflict)`. */
+export function ignoreConflict(error: unknown): void {
+  if (!(error instanceof Conflict)) throw error;
+}
+
+/** Returns the revision of the change. Throws Conflict if a key in `unchanged` has changed. */
 export async function commit(
   context: ControlContext,
   { unchanged, put, drop, audit }: Change,
-): Promise<bigint | null> {
+): Promise<bigint> {
   const compare = unchanged.map(([key, modRevision]) =>
     create(CompareSchema, {
       key: encoder.encode(key),
@@ -181,10 +220,11 @@ export async function commit(
   });
   const { succeeded, header } = fromBinary(TxnResponseSchema, written);
   isKnownToExist = true;
-  return succeeded ? (header?.revision ?? 0n) : null;
+  if (!succeeded) throw new Conflict();
+  return header?.revision ?? 0n;
 }
 
-/** Who asks for a change below /admin, as the audit logs name him. */
+/** The caller of a route below /admin, as the audit logs name it. */
 export function operatorName({ credentials }: ControlContext): string {
   const { operatorToken, person } = credentials ?? operator;
   if (person !== undefined) return `person:${person}`;

@@ -2,7 +2,7 @@
 import { createHmac } from 'node:crypto';
 import { beforeEach, expect, test, vi } from 'vitest';
 import type { TenantUsage } from '../../src/api/usage.ts';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
@@ -52,20 +52,20 @@ beforeEach(async () => {
 
 test('a tenant that becomes full, and one that has room again', async () => {
   await report();
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   expect(told).toEqual([]);
   await report({ alarms: ['NOSPACE'], silent: [2] });
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   await report();
-  await finishTenants(here.fake.env);
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
+  await runDueJobs(here.fake.env);
   expect(reasons()).toEqual([['full', 'silent-member'], []]);
   expect(told[0]?.body).toMatchObject({ type: 'tenant.attention', data: { name: 'acme' } });
 });
 
 test('each message is signed', async () => {
   await report({ alarms: ['CORRUPT'] });
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   const [{ headers, text } = { headers: new Headers(), text: '' }] = told;
   const signed = `${headers.get('webhook-id')}.${headers.get('webhook-timestamp')}.${text}`;
   const key = Buffer.from(secret, 'base64');
@@ -78,14 +78,14 @@ test('a message is repeated until the webhook takes it', async () => {
   vi.spyOn(console, 'error').mockImplementation(() => {});
   status = 503;
   await report({ alarms: ['NOSPACE'] });
-  await finishTenants(here.fake.env);
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
+  await runDueJobs(here.fake.env);
   expect(told.length).toBe(1);
   vi.setSystemTime(Date.now() + 61_000);
   status = 200;
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   vi.setSystemTime(Date.now() + 3_600_000);
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   expect(told.length).toBe(2);
   expect(new Set(told.map(({ headers }) => headers.get('webhook-id'))).size).toBe(1);
 });
@@ -93,6 +93,6 @@ test('a message is repeated until the webhook takes it', async () => {
 test('nothing is told of a tenant that was deleted meanwhile', async () => {
   await report({ alarms: ['NOSPACE'] });
   await ask('DELETE', '/admin/tenants/acme');
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   expect(told).toEqual([]);
 });

@@ -6,7 +6,7 @@ import { contentOf } from '../../src/backup/parts.ts';
 import { R2Files } from '../../src/backup/r2.ts';
 import { backupsIn } from '../../src/backup/saved.ts';
 import { scheduleBackups } from '../../src/control/backups/round.ts';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { commit, readRows } from '../../src/control/registry.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
@@ -77,17 +77,17 @@ beforeEach(async () => {
 test('each round saves the tenants that have changed, and wakes no other one', async () => {
   for (const name of ['acme', 'shop', 'zoo']) await report(name, 2);
   await scheduleBackups(env());
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await saved()).toEqual(['acme', 'shop', 'zoo']);
   // The next round is due at eleven.
   later(39 * minute);
-  expect(await askedBy(() => finishTenants(env()))).toEqual([]);
+  expect(await askedBy(() => runDueJobs(env()))).toEqual([]);
   later(5 * hour);
-  await finishTenants(env());
+  await runDueJobs(env());
   objects.clear();
   later(hour);
   await report('shop', 3);
-  expect(await askedBy(() => finishTenants(env()))).toEqual(['shop']);
+  expect(await askedBy(() => runDueJobs(env()))).toEqual(['shop']);
   expect(await saved()).toEqual(['shop']);
 });
 
@@ -98,7 +98,7 @@ test('a large tenant takes several calls, and the others do not wait for it', as
   written = () => vi.advanceTimersByTime(9_000);
   let calls = 0;
   for (; (await saved()).length < 3; calls += 1) {
-    await finishTenants(env());
+    await runDueJobs(env());
     later(6_000);
   }
   expect(calls).toBeGreaterThan(2);
@@ -118,13 +118,13 @@ test('a round goes on after a crash, wherever that was', async () => {
     later(24 * hour);
     for (const name of ['acme', 'shop', 'zoo']) await report(name, calls);
     const dying = dyingAfter(calls, env());
-    isDone = (await Promise.race([finishTenants(dying.env), dying.isDead])) !== null;
+    isDone = (await Promise.race([runDueJobs(dying.env), dying.isDead])) !== null;
     beginIsolate();
     // Until the next member of the registry looks.
     later(2 * minute);
-    await finishTenants(env());
+    await runDueJobs(env());
     later(6_000);
-    await finishTenants(env());
+    await runDueJobs(env());
     expect([calls, ...new Set(await saved())]).toEqual([calls, 'acme', 'shop', 'zoo']);
   }
   expect(calls).toBeGreaterThan(20);
@@ -135,13 +135,13 @@ test('while the storage is away, few tenants are woken for nothing', async () =>
   written = () => {
     throw new Error('the bucket is away');
   };
-  await finishTenants(env());
-  expect(await askedBy(() => finishTenants(env()))).toEqual([]);
+  await runDueJobs(env());
+  expect(await askedBy(() => runDueJobs(env()))).toEqual([]);
   written = () => {};
   later(minute);
-  await finishTenants(env());
+  await runDueJobs(env());
   later(6_000);
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await saved()).toEqual(['acme', 'shop', 'zoo']);
 });
 
@@ -149,11 +149,11 @@ test('a tenant that does not answer holds up no other one, and is saved later', 
   await scheduleBackups(env());
   const { script } = here.fake;
   here.fake.script = (sent) => (sent.tenant === 'acme' ? failure('NoLeader') : script(sent));
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await saved()).toEqual(['shop', 'zoo']);
   here.fake.script = script;
   later(minute);
-  expect(await askedBy(() => finishTenants(env()))).toEqual(['acme']);
+  expect(await askedBy(() => runDueJobs(env()))).toEqual(['acme']);
   expect(await saved()).toHaveLength(3);
 });
 
@@ -165,7 +165,7 @@ test('a large tenant is saved as a whole each day, and in between only what has 
   await scheduleBackups(env());
   const list = async () => (await ask('GET', '/admin/backups?tenant=acme&check=1')).json.items;
   for (let revision = 3; revision < 9; revision += 1) {
-    await finishTenants(env());
+    await runDueJobs(env());
     await ask('PUT', '/t/acme/v1/kv/a', String(revision));
     await report('acme', revision);
     later(6 * hour);
@@ -183,15 +183,15 @@ test('a large tenant is saved as a whole each day, and in between only what has 
 test('another place for backups gets all tenants, also those that have not changed', async () => {
   for (const name of ['acme', 'shop', 'zoo']) await report(name, 2);
   await scheduleBackups(env());
-  await finishTenants(env());
+  await runDueJobs(env());
   for (let n = 0; n < 2; n += 1) {
     objects.clear();
     later(5 * hour);
-    await finishTenants(env());
+    await runDueJobs(env());
   }
   expect(await saved()).toEqual([]);
   later(hour);
-  await finishTenants({ ...env(), BACKUP_TO: '/another' });
+  await runDueJobs({ ...env(), BACKUP_TO: '/another' });
   expect(await saved()).toHaveLength(3);
 });
 
@@ -200,7 +200,7 @@ test('backups are deleted as BACKUP_KEEP says', async () => {
   await scheduleBackups(kept);
   for (let revision = 2; revision < 7; revision += 1) {
     await report('shop', revision);
-    await finishTenants(kept);
+    await runDueJobs(kept);
     later(hour);
   }
   expect((await saved()).filter((name) => name === 'shop')).toHaveLength(2);
@@ -209,8 +209,8 @@ test('backups are deleted as BACKUP_KEEP says', async () => {
 test('without BACKUP_EVERY nothing is left of the schedule', async () => {
   await scheduleBackups(env());
   const { BACKUP_EVERY: _, ...none } = env();
-  await finishTenants(none);
-  await finishTenants(env());
+  await runDueJobs(none);
+  await runDueJobs(env());
   expect(await saved()).toEqual([]);
 });
 
@@ -219,20 +219,20 @@ test('the schedule goes on after a release that knew no backups', async () => {
   const registry = { env: env(), deadline: startDeadline(null, steadyMs()) };
   const [step] = await readRows(registry, 'due/', 'due0', 1);
   await commit(registry, { unchanged: [], put: [], drop: [step?.key ?? ''] });
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await saved()).toEqual([]);
   beginIsolate();
   await scheduleBackups(env());
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await saved()).toHaveLength(3);
 });
 
 test('the list has the newest backup of each tenant, or all of one, and reads them back', async () => {
   await scheduleBackups(env());
-  await finishTenants(env());
+  await runDueJobs(env());
   later(hour);
   await report('shop', 3);
-  await finishTenants(env());
+  await runDueJobs(env());
   const { items } = (await ask('GET', '/admin/backups')).json;
   expect(items.map(({ tenant }: { tenant: string }) => tenant)).toEqual(['acme', 'shop', 'zoo']);
   const first = await ask('GET', '/admin/backups?limit=2');
@@ -253,18 +253,18 @@ test('a tenant whose backups fail needs somebody', async () => {
     throw new Error('the bucket is away');
   };
   const attention = async () => (await ask('GET', '/admin/tenants/acme')).json.attention;
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await attention()).toBe(undefined);
   later(minute);
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await attention()).toEqual(['unsaved']);
   const { items } = (await ask('GET', '/admin/backups')).json;
   expect(items[0]).toEqual({ tenant: 'acme', fault: 'the bucket is away' });
   written = () => {};
   later(2 * minute);
-  await finishTenants(env());
+  await runDueJobs(env());
   later(6_000);
-  await finishTenants(env());
+  await runDueJobs(env());
   expect(await attention()).toBe(undefined);
 });
 

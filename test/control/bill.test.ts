@@ -1,7 +1,7 @@
 /** GET /admin/usage: what the members have counted, by tenant and day. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { type CountedDay, dayMs } from '../../src/api/usage.ts';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { storeLeader } from '../router/support/store.ts';
@@ -84,14 +84,14 @@ test('a deleted tenant is billed until its data are wiped, and its days are kept
     ['2026-12-21', 'acme', 4, 4_000],
   ]);
   vi.setSystemTime(Date.parse('2028-02-01'));
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
   const rows = here.groups.get('_system')?.machine.contents() ?? [];
   expect(rows.map((row) => row.replace(/=.*/, ''))).toEqual(['retired/acme']);
 });
 
 test('a tenant that the registry does not know leaves nothing there', async () => {
   await ask('PUT', '/admin/tenants/acme');
-  expect(await report('b', counted(0, 2))).toBe(true);
+  await report('b', counted(0, 2));
   expect(await billed()).toEqual([]);
 });
 

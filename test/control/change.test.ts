@@ -1,7 +1,7 @@
 /** PATCH /admin/tenants/{name}: the registry holds what is wanted, and the group enforces it. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { failure } from '../router/support/members.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { asker, crashingAfter, type Deployment, deployment } from './support.ts';
@@ -138,7 +138,7 @@ test('a crash after any request to a member ends with the settings of the record
     done = (await broken('PATCH', `${path}?timeout=1`, patch)).status === 200;
     beginIsolate();
     vi.setSystemTime(Date.now() + 61_000);
-    await finishTenants(here.fake.env);
+    await runDueJobs(here.fake.env);
     const { json } = await ask('GET', path);
     const isSuspended = settings()?.state === State.SUSPENDED;
     const members = here.voters.get('acme')?.length ?? 3;

@@ -93,7 +93,7 @@ describe('PUT /admin/tenants/{name}', () => {
     for (const name of names) {
       const refused = await ask('PUT', `/admin/tenants/${name}`);
       expect(refused).toMatchObject({ status: 400, json: { code: 'bad-request' } });
-      expect(refused.json.detail).toContain('no hyphen at its ends');
+      expect(refused.json.detail).toContain('cannot start or end with a hyphen');
       expect((await ask('PUT', `/t/${name}/v1/kv/a`, 1)).status).toBe(201);
       expect((await ask('PUT', `/admin/tenants/${name}`, { adopt: true })).status).toBe(201);
       expect((await ask('PUT', `/admin/tenants/${name}`)).status).toBe(200);

@@ -1,6 +1,6 @@
 /** A deleted tenant leaves nothing, and nobody meets its successor in its place. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { asker, crashingAfter, type Deployment, deployment } from './support.ts';
@@ -30,7 +30,7 @@ function leftOver(): string[] {
 
 async function alarm(): Promise<void> {
   vi.setSystemTime(Date.now() + 61_000);
-  await finishTenants(here.fake.env);
+  await runDueJobs(here.fake.env);
 }
 
 describe('DELETE /admin/tenants/{name}?purge=1', () => {
@@ -159,10 +159,10 @@ describe('DELETE /admin/tenants/{name}', () => {
     await ask('PUT', path);
     await ask('DELETE', path);
     vi.setSystemTime(Date.now() + 7 * dayMs - 1_000);
-    await finishTenants(here.fake.env);
+    await runDueJobs(here.fake.env);
     expect(here.wiped.size).toBe(0);
     vi.setSystemTime(Date.now() + 2_000);
-    await finishTenants(here.fake.env);
+    await runDueJobs(here.fake.env);
     expect(leftOver()).toEqual(['retired/acme']);
     expect((await undelete('acme')).json.code).toBe('tenant-not-found');
   });

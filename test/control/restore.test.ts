@@ -8,7 +8,7 @@ import {
 } from '../../src/api/gen/backup_pb.js';
 import { memberPaths, parseMemberName } from '../../src/api/member.ts';
 import { SnapshotWriter } from '../../src/backup/format.ts';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { set } from '../kv/support.ts';
@@ -54,7 +54,7 @@ async function repair(): Promise<void> {
   for (let round = 0; round < 4; round += 1) {
     beginIsolate();
     vi.setSystemTime(Date.now() + 3_600_000);
-    await finishTenants(here.fake.env);
+    await runDueJobs(here.fake.env);
   }
 }
 

@@ -3,8 +3,8 @@ import { beforeEach, expect, it } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import type { MemberStatus, TenantId } from '../../src/api/member.ts';
 import { adoptList, type NodeList } from '../../src/api/node-list.ts';
-import { loneTenants } from '../../src/control/nodes/sizes.ts';
-import { wanted } from '../../src/control/nodes/spread.ts';
+import { readSizeRules } from '../../src/control/nodes/sizes.ts';
+import { desiredVoters } from '../../src/control/placement.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { groupSize } from '../../src/group/env.ts';
@@ -53,8 +53,21 @@ it.each([
   const env = envOf(list, vars);
   const own = { place: 1, born: true, leaderPlace: 1, voters } as unknown as MemberStatus;
   const status = { tenant, leader: 1, members: [own] };
-  const places = wanted(env, tenant, own, status, new Set(['lone' as TenantId]));
-  expect(places.toSorted((a, b) => a - b)).toEqual(expected);
+  const places = desiredVoters(env, tenant, own, status, name === 'lone' ? 'keep' : 'automatic');
+  expect(places).toEqual(expected);
+});
+
+it.each([
+  ['grows into the lowest free places', null, [2], 3, [1, 2, 3]],
+  ['shrinks from the highest, whoever leads', null, [1, 4, 7], 1, [1]],
+  ['grows within a single node', nodesOf(1), [1], 3, [1, 2, 3]],
+  ['shrinks within a single node', nodesOf(1), [1, 2, 3, 4, 5], 3, [1, 2, 3]],
+  ['grows onto the nodes that have joined', nodesOf(3, 1, 3), [1], 3, [1, 1002, 1003]],
+  ['shares nodes if there are too few', nodesOf(3), [1, 2, 3], 5, [1, 2, 3, 4, 5]],
+])('a tenant with a chosen size %s', (_, list, voters, size, expected) => {
+  const env = list === null ? ({} as RouterEnv) : envOf(list);
+  const member = { voters, leaderPlace: voters.at(-1) as number };
+  expect(desiredVoters(env, 'sized' as TenantId, member, { members: [] }, size)).toEqual(expected);
 });
 
 it('a record follows its tenant to three members, unless somebody has chosen one', async () => {
@@ -69,7 +82,8 @@ it('a record follows its tenant to three members, unless somebody has chosen one
   expect(await Promise.all(['usual', 'chosen', 'later'].map(sizeOf))).toEqual([1, 1, 1]);
   adoptList(env, nodesOf(3, 1, 3));
   const asked = { env, deadline: startDeadline(null, steadyMs()) };
-  expect(await loneTenants(asked)).toEqual(new Set(['chosen', 'later']));
+  const names = ['usual', 'chosen', 'later'] as TenantId[];
+  expect(names.map(await readSizeRules(asked))).toEqual(['automatic', 'keep', 'keep']);
   const usage = { atMs: 0, members: [1, 1002, 1003], bytes: 1, revision: 1 };
   await reportUsage(env, { id: 'usual', name: 'usual', ...usage });
   expect(await sizeOf('usual')).toBe(3);

@@ -11,7 +11,7 @@ import { memberPaths, parseMemberName, systemTenant } from '../../src/api/member
 import { nothingThere } from '../../src/api/short-messages.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
-import { finishTenants } from '../../src/control/jobs.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { drain } from '../../src/kv/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -119,11 +119,14 @@ export class Fleet {
     if (known !== undefined) return known;
     // The chores end with the life of the member that does them.
     const doChores = (life: Life) => {
-      finishTenants(this.envOf(life)).catch(() => {});
+      runDueJobs(this.envOf(life)).catch(() => {});
     };
     const isRegistry = tenant === systemTenant;
     const report = (life: Life, usage: TenantUsage) =>
-      reportUsage(this.envOf(life), usage).catch(() => false);
+      reportUsage(this.envOf(life), usage).then(
+        () => true,
+        () => false,
+      );
     const work = isRegistry ? { doChores } : this.reportsUsage && { reportUsage: report };
     const group = new Cluster({ world: this.world, tenant, ...work });
     this.groups.set(tenant, group);

@@ -2,7 +2,7 @@
  * Backups on a schedule (BACKUP_EVERY). Each round looks at all tenants and saves those that have changed.
  * The registry says which those are, so the others stay asleep.
  *
- * A round is one unfinished step of the registry, which its members repeat like any other (repair.ts). It
+ * A round is a job (jobs/runner.ts). It
  * takes as many calls as it needs, and may end anywhere, because the registry has how far it is.
  */
 import { dateMs, steadyMs } from '../../api/clock.ts';
@@ -14,9 +14,17 @@ import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { groupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import {
+  backoffMs,
+  dueKey,
+  failureKey,
+  jobIds,
+  type Outcome,
+  type Reconciler,
+} from '../jobs/job.ts';
+import {
   type ControlContext,
   commit,
-  dueKey,
+  ignoreConflict,
   RegistryError,
   type Row,
   readRow,
@@ -29,20 +37,13 @@ import { type Last, nameOfLast, noteFault, noteSaved, notesOf, readNote } from '
 import { type Begun, beginBackup, goOn, type Link, type Named, NotGiven } from './save.ts';
 import { type Schedule, scheduleOf } from './storage.ts';
 
-/** In place of a tenant's id in the key of the step. */
-const stepId = '*backups';
-export const isOfBackups = ({ key }: Row) => key.endsWith(`/${stepId}`);
-
 const roundKey = 'backups';
 
 /** Tenants that are saved at a time. Each may take 6 MB, of 128 MB. */
 const lanes = 4;
 const pageMax = 250;
-/** Longer than a call goes on: after that, the next one does its work again. */
-const claimMs = 60_000;
 /** What is left of a call's time then is for the registry. */
 const reserveMs = 5_000;
-const pauseMinMs = 60_000;
 const commitMs = 10_000;
 /** For so long, backups may have only what has changed. */
 const changesMs = dayMs;
@@ -58,7 +59,7 @@ interface Round {
   readonly begun: readonly Begun[];
   /** Tenants that could not be saved since the round has looked at the first one. */
   readonly failures: number;
-  /** Before the round looks at them again. */
+  /** Version 0.1.0 needs it to retry the round. */
   readonly pauseMs: number;
 }
 
@@ -96,45 +97,32 @@ const roundOf = ({ text }: Row) => JSON.parse(text) as Round;
 const timeOf = ({ due }: Round) => Number(due.split('/')[1]);
 
 function newRound(startedMs: number): Round {
-  const due = dueKey(startedMs, stepId);
-  return { due, startedMs, after: '', begun: [], failures: 0, pauseMs: pauseMinMs };
+  const due = dueKey(startedMs, jobIds.backups);
+  return { due, startedMs, after: '', begun: [], failures: 0, pauseMs: backoffMs(1) };
 }
 
-/** Null: somebody else has written it meanwhile. */
-async function write(
-  context: ControlContext,
-  before: Row | null,
-  round: Round,
-): Promise<Row | null> {
-  const text = JSON.stringify(round);
+/** Replaces the round and its job, unless another member has done so meanwhile. */
+async function write(context: ControlContext, before: Row | null, round: Round): Promise<void> {
   const former = before && roundOf(before).due;
-  const modRevision = await commit(context, {
+  await commit(context, {
     unchanged: [[roundKey, before?.modRevision ?? 0n]],
     put: [
-      [roundKey, text],
+      [roundKey, JSON.stringify(round)],
       [round.due, ''],
     ],
-    drop: former === null || former === round.due ? [] : [former],
-  });
-  return modRevision === null ? null : { key: roundKey, text, modRevision };
+    drop: former === null || former === round.due ? [] : [former, failureKey(former)],
+  }).catch(ignoreConflict);
 }
 
-/** `step`: that is due. */
-export async function backUpTenants(context: ControlContext, step: Row): Promise<void> {
-  const schedule = scheduleOf(context.env);
-  const row = await readRow(context, roundKey);
-  const isWanted = schedule !== null && row !== null && roundOf(row).due === step.key;
-  if (!isWanted) {
-    const drop = schedule === null ? [step.key, roundKey] : [step.key];
-    await commit(context, { unchanged: [[step.key, step.modRevision]], put: [], drop });
-    return;
-  }
-  const round = { ...roundOf(row), due: dueKey(dateMs() + claimMs, stepId) };
-  const claim = await write(context, row, round);
-  if (claim === null) return;
-  const next = await new Work(context, schedule, round).run();
-  await write(inTime(context), claim, next);
-}
+export const backupReconciler: Reconciler = {
+  isExclusive: true,
+  ownerKeys: () => [roundKey],
+  async reconcile(context, job) {
+    const schedule = scheduleOf(context.env);
+    if (schedule === null) return { status: 'done', writes: { put: [], drop: [roundKey] } };
+    return new Work(context, schedule, roundOf(job.state)).run(job.failures);
+  },
+};
 
 /** What has been saved is written down even if the call's time is over. */
 function inTime(context: ControlContext): ControlContext {
@@ -166,24 +154,26 @@ class Work {
     this.failures = round.failures;
   }
 
-  /** Returns the round as it is then, or the next one. */
-  async run(): Promise<Round> {
+  async run(retries: number): Promise<Outcome> {
     await Promise.all(Array.from({ length: lanes }, () => this.saveTenants()));
     const { round, after, failures, isAway, schedule } = this;
     const begun = [...this.unfinished, ...this.waiting];
     const now = dateMs();
     if (!isAway && (begun.length > 0 || !this.isAtEnd)) {
-      const due = dueKey(now + reserveMs, stepId);
-      return { ...round, due, after, begun, failures };
+      const state = JSON.stringify({ ...round, after, begun, failures });
+      return { status: 'continue', atMs: now + reserveMs, state, keepsError: true };
     }
     const { everyMs } = schedule;
     const next = newRound(Math.max(now, (Math.floor(round.startedMs / everyMs) + 1) * everyMs));
-    const againMs = now + round.pauseMs;
-    if (failures === 0 || againMs >= next.startedMs) return { ...next, begun };
+    if (failures === 0 || now + backoffMs(retries + 1) >= next.startedMs)
+      return {
+        status: 'continue',
+        atMs: next.startedMs,
+        state: JSON.stringify({ ...next, begun }),
+      };
     // What was saved in this round is not saved again, so only the others are left.
-    const pauseMs = 2 * round.pauseMs;
-    const due = dueKey(againMs, stepId);
-    return { ...round, due, after: '', begun, failures: 0, pauseMs };
+    const state = JSON.stringify({ ...round, after: '', begun, failures: 0 });
+    return { status: 'retry', error: `${failures} tenants could not be backed up`, state };
   }
 
   private get mayGoOn(): boolean {

@@ -16,14 +16,18 @@ import { greetAll } from '../../api/nodes.ts';
 import { refused } from '../../group/answer.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
-import { type ControlContext, commit, dueKey, RegistryError, readRow } from '../registry.ts';
+import { dueKey, jobIds } from '../jobs/job.ts';
+import {
+  type ControlContext,
+  commit,
+  RegistryError,
+  readRow,
+  retryOnConflict,
+} from '../registry.ts';
 
 const nodesKey = 'nodes';
-/** In place of a tenant's id, which has no such character: members are to be spread (spread.ts). */
-export const spreadId = '*nodes';
-const roundsMax = 4;
 /** A node that has joined needs a moment until it serves. */
-const spreadAfterMs = 1_000;
+const rebalanceAfterMs = 1_000;
 const workMs = 10_000;
 
 /** The newest list. Throws RegistryError, as the next two. */
@@ -52,24 +56,28 @@ export async function changeNodes(
   change: (list: NodeList) => Omit<NodeList, 'version'>,
 ): Promise<NodeList> {
   const { env } = context;
-  for (let round = 0; round < roundsMax; round += 1) {
+  const next = await retryOnConflict(async () => {
     await refuseUnready(context);
     const { list, modRevision } = await readNodes(context);
-    const next = { ...change(list), version: list.version + 1 };
-    const committed = await commit(context, {
-      unchanged: [[nodesKey, modRevision]],
-      put: [
-        [nodesKey, JSON.stringify(next)],
-        [dueKey(dateMs() + spreadAfterMs, spreadId), ''],
-      ],
-      drop: [],
-    });
-    if (committed === null) continue;
-    adoptList(env, next);
-    await greetAll(env);
-    return next;
-  }
-  throw new RegistryError(refused('TooManyRequests', false, 'others change the nodes, too'));
+    const changed = { ...change(list), version: list.version + 1 };
+    await writeNodes(context, changed, modRevision);
+    return changed;
+  });
+  adoptList(env, next);
+  await greetAll(env);
+  return next;
+}
+
+async function writeNodes(
+  context: ControlContext,
+  list: NodeList,
+  modRevision: bigint,
+): Promise<void> {
+  const put = [
+    [nodesKey, JSON.stringify(list)],
+    [dueKey(dateMs() + rebalanceAfterMs, jobIds.rebalance), ''],
+  ] as const;
+  await commit(context, { unchanged: [[nodesKey, modRevision]], put, drop: [] });
 }
 
 /** A node that may join now. What another node had at this URL is gone. */
@@ -120,13 +128,13 @@ let askedFor = 0;
  * This node has got to know a tenant. Nobody may have known it when the nodes changed, or it was born just
  * now, with several members at one node.
  */
-export async function askToSpread(env: ControlEnv): Promise<void> {
+export async function requestRebalance(env: ControlEnv): Promise<void> {
   const now = dateMs();
-  const at = Math.ceil((now + spreadAfterMs) / periodMs) * periodMs;
+  const at = Math.ceil((now + rebalanceAfterMs) / periodMs) * periodMs;
   if (!hasChanged(env) || at === askedFor) return;
   askedFor = at;
   try {
-    const put = [[dueKey(at, spreadId), '']] as const;
+    const put = [[dueKey(at, jobIds.rebalance), '']] as const;
     await commit(
       { env, deadline: startDeadline(workMs, steadyMs()) },
       { unchanged: [], put, drop: [] },
@@ -137,27 +145,23 @@ export async function askToSpread(env: ControlEnv): Promise<void> {
   }
 }
 
-let isKept = false;
+let isStored = false;
 
 /**
  * The registry has to exist before a node is lost, because a tenant is born only while all founding places
  * answer. Called at each life of a member; writes once in the life of a cluster. The nodes may have taken over
  * tenants of a single process, which have to grow.
  */
-export async function keepNodes(env: ControlEnv): Promise<void> {
+export async function storeNodeList(env: ControlEnv): Promise<void> {
   const list = nodeList(env);
-  if (isKept || list === null || joined(list).length < 2) return;
-  isKept = true;
+  if (isStored || list === null || joined(list).length < 2) return;
+  isStored = true;
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   try {
     if ((await readRow(context, nodesKey)) !== null) return;
-    const put = [
-      [nodesKey, JSON.stringify(list)],
-      [dueKey(dateMs() + spreadAfterMs, spreadId), ''],
-    ] as const;
-    await commit(context, { unchanged: [[nodesKey, 0n]], put, drop: [] });
+    await writeNodes(context, list, 0n);
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
-    isKept = false;
+    isStored = false;
   }
 }

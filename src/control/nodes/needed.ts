@@ -7,8 +7,7 @@ import { nodeOf } from '../../api/node-list.ts';
 import { type Deadline, isOver } from '../../group/deadline.ts';
 import { groupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
-import { tenantsOf } from './spread.ts';
-import { forEachOf, isBorn, newestOf } from './tenants.ts';
+import { forEachOf, isBorn, newestOf, tenantsOf } from './tenants.ts';
 
 /** At the same time. */
 const tenantsMax = 32;

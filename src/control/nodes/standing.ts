@@ -13,12 +13,13 @@ import {
   nodeOf,
 } from '../../api/node-list.ts';
 import { greetAll } from '../../api/nodes.ts';
-import { isOver, startDeadline } from '../../group/deadline.ts';
+import { type Deadline, isOver, startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
-import { loneTenants } from './sizes.ts';
-import { tenantsOf, wanted } from './spread.ts';
-import { forEachOf, isBorn, isSame, listedMembers, newestOf } from './tenants.ts';
+import { desiredVoters, type SizeRule } from '../placement.ts';
+import { RegistryError } from '../registry.ts';
+import { readSizeRules, type SizeRules } from './sizes.ts';
+import { forEachOf, isBorn, isSame, listedMembers, newestOf, tenantsOf } from './tenants.ts';
 
 /**
  * `ready`: it has all the votes that it should have. `joining`: some tenants have no vote there yet. `silent`:
@@ -51,7 +52,7 @@ export async function standingOf(env: ControlEnv): Promise<Standing> {
   const deadline = startDeadline(standingMs, steadyMs());
   const { silent, areMost } = await greetAll(env);
   const tenants = await tenantsOf(env);
-  const lone = (await loneTenants({ env, deadline })) ?? new Set();
+  const ruleOf = await sizeRulesIfAvailable(env, deadline);
   const joining = new Set<number>();
   const fragile: string[] = [];
   let isWhole = tenants !== null;
@@ -61,7 +62,7 @@ export async function standingOf(env: ControlEnv): Promise<Standing> {
       return;
     }
     const status = await groupStatus(env, tenant);
-    const awaited = await awaitedVotes(env, tenant, status, lone);
+    const awaited = await awaitedVotes(env, tenant, status, ruleOf?.(tenant));
     for (const node of awaited ?? []) joining.add(node);
     if (awaited === null || !survivesAnyNode(env, tenant, status)) fragile.push(tenant);
   });
@@ -91,12 +92,19 @@ export async function standingOf(env: ControlEnv): Promise<Standing> {
   return { risk: what ? `${what} ${names.slice(0, namesMax).join(', ')}${more}` : null, nodes };
 }
 
+function sizeRulesIfAvailable(env: ControlEnv, deadline: Deadline): Promise<SizeRules | null> {
+  return readSizeRules({ env, deadline }).catch((error) => {
+    if (error instanceof RegistryError) return null;
+    throw error;
+  });
+}
+
 /** The nodes at which the tenant is to get a vote. Null: nobody can say. */
 async function awaitedVotes(
   env: ControlEnv,
   tenant: TenantId,
   status: GroupStatus,
-  lone: ReadonlySet<TenantId>,
+  rule: SizeRule = 'automatic',
 ): Promise<number[] | null> {
   const newest = newestOf(status);
   if (!newest) return status.members.some((member) => 'error' in member) ? null : [];
@@ -106,7 +114,7 @@ async function awaitedVotes(
     const knows = !said || !('born' in said) || said.voters.includes(place);
     return newest.voters.includes(place) && knows;
   };
-  const awaited = wanted(env, tenant, newest, status, lone)
+  const awaited = desiredVoters(env, tenant, newest, status, rule)
     .filter((place) => !votes(place))
     .map((place) => nodeOf(env, tenant, place) ?? 0);
   if (tenant !== defaultTenant) return awaited;
@@ -155,12 +163,12 @@ export async function joiningNodes(env: ControlEnv): Promise<ReadonlySet<number>
   const open = new Set(tenants);
   const nodes = new Set<number>();
   const deadline = startDeadline(joiningMs, steadyMs());
-  const lone = await loneTenants({ env, deadline });
-  let isWhole = tenants !== null && lone !== null;
+  const ruleOf = await sizeRulesIfAvailable(env, deadline);
+  let isWhole = tenants !== null && ruleOf !== null;
   await forEachOf([...open], tenantsMax, async (tenant) => {
     const awaited = isOver(deadline)
       ? null
-      : await awaitedVotes(env, tenant, await groupStatus(env, tenant), lone ?? new Set());
+      : await awaitedVotes(env, tenant, await groupStatus(env, tenant), ruleOf?.(tenant));
     if (awaited === null) isWhole = false;
     else if (awaited.length === 0) open.delete(tenant);
     for (const node of awaited ?? []) nodes.add(node);

@@ -6,11 +6,14 @@ import {
   MemberListResponseSchema,
 } from '../../api/gen/cluster_pb.js';
 import { ClusterSchema } from '../../api/gen/member_pb.js';
-import type { MemberStatus, TenantId } from '../../api/member.ts';
+import { defaultTenant, type MemberStatus, systemTenant, type TenantId } from '../../api/member.ts';
+import { joined, type NodeList, nodeList } from '../../api/node-list.ts';
+import { tenantsAt } from '../../api/nodes.ts';
 import type { Ask } from '../../group/answer.ts';
 import { askGroup } from '../../group/ask.ts';
 import { operator } from '../../group/credentials.ts';
 import type { GroupStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
 
 /** As `etcdctl member list` shows them. Null: the group does not answer. */
 export async function listedMembers({
@@ -50,4 +53,19 @@ export async function forEachOf(
       await work(tenant);
   };
   await Promise.all(Array.from({ length: atOnce }, line));
+}
+
+/** The tenants of all nodes that respond, or null if none of them names any. */
+export async function tenantsOf(env: ControlEnv): Promise<TenantId[] | null> {
+  const nodes = joined(nodeList(env) as NodeList);
+  const found = await Promise.allSettled(nodes.map(({ number }) => tenantsAt(env, number)));
+  const names = found.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
+  if (names.length === 0) return null;
+  // The registry first: each change of the nodes needs it.
+  return [...new Set([systemTenant, defaultTenant, ...names])];
+}
+
+/** Gives the members of a group a moment to catch up. */
+export function pause(): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, 1_000));
 }

@@ -2,7 +2,7 @@
  * Fills a new tenant with the keys of another one: a snapshot of that one goes to place 1 of the new
  * tenant, part by part, and a group is born of it.
  *
- * The record of the new tenant says how far this is, so whoever repairs it goes on there. The same part
+ * The record of the new tenant says how far this is, so its job resumes there. The same part
  * may be sent again, because a snapshot always gives the same chunks. If the snapshot is lost, another
  * one begins at the same revision.
  */
@@ -15,23 +15,22 @@ import { remainingMs } from '../../group/deadline.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { chunksFrom, randomId, Silence, sendStep } from '../../group/snapshot/write.ts';
 import { groupStatus } from '../../group/status.ts';
-import { type ControlContext, commit, dueKey, tenantKey } from '../registry.ts';
-import { SourceError, TenantError } from './errors.ts';
+import { dueKey } from '../jobs/job.ts';
+import type { ControlContext } from '../registry.ts';
+import { SourceError, TenantError, Unfinished } from './errors.ts';
 import { type Copy, envFor, type Tenant, type TenantRecord } from './record.ts';
-import { writeRecord } from './records.ts';
+import { dropRecord, writeRecord } from './records.ts';
 
-/** What is left of the time then is for the record. */
+/** The end of the deadline is reserved for writing the record. */
 const reserveMs = 5_000;
-/** Before another snapshot is sent. */
-const pauseMs = 60_000;
 
 /** Neighbours in the same process wait longer for larger parts. */
 const partBytes = 1024 * 1024;
 
 type Stream = NonNullable<Copy['stream']>;
 
-/** These stay as they are, however often the copy begins. */
-const lasting: ReadonlySet<EtcdErrorName> = new Set([
+/** No further attempt can get past these. */
+const permanentErrors: ReadonlySet<EtcdErrorName> = new Set([
   ...(['Compacted', 'FutureRev', 'TenantDeleted'] as const),
 ]);
 
@@ -45,71 +44,74 @@ class NotTaken extends Error {
 }
 
 /**
- * The record once the group has all keys, with one member. Null: not yet. Throws TenantError if that
- * can never be; the record is gone then.
+ * Returns the record once the group has all keys, with one member. Throws Unfinished until then, and
+ * TenantError if that can never be. The record is gone in that case.
  */
 export async function copyKeys(
   context: ControlContext,
   record: TenantRecord,
-): Promise<TenantRecord | null> {
+): Promise<TenantRecord> {
   const { copy } = record;
   if (!copy || copy.isWhole) return record;
-  if (copy.stream) return goOn(context, record, copy, copy.stream);
+  if (copy.stream) return continueCopy(context, record, copy, copy.stream);
   const stream = await open(context, record, copy);
-  // The record has it before anything is sent, so two requests do not send two snapshots.
-  const begun =
-    stream && (await writeRecord(context, record, { ...record, copy: { ...copy, stream } }));
-  return begun && goOn(context, begun, copy, stream as Stream);
+  // The record gets the stream before anything is sent, so two requests do not send two snapshots.
+  const started = await writeRecord(context, record, { ...record, copy: { ...copy, stream } });
+  return continueCopy(context, started, copy, stream);
 }
 
-/** Null: somebody does not answer. */
 async function open(
   context: ControlContext,
   record: TenantRecord,
   { from, revision }: Copy,
-): Promise<Stream | null> {
+): Promise<Stream> {
   const opened = await openSnapshot(sourceOf(context, from), revision);
   if (opened.ok) {
     const { id, place } = opened;
     return { id, place, group: randomId(), cursor: '', sent: 0 };
   }
-  if (!lasting.has(opened.error)) return null;
-  await giveUp(context, record);
+  if (!permanentErrors.has(opened.error))
+    throw new Unfinished(`cannot read ${from}: ${opened.detail || opened.error}`);
+  await dropRecord(context, record);
   throw new SourceError(opened);
 }
 
-async function goOn(
+async function continueCopy(
   context: ControlContext,
   record: TenantRecord,
   copy: Copy,
-  begun: Stream,
-): Promise<TenantRecord | null> {
+  before: Stream,
+): Promise<TenantRecord> {
   const { tenant } = record;
-  const stream = await send(context, tenant, copy, begun);
-  if (stream === begun) return null;
+  const stream = await send(context, tenant, copy, before);
+  if (stream === before) throw new Unfinished(`the copy of ${copy.from} made no progress`);
   if (stream === 'used') {
-    await giveUp(context, record);
-    throw new TenantError('exists', `${tenant.name} was used meanwhile`);
+    await dropRecord(context, record);
+    throw new TenantError('exists', `${tenant.name} was written to before the copy was complete`);
   }
   if (stream === 'done') {
     const whole = { ...copy, isWhole: true, stream: null } as const;
     return writeRecord(context, record, { ...record, copy: whole, isResizing: tenant.size > 1 });
   }
-  // Whoever has called this has no more time. The members of the registry go on then.
-  const due = dueKey(dateMs() + (stream ? reserveMs : pauseMs), tenant.id);
+  if (stream === 'lost') {
+    await writeRecord(context, record, { ...record, copy: { ...copy, stream: null } });
+    throw new Unfinished(`the snapshot of ${copy.from} was lost, so the copy starts over`);
+  }
+  // The caller has run out of time, and the job takes over.
+  const due = dueKey(dateMs() + reserveMs, tenant.id);
   await writeRecord(context, record, { ...record, copy: { ...copy, stream }, due });
-  return null;
+  throw new Unfinished(`the copy of ${copy.from} is in progress`);
 }
 
-/** How far it has come; null: it has to begin anew; `used`: the tenant has other data. */
+/** Returns how far the stream has come, or `used` if the tenant has other data. */
 async function send(
   context: ControlContext,
   tenant: Tenant,
   { from }: Copy,
-  begun: Stream,
-): Promise<Stream | 'done' | 'used' | null> {
+  start: Stream,
+): Promise<Stream | 'done' | 'used' | 'lost'> {
   const source = sourceOf(context, from);
-  let stream = begun;
+  let stream = start;
   try {
     while (stream.cursor !== null) {
       if (remainingMs(context.deadline) < reserveMs) return stream;
@@ -129,7 +131,7 @@ async function send(
     if (error instanceof Silence) return stream;
     if (error instanceof NotTaken && error.outcome === Outcome.BORN)
       return (await isCopied(context, tenant)) ? 'done' : 'used';
-    if (error instanceof BackupLost || error instanceof NotTaken) return null;
+    if (error instanceof BackupLost || error instanceof NotTaken) return 'lost';
     throw error;
   }
 }
@@ -152,16 +154,6 @@ async function step(
 ): Promise<void> {
   const { outcome } = await sendStep(envFor(env, tenant), tenant.id, group, one);
   if (outcome !== Outcome.DONE) throw new NotTaken(outcome);
-}
-
-/** No group was born, so nothing of the tenant is left but its record. */
-async function giveUp(
-  context: ControlContext,
-  { tenant, due, modRevision }: TenantRecord,
-): Promise<void> {
-  const key = tenantKey(tenant.name);
-  const drop = due === null ? [key] : [key, due];
-  await commit(context, { unchanged: [[key, modRevision]], put: [], drop });
 }
 
 function sourceOf({ env, deadline }: ControlContext, tenant: TenantId) {

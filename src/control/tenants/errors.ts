@@ -1,9 +1,22 @@
 /** The ways in which an operation on a tenant is refused. The router maps them to HTTP. */
+import { etcdErrors } from '../../api/errors.ts';
 import type { Refused } from '../../group/answer.ts';
+import type { ControlEnv } from '../env.ts';
 import type { Tenant } from './record.ts';
 
-/** `contended`: other requests kept changing the record. */
-export type TenantProblem = 'invalid' | 'exists' | 'not-found' | 'not-ready' | 'contended';
+export type TenantProblem = 'invalid' | 'exists' | 'not-found' | 'not-ready';
+
+/** A step could not be completed yet. The tenant's job repeats it. */
+export class Unfinished extends Error {
+  override readonly name = 'Unfinished';
+}
+
+/** `env` decides whether the name may have data that the registry does not know of. */
+export function noSuchTenant(env: ControlEnv, name: string): TenantError {
+  const hint = '; if its first request created it, adopt it first: PUT with "adopt": true';
+  const message = `tenant ${name} is not in the registry${env.OPEN_TENANTS === 'true' ? hint : ''}`;
+  return new TenantError('not-found', message);
+}
 
 export class TenantError extends Error {
   override readonly name = 'TenantError';
@@ -21,9 +34,11 @@ export class TenantError extends Error {
 /** The source of a clone can never supply the snapshot, for example because it was compacted. */
 export class SourceError extends TenantError {
   readonly error: Refused['error'];
+  readonly detail: string;
 
   constructor({ error, detail }: Pick<Refused, 'error' | 'detail'>) {
-    super('invalid', detail);
+    super('invalid', detail || etcdErrors[error].message);
+    this.detail = detail;
     this.error = error;
   }
 }

@@ -11,7 +11,6 @@ import { type Jurisdiction, jurisdictions } from '../../api/jurisdiction.ts';
 import type { TenantId } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
 import type { ControlEnv } from '../env.ts';
-import type { SizedRecord } from '../nodes/sizes.ts';
 import type { Row } from '../registry.ts';
 
 export const labelsMax = 32;
@@ -153,8 +152,7 @@ export function serializeRecord({
     usage,
     copy,
   };
-  const record = { ...tenant, due, ...marks };
-  return JSON.stringify(record satisfies SizedRecord);
+  return JSON.stringify({ ...tenant, due, ...marks });
 }
 
 /** The variables of the deployment as they are for this tenant while its objects are created. */

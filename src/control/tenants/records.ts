@@ -1,13 +1,14 @@
-/** Reads and writes the records of tenants, each with the key of its unfinished step (record.ts). */
+/** Reads and writes the records of tenants, each together with its job (record.ts). */
 import { dateMs } from '../../api/clock.ts';
+import { dueKey, failureKey } from '../jobs/job.ts';
 import {
   type Change,
   type ControlContext,
   commit,
-  dueKey,
+  keyAfter,
   type Row,
   readRow,
-  readRows,
+  scanRows,
   tenantKey,
 } from '../registry.ts';
 import {
@@ -19,9 +20,6 @@ import {
   type TenantRecord,
 } from './record.ts';
 
-const pageMax = 1_000;
-
-/** Null: there is none. */
 export async function readRecord(
   context: ControlContext,
   key: string,
@@ -30,21 +28,18 @@ export async function readRecord(
   return row && parseRecord(row);
 }
 
-/** The key of a step that a request begins now. */
+/** The key of the job for a step that a request begins now. */
 export function firstDue({ id }: Tenant): string {
   return dueKey(dateMs() + firstLookMs, id);
 }
 
-/**
- * Writes `after` in place of `before`. `more`: what changes with it. Null: another request has changed
- * the record meanwhile.
- */
+/** Replaces `before` by `after`, in one transaction with the other changes. Throws Conflict. */
 export async function writeRecord(
   context: ControlContext,
   before: Pick<TenantRecord, 'tenant' | 'due' | 'modRevision'>,
   after: Omit<TenantRecord, 'modRevision'>,
   { unchanged = [], put = [], drop = [], ...more }: Partial<Change> = {},
-): Promise<TenantRecord | null> {
+): Promise<TenantRecord> {
   const { tenant, due } = after;
   const [from, to] = [keyOf(before.tenant), keyOf(tenant)];
   const [former, next] = due === before.due ? [null, null] : [before.due, due];
@@ -55,18 +50,31 @@ export async function writeRecord(
       ...(next === null ? [] : [[next, tenant.name] as const]),
       ...put,
     ],
-    drop: [...(from === to ? [] : [from]), ...(former === null ? [] : [former]), ...drop],
+    drop: [...(from === to ? [] : [from]), ...jobKeys(former), ...drop],
     ...more,
   });
-  return modRevision === null ? null : { ...after, modRevision };
+  return { ...after, modRevision };
 }
 
-/** A deleted tenant has given its name up. */
+/** Removes the record and its job, in one transaction with the other changes. Throws Conflict. */
+export async function dropRecord(
+  context: ControlContext,
+  { tenant, due, modRevision }: TenantRecord,
+  { unchanged = [], put = [] }: Partial<Pick<Change, 'unchanged' | 'put'>> = {},
+): Promise<void> {
+  const key = keyOf(tenant);
+  const drop = [key, ...jobKeys(due)];
+  await commit(context, { unchanged: [[key, modRevision], ...unchanged], put, drop });
+}
+
+const jobKeys = (due: string | null) => (due === null ? [] : [due, failureKey(due)]);
+
+/** A deleted tenant has given up its name. */
 function keyOf({ name, id, state }: Tenant): string {
   return state === 'deleted' || state === 'purging' ? deletedKey(id) : tenantKey(name);
 }
 
-/** What else the registry has of these tenants, which are in the order of their names. */
+/** The rows that these tenants have under another prefix. The records are sorted by name. */
 export async function rowsBeside(
   context: ControlContext,
   keyOf: (name: string) => string,
@@ -75,13 +83,7 @@ export async function rowsBeside(
   const [first, last] = [records[0], records.at(-1)];
   const found: Row[] = [];
   if (first === undefined || last === undefined) return found;
-  // No name has a character that stands before a hyphen, so this is the key after the last one.
-  const end = `${keyOf(last.tenant.name)} `;
-  for (let from = keyOf(first.tenant.name); ; ) {
-    const rows = await readRows(context, from, end, pageMax);
-    found.push(...rows);
-    const next = rows.at(-1);
-    if (next === undefined || rows.length < pageMax) return found;
-    from = `${next.key} `;
-  }
+  const end = keyAfter(keyOf(last.tenant.name));
+  for await (const rows of scanRows(context, keyOf(first.tenant.name), end)) found.push(...rows);
+  return found;
 }

@@ -1,68 +1,72 @@
 /**
- * The steps that lead a tenant to what its record says. Each can be repeated, so a step that was
- * interrupted anywhere is simply done again.
+ * The steps that bring a tenant to the state in its record. Each is idempotent, so a step that was
+ * interrupted anywhere is simply repeated. A step that cannot be completed yet throws Unfinished or
+ * RegistryError.
  */
-
 import { create, toBinary } from '@bufbuild/protobuf';
 import { dateMs } from '../../api/clock.ts';
 import { BirthQuestionSchema } from '../../api/gen/peer_pb.js';
 import { foundingPlaces } from '../../api/limits.ts';
 import { memberPaths, type TenantId } from '../../api/member.ts';
 import { remainingMs, within } from '../../group/deadline.ts';
-import { hasLeader } from '../../group/leader.ts';
 import { memberStub } from '../../group/post.ts';
-import { type ControlContext, commit, dueKey, RegistryError } from '../registry.ts';
+import { dueKey } from '../jobs/job.ts';
+import { applyPlacement, requireLeader } from '../membership.ts';
+import { type ControlContext, RegistryError } from '../registry.ts';
 import { endOfUse } from '../usage/daily.ts';
 import { copyKeys } from './copy.ts';
-import { deletedKey, envFor, type Tenant, type TenantRecord } from './record.ts';
-import { firstDue, writeRecord } from './records.ts';
-import { applySettings, resize } from './settings.ts';
+import { Unfinished } from './errors.ts';
+import { envFor, type Tenant, type TenantRecord } from './record.ts';
+import { dropRecord, firstDue, writeRecord } from './records.ts';
+import { applySettings } from './settings.ts';
+
+/** The result of an operation. If it is not finished, the tenant's job finishes it. */
+export interface Progress {
+  readonly tenant: Tenant;
+  readonly isFinished: boolean;
+}
 
 /**
- * The result of a step, or `unfinished` if the registry does not answer. The record was written by
- * then, so the client must not be told that nothing has happened.
+ * Runs a request's first step. The record has been written by then, so whatever stops the step must not
+ * reach the client as an error which says that nothing happened.
  */
-export async function unlessCutOff<T>(step: Promise<T>, unfinished: T): Promise<T> {
+export async function tryStep(
+  context: ControlContext,
+  record: TenantRecord,
+  step: (context: ControlContext, record: TenantRecord) => Promise<Tenant>,
+): Promise<Progress> {
   try {
-    return await step;
+    return { tenant: await step(context, record), isFinished: true };
   } catch (error) {
-    if (error instanceof RegistryError) return unfinished;
-    throw error;
+    if (!(error instanceof Unfinished || error instanceof RegistryError)) throw error;
+    return { tenant: record.tenant, isFinished: false };
   }
 }
 
-/**
- * Null: the step is not done yet, or another request has changed the record meanwhile. Throws TenantError if
- * the tenant cannot be created; its record is gone then.
- */
+/** Throws TenantError if the tenant can never be created. Its record is gone then. */
 export async function finishCreation(
   context: ControlContext,
-  begun: TenantRecord,
-): Promise<Tenant | null> {
-  const { tenant } = begun;
-  const env = envFor(context.env, tenant);
-  if (tenant.regions.length > 0 && !(await placeObjects({ ...context, env }, tenant.id)))
-    return null;
-  const record = await copyKeys(context, begun);
-  if (record === null) return null;
-  if (!(await hasLeader(env, tenant.id, Math.max(1, remainingMs(context.deadline))))) return null;
-  if (!(await applySettings(context, tenant))) return null;
+  entered: TenantRecord,
+): Promise<Tenant> {
+  const { tenant } = entered;
+  const located = { ...context, env: envFor(context.env, tenant) };
+  if (tenant.regions.length > 0) await placeObjects(located, tenant.id);
+  const record = await copyKeys(context, entered);
+  await requireLeader(located, tenant.id);
+  await applySettings(context, tenant);
   const active: Tenant = { ...tenant, state: 'active' };
   if (!record.isResizing) return settle(context, record, active);
-  // A copy begins with one member, which serves while the others come.
+  // A copy begins with one member, which serves while the others join.
   const growing = { ...record, tenant: active, due: firstDue(active), copy: undefined };
-  const served = await writeRecord(context, record, growing);
-  return served && ((await unlessCutOff(finishChange(context, served), null)) ?? active);
+  return (await tryStep(context, await writeRecord(context, record, growing), finishChange)).tenant;
 }
 
-/** The group has the settings and the size of the record in the end. Null: as above. */
-export async function finishChange(
-  context: ControlContext,
-  record: TenantRecord,
-): Promise<Tenant | null> {
+/** Gives the group the settings and the size of the record. */
+export async function finishChange(context: ControlContext, record: TenantRecord): Promise<Tenant> {
   const { tenant, isResizing } = record;
-  if (!(await applySettings(context, tenant))) return null;
-  if (isResizing && !(await resize(context, tenant))) return null;
+  await applySettings(context, tenant);
+  if (isResizing)
+    await applyPlacement({ ...context, env: envFor(context.env, tenant) }, tenant.id, tenant.size);
   return settle(context, record, tenant);
 }
 
@@ -70,40 +74,32 @@ async function settle(
   context: ControlContext,
   record: TenantRecord,
   tenant: Tenant,
-): Promise<Tenant | null> {
+): Promise<Tenant> {
   const { growsWithNodes } = record;
   const settled = { tenant, due: null, isResizing: false, growsWithNodes, stateBefore: null };
-  return (await writeRecord(context, record, settled)) && tenant;
+  await writeRecord(context, record, settled);
+  return tenant;
 }
 
-/**
- * Closes the group of a deleted tenant, or begins to wipe it when its time to be undeleted is over.
- * False: not done yet, or another request has changed the record meanwhile.
- */
+/** Closes the group of a deleted tenant, or purges it once it can no longer be undeleted. */
 export async function finishDeletion(
   context: ControlContext,
   record: TenantRecord,
-): Promise<boolean> {
+): Promise<Tenant> {
   const { tenant } = record;
   const purgeAt = Date.parse(tenant.purge_at ?? tenant.created_at);
-  if (dateMs() >= purgeAt) {
-    const purging = await beginPurge(context, record);
-    return purging !== null && finishPurge(context, purging);
-  }
-  if (!(await applySettings(context, tenant))) return false;
-  const closed = { ...record, due: dueKey(purgeAt, tenant.id) };
-  return (await writeRecord(context, record, closed)) !== null;
+  if (dateMs() >= purgeAt) return finishPurge(context, await beginPurge(context, record));
+  await applySettings(context, tenant);
+  await writeRecord(context, record, { ...record, due: dueKey(purgeAt, tenant.id) });
+  return tenant;
 }
 
-/**
- * From now on the tenant cannot be undeleted. `isAsked`: by the operator, and not because its time is
- * over. Null: another request has changed the record.
- */
+/** From now on the tenant cannot be undeleted. Only a purge that the operator requested is audited. */
 export function beginPurge(
   context: ControlContext,
   record: TenantRecord,
-  isAsked = false,
-): Promise<TenantRecord | null> {
+  isRequested = false,
+): Promise<TenantRecord> {
   const updated_at = new Date().toISOString();
   const tenant: Tenant = { ...record.tenant, state: 'purging', updated_at };
   const purging = {
@@ -114,61 +110,59 @@ export function beginPurge(
     stateBefore: null,
   };
   const audit = ['tenant-purge', tenant.name, { id: tenant.id }] as const;
-  return writeRecord(context, record, purging, isAsked ? { audit } : {});
+  return writeRecord(context, record, purging, isRequested ? { audit } : {});
 }
 
-/** False: some place has not been wiped yet, or another request has changed the record meanwhile. */
-export async function finishPurge(
-  context: ControlContext,
-  { tenant, due, modRevision }: TenantRecord,
-): Promise<boolean> {
-  if (!(await wipePlaces(context, tenant.id))) return false;
-  const key = deletedKey(tenant.id);
-  const { unchanged, put } = await endOfUse(context, tenant.id);
-  const drop = due === null ? [key] : [key, due];
-  const change = { unchanged: [[key, modRevision] as const, ...unchanged], put, drop };
-  return (await commit(context, change)) !== null;
+export async function finishPurge(context: ControlContext, record: TenantRecord): Promise<Tenant> {
+  const { tenant } = record;
+  await wipePlaces(context, tenant.id);
+  await dropRecord(context, record, await endOfUse(context, tenant.id));
+  return tenant;
 }
 
 /**
- * The founding places, and those that each place names: the group may have moved since. A place
- * that has been wiped still names them.
+ * Wipes the founding places and those that each place names, because the group may have moved since. A
+ * wiped place still names them.
  */
-export async function wipePlaces(
-  { env, deadline }: ControlContext,
-  id: TenantId,
-): Promise<boolean> {
+export async function wipePlaces(context: ControlContext, id: TenantId): Promise<void> {
   const wipe = async (place: number) => {
-    const reply = await memberStub(env, id, place).fetch(memberPaths.wipe, { method: 'POST' });
-    if (reply.status !== 200) throw new Error(`place ${place} answered with ${reply.status}`);
+    const stub = memberStub(context.env, id, place);
+    const reply = await stub.fetch(memberPaths.wipe, { method: 'POST' });
+    if (reply.status !== 200) throw new Error(`status ${reply.status}`);
     return (await reply.json()) as number[];
   };
-  const asked = new Set<number>();
+  const wiped = new Set<number>();
   for (let next: readonly number[] = foundingPlaces; next.length > 0; ) {
-    for (const place of next) asked.add(place);
-    const wiping = next.map((place) => within(remainingMs(deadline), () => wipe(place)));
-    const answers = await Promise.allSettled(wiping);
-    const named = answers.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
-    if (answers.some(({ status }) => status === 'rejected')) return false;
-    next = [...new Set(named)].filter((place) => !asked.has(place));
+    const named = await atEachPlace(context, id, next, wipe);
+    for (const place of next) wiped.add(place);
+    next = [...new Set(named.flat())].filter((place) => !wiped.has(place));
   }
-  return true;
 }
 
 /**
  * An object stays where its first request created it. The members would create each other where the
- * deployment's variable says, so the router comes first. It asks whether the place was ever born.
- * False: some place did not answer.
+ * deployment's variable says, so a harmless query with the tenant's regions comes first.
  */
-async function placeObjects({ env, deadline }: ControlContext, id: TenantId): Promise<boolean> {
-  const ask = async (place: number) => {
-    const question = create(BirthQuestionSchema, { isLook: true });
-    const body = toBinary(BirthQuestionSchema, question) as Uint8Array<ArrayBuffer>;
+async function placeObjects(context: ControlContext, id: TenantId): Promise<void> {
+  const query = create(BirthQuestionSchema, { isLook: true });
+  await atEachPlace(context, id, foundingPlaces, async (place) => {
+    const body = toBinary(BirthQuestionSchema, query) as Uint8Array<ArrayBuffer>;
     const init = { method: 'POST', body };
-    const reply = await memberStub(env, id, place).fetch(memberPaths.birth, init);
+    const reply = await memberStub(context.env, id, place).fetch(memberPaths.birth, init);
     await reply.arrayBuffer();
-  };
-  const asked = foundingPlaces.map((place) => within(remainingMs(deadline), () => ask(place)));
-  const answers = await Promise.allSettled(asked);
-  return answers.every(({ status }) => status === 'fulfilled');
+  });
+}
+
+/** Waits for all calls, also if one fails. */
+async function atEachPlace<T>(
+  { deadline }: ControlContext,
+  id: TenantId,
+  places: readonly number[],
+  call: (place: number) => Promise<T>,
+): Promise<T[]> {
+  const calls = places.map((place) => within(remainingMs(deadline), () => call(place)));
+  return (await Promise.allSettled(calls)).map((result, at) => {
+    if (result.status === 'fulfilled') return result.value;
+    throw new Unfinished(`member ${places[at]} of ${id} is unavailable: ${result.reason}`);
+  });
 }

@@ -9,13 +9,14 @@ import { dateMs, steadyMs } from '../../api/clock.ts';
 import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
+import { dueKey, jobIds } from '../jobs/job.ts';
 import {
   type Change,
   type ControlContext,
   commit,
-  dueKey,
   type Row,
   readRow,
+  retryOnConflict,
   tenantKey,
 } from '../registry.ts';
 import { deletedKey } from '../tenants/record.ts';
@@ -25,7 +26,6 @@ export const usedKey = (id: string) => `used/${id}`;
 
 export const keptDays = 400;
 const workMs = 10_000;
-const roundsMax = 4;
 /** Each membership draws a life for each day, and few members come and go on one day. */
 const livesMax = 30;
 
@@ -49,21 +49,20 @@ export interface Used {
 export const usedOf = ({ text }: Row) => JSON.parse(text) as Used;
 export const dayOf = (atMs: number) => Math.floor(atMs / dayMs);
 
-/** Called at the member that has counted. False: the report has to come again. */
-export async function reportUse(env: ControlEnv, use: CountedUse): Promise<boolean> {
+/** Called at the member that has counted. If this throws, the member reports again. */
+export function reportUse(env: ControlEnv, use: CountedUse): Promise<void> {
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   const key = usedKey(use.id);
-  for (let round = 0; round < roundsMax; round += 1) {
+  return retryOnConflict(async () => {
     const guard = await recordOf(context, use);
     // The registry does not know the tenant, or has wiped it.
-    if (guard === null) return true;
+    if (guard === null) return;
     const row = await readRow(context, key);
     const text = JSON.stringify(withReport(row && usedOf(row), use, dayOf(dateMs())));
-    if (text === row?.text) return true;
+    if (text === row?.text) return;
     const unchanged = [guard, [key, row?.modRevision ?? 0n]] as const;
-    if ((await commit(context, { unchanged, put: [[key, text]], drop: [] })) !== null) return true;
-  }
-  return false;
+    await commit(context, { unchanged, put: [[key, text]], drop: [] });
+  });
 }
 
 async function recordOf(
@@ -120,15 +119,9 @@ export async function endOfUse(
   if (row === null) return { unchanged: [], put: [] };
   const now = dateMs();
   const ended: Used = { ...usedOf(row), wipedOn: dayOf(now) };
-  const forget = [dueKey(now + keptDays * dayMs, key), ''] as const;
+  const forget = [dueKey(now + keptDays * dayMs, jobIds.expiry(key)), ''] as const;
   return {
     unchanged: [[key, row.modRevision]],
     put: [[key, JSON.stringify(ended)], forget],
   };
-}
-
-/** Null: the step is another one. Otherwise the keys that it deletes. */
-export function forgottenBy({ key }: Row): readonly string[] | null {
-  const used = /^due\/\d+\/(used\/.+)$/.exec(key)?.[1];
-  return used === undefined ? null : [used];
 }

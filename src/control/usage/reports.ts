@@ -19,16 +19,16 @@ const workMs = 10_000;
 export const usageOf = ({ text }: Row) => JSON.parse(text) as TenantUsage;
 
 /**
- * Called at the tenant's leader (src/member-node.ts). A tenant that is not known is not written. False: the
- * record changed meanwhile, and the report has to come again.
+ * Called at the tenant's leader (src/member-node.ts). A tenant that is not known is not written. If this
+ * throws, the leader reports again.
  */
-export async function reportUsage(env: ControlEnv, usage: TenantUsage): Promise<boolean> {
+export async function reportUsage(env: ControlEnv, usage: TenantUsage): Promise<void> {
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   const record = await readRecord(context, tenantKey(usage.name));
-  if (record?.tenant.id !== usage.id) return true;
+  if (record?.tenant.id !== usage.id) return;
   const known = await readRow(context, usageKey(usage.name));
   // An earlier life of the leader may have told the same.
-  if (known !== null && !isNews(usageOf(known), usage)) return true;
+  if (known !== null && !isNews(usageOf(known), usage)) return;
   const { tenant, growsWithNodes, modRevision } = record;
   const size = groupSize(env);
   const hasGrown = growsWithNodes && size > tenant.size && usage.members.length === size;
@@ -40,10 +40,9 @@ export async function reportUsage(env: ControlEnv, usage: TenantUsage): Promise<
     [usageKey(usage.name), JSON.stringify(usage)] as const,
     ...alertsOf(env, record, before, attentionTo(next, usage, nowMs)),
   ];
-  const written = hasGrown
-    ? await writeRecord(context, record, next, { put })
-    : await commit(context, { unchanged: [[tenantKey(usage.name), modRevision]], put, drop: [] });
-  return written !== null;
+  const unchanged = [[tenantKey(usage.name), modRevision]] as const;
+  if (hasGrown) await writeRecord(context, record, next, { put });
+  else await commit(context, { unchanged, put, drop: [] });
 }
 
 /**

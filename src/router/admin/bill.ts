@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
 import { dayMs } from '../../api/usage.ts';
-import { readRow, readRows } from '../../control/registry.ts';
+import { endOf, keyAfter, readRow, readRows } from '../../control/registry.ts';
 import {
   dayOf,
   keptDays,
@@ -80,9 +80,8 @@ export async function readBill(call: Call, query: QueryOf<typeof billQuery>): Pr
   let cursor = query.cursor;
   for (let left = wanted; left > 0; ) {
     const limit = Math.min(left, tenantsPerRead);
-    // No id has a character that stands before a hyphen, so this is the next key.
-    const after = cursor === null ? usedKey('') : `${usedKey(cursor)} `;
-    const rows = await readRows(call, after, usedKey('').replace('/', '0'), limit);
+    const after = cursor === null ? usedKey('') : keyAfter(usedKey(cursor));
+    const rows = await readRows(call, after, endOf(usedKey('')), limit);
     for (const row of rows) {
       cursor = row.key.slice(usedKey('').length);
       items.push(...itemsOf(cursor, usedOf(row), from, last));

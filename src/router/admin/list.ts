@@ -1,6 +1,14 @@
 /** GET /admin/tenants and /admin/tenants/{name}: what the registry says. No tenant is asked. */
 
-import { type ControlContext, readRow, readRows, tenantKey } from '../../control/registry.ts';
+import {
+  type ControlContext,
+  endOf,
+  keyAfter,
+  readRow,
+  scanRows,
+  tenantKey,
+} from '../../control/registry.ts';
+import { noSuchTenant } from '../../control/tenants/errors.ts';
 import {
   deletedKey,
   parseRecord,
@@ -11,8 +19,8 @@ import {
 import { withUsage } from '../../control/usage/reports.ts';
 import { type Call, json } from '../rest/call.ts';
 import { choice, flag, integer, param, type QueryOf, timeout } from '../rest/params.ts';
-import { problem, Refusal } from '../rest/problems.ts';
-import { shown } from './tenant-forms.ts';
+import { Refusal } from '../rest/problems.ts';
+import { tenantResponse } from './tenant-forms.ts';
 
 const pageDefault = 100;
 const pageMax = 1_000;
@@ -43,19 +51,9 @@ export const tenantsQuery = {
 
 export async function readTenant(call: Call, name: string): Promise<Response> {
   const row = await readRow(call, tenantKey(name));
-  if (row === null) return noSuchTenant(call, name);
+  if (row === null) throw noSuchTenant(call.env, name);
   const [tenant] = await withUsage(call, [parseRecord(row)]);
-  return shown(tenant as Tenant);
-}
-
-/** The registry does not know the name. Nobody is asked whether it has data all the same. */
-export function noSuchTenant({ env }: Call, name: string): Response {
-  const adoptFirst = `; if it began with its first request, adopt it first: PUT with "adopt": true`;
-  const isOpen = env.OPEN_TENANTS === 'true';
-  return problem(
-    'tenant-not-found',
-    `there is no tenant ${name} in the registry${isOpen ? adoptFirst : ''}`,
-  );
+  return tenantResponse(tenant as Tenant);
 }
 
 /**
@@ -71,20 +69,18 @@ export async function listTenants(
   const wanted = query.limit ?? pageDefault;
   const items: TenantRecord[] = [];
   const place = placeOf(query);
-  let from = place.after(query.cursor);
-  for (let looked = 0; looked < looksMax; looked += pageMax) {
-    const rows = await readRows(call, from, place.end, pageMax);
-    for (const record of rows.map(parseRecord)) {
-      if (!isWanted(record, query)) continue;
-      // One more than fits is there: the page ends before it.
+  let looked = 0;
+  for await (const rows of scanRows(call, place.after(query.cursor), place.end, pageMax)) {
+    const records = rows.map(parseRecord);
+    for (const record of records.filter((one) => isWanted(one, query))) {
+      // One more than fits is there, so the page ends before it.
       if (items.length === wanted) return page(call, items, place.nameOf(items.at(-1)?.tenant));
       items.push(record);
     }
-    const last = rows.at(-1);
-    if (last === undefined || rows.length < pageMax) return page(call, items, null);
-    from = `${last.key} `;
+    looked += rows.length;
+    if (looked >= looksMax) return page(call, items, place.nameOf(records.at(-1)?.tenant));
   }
-  return page(call, items, from.slice(place.after(null).length, -1));
+  return page(call, items, null);
 }
 
 async function page(
@@ -138,14 +134,12 @@ export async function* lookAt(
   query: Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'>,
 ): AsyncGenerator<{ readonly tenants: readonly Tenant[]; readonly isLast: boolean }> {
   const place = placeOf(query);
-  let from = place.after(null);
-  for (let looked = 0; looked < overviewMax; looked += pageMax) {
-    const rows = await readRows(context, from, place.end, pageMax);
+  let looked = 0;
+  for await (const rows of scanRows(context, place.after(null), place.end, pageMax)) {
     const records = rows.map(parseRecord).filter((record) => isWanted(record, query));
-    const isLast = rows.length < pageMax;
-    yield { tenants: await withUsage(context, records), isLast };
-    if (isLast) return;
-    from = `${rows.at(-1)?.key} `;
+    yield { tenants: await withUsage(context, records), isLast: rows.length < pageMax };
+    looked += rows.length;
+    if (looked >= overviewMax) return;
   }
 }
 
@@ -159,9 +153,8 @@ function placeOf({ state }: Pick<QueryOf<typeof tenantsQuery>, 'state'>) {
   const isGone = state === 'deleted' || state === 'purging';
   const prefix = isGone ? deletedKey('') : tenantKey('');
   return {
-    end: prefix.replace('/', '0'),
-    // No name has a character that stands before a hyphen, so this is the next key.
-    after: (last: string | null) => (last === null ? prefix : `${prefix}${last} `),
+    end: endOf(prefix),
+    after: (last: string | null) => (last === null ? prefix : keyAfter(prefix + last)),
     nameOf: (tenant: Tenant | undefined) => tenant?.[isGone ? 'id' : 'name'] ?? null,
   };
 }

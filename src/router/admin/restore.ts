@@ -13,8 +13,10 @@ import { AuthUserListRequestSchema, AuthUserListResponseSchema } from '../../api
 import { ApiTokensSchema, ListTokensSchema } from '../../api/gen/tenant_pb.js';
 import { defaultTenant, systemTenant } from '../../api/member.ts';
 import { RegistryError, readRow, tenantKey } from '../../control/registry.ts';
+import { checkNewName, newTenant } from '../../control/tenants/create.ts';
 import { newIdIn } from '../../control/tenants/names.ts';
 import { envFor, parseRecord, retiredKey, type Tenant } from '../../control/tenants/record.ts';
+import { RestoredName, revisionsToReplace } from '../../control/tenants/restored-name.ts';
 import { askPlan } from '../../group/ask-plan.ts';
 import { operator } from '../../group/credentials.ts';
 import { startDeadline } from '../../group/deadline.ts';
@@ -31,9 +33,7 @@ import { route } from '../rest/route.ts';
 import { serveTable } from '../rest/routes.ts';
 import { restoreQuery, restoreTenant, type Source, uploadOf } from '../rest/snapshot.ts';
 import { openBackup } from './backup-list.ts';
-import { newTenant, refuseName } from './create.ts';
 import { mayUse, rightsOf } from './operators.ts';
-import { RestoredName, revisionsToReplace } from './restored-name.ts';
 import { tenantNameOf } from './tenant-forms.ts';
 
 /** Some rounds between members, which may be far apart. Shorter than `firstLookMs`. */
@@ -71,7 +71,7 @@ export async function restoreBackup(
   { backup }: v.InferOutput<typeof restoreBody>,
   keepGoing: KeepGoing,
 ): Promise<Response> {
-  if (name === defaultTenant) refuseName(name);
+  if (name === defaultTenant) checkNewName(name);
   const frames = await openBackup(call.env, backup);
   const source = { frames, refuse: (refusal: Response) => refusal };
   return restoreNamed(call, name, source, { bump_revision: null }, keepGoing);
@@ -95,7 +95,10 @@ async function restoreNamed(
   const tenant = await successorOf(call(), name, present);
   const restored = { ...given, env: envFor(given.env, tenant), tenant: tenant.id };
   const naming = new RestoredName(call, tenant, record, (one) => isEmpty(call(), one));
-  return restoreTenant(restored, source, query, keepGoing, naming);
+  return restoreTenant(restored, source, query, keepGoing, {
+    beforeBirth: () => naming.beforeBirth(),
+    afterBirth: () => naming.afterBirth().then(() => null),
+  });
 }
 
 async function successorOf(call: Call, name: string, present: Tenant | null): Promise<Tenant> {

@@ -13,10 +13,7 @@ import { serveTable } from '../rest/routes.ts';
 import { readOperatorAudit } from './audit.ts';
 import { backupsQuery, backupsSchema, listBackups } from './backup-list.ts';
 import { billQuery, billSchema, readBill } from './bill.ts';
-import { changeTenant } from './change.ts';
-import { cloneTenant } from './clone.ts';
-import { createTenant } from './create.ts';
-import { deleteQuery, deleteTenant } from './delete.ts';
+import { jobsQuery, jobsSchema, serveJobs } from './jobs.ts';
 import { addTokenKey, dropTokenKey, listTokenKeys, tokenKeysSchema } from './keys.ts';
 import { listTenants, readTenant, tenantsQuery } from './list.ts';
 import {
@@ -33,7 +30,14 @@ import {
 } from './operators.ts';
 import { restoreBackup, restoreBody } from './restore.ts';
 import { cloneBody, tenantBody, tenantNameOf, tenantPatch, undeleteBody } from './tenant-forms.ts';
-import { undeleteTenant } from './undelete.ts';
+import {
+  deleteQuery,
+  serveChange,
+  serveClone,
+  serveCreate,
+  serveDelete,
+  serveUndelete,
+} from './tenants.ts';
 
 const tenant = { 'application/json': tenantSchema };
 const tenants = {
@@ -68,7 +72,7 @@ export const adminRoutes: readonly Route[] = [
     body: tenantBody,
     answer: { 200: tenant, 201: tenant },
     finishes: true,
-    serve: ({ call, named, body }) => createTenant(call, tenantNameOf(named), body),
+    serve: ({ call, named, body }) => serveCreate(call, tenantNameOf(named), body),
   }),
   route('PATCH', '/admin/tenants/{name}', 'tenants:write', {
     timeoutMs: creationMs,
@@ -76,7 +80,7 @@ export const adminRoutes: readonly Route[] = [
     body: tenantPatch,
     answer: { 200: tenant, 202: tenant },
     finishes: true,
-    serve: ({ call, named, body }) => changeTenant(call, tenantNameOf(named), body),
+    serve: ({ call, named, body }) => serveChange(call, tenantNameOf(named), body),
   }),
   route('DELETE', '/admin/tenants/{name}', 'tenants:write', {
     query: deleteQuery,
@@ -84,21 +88,21 @@ export const adminRoutes: readonly Route[] = [
     headers: ['if-match'],
     answer: { 200: tenant, 202: tenant, 204: {} },
     finishes: true,
-    serve: ({ call, named, query }) => deleteTenant(call, tenantNameOf(named), query),
+    serve: ({ call, named, query }) => serveDelete(call, tenantNameOf(named), query),
   }),
   route('POST', '/admin/tenants/{name}/undelete', 'tenants:write', {
     timeoutMs: creationMs,
     body: undeleteBody,
     answer: { 200: tenant, 202: tenant },
     finishes: true,
-    serve: ({ call, named, body }) => undeleteTenant(call, tenantNameOf(named), body),
+    serve: ({ call, named, body }) => serveUndelete(call, tenantNameOf(named), body.id),
   }),
   route('POST', '/admin/tenants/{name}/clone', 'tenants:write', {
     timeoutMs: creationMs,
     body: cloneBody,
     answer: { 201: tenant, 202: tenant },
     finishes: true,
-    serve: ({ call, named, body }) => cloneTenant(call, tenantNameOf(named), body),
+    serve: ({ call, named, body }) => serveClone(call, tenantNameOf(named), body),
   }),
 
   route('GET', '/admin/usage', 'tenants:read', {
@@ -120,6 +124,12 @@ export const adminRoutes: readonly Route[] = [
     timeoutMs: creationMs,
     answer: { 200: { 'application/json': backupsSchema } },
     serve: ({ call, query }) => listBackups(call, query),
+  }),
+
+  route('GET', '/admin/jobs', 'tenants:read', {
+    query: jobsQuery,
+    answer: { 200: { 'application/json': jobsSchema } },
+    serve: ({ call, query }) => serveJobs(call, query),
   }),
 
   route('GET', '/admin/me', 'tenants:read', {

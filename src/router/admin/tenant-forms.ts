@@ -78,7 +78,6 @@ export const tenantBody = v.optional(
   }),
   {},
 );
-export type TenantBody = v.InferOutput<typeof tenantBody>;
 
 /** What `clone` takes. */
 export const cloneBody = v.strictObject({
@@ -95,10 +94,8 @@ export const tenantPatch = v.strictObject({
   ...limits,
   state: v.optional(v.picklist(['active', 'suspended'], 'must be active or suspended')),
 });
-export type TenantPatch = v.InferOutput<typeof tenantPatch>;
 
-/** The record as an answer. */
-export function shown(tenant: Tenant, status = 200): Response {
+export function tenantResponse(tenant: Tenant, status = 200): Response {
   const warning = warningOf(tenant.regions);
   const told = warning === null ? tenant : { ...tenant, warning };
   return json(told, { 'cache-control': 'no-store', etag: etag(tenant.revision) }, status);
@@ -108,7 +105,6 @@ export function shown(tenant: Tenant, status = 200): Response {
 export const undeleteBody = v.strictObject({
   id: v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the id of a deleted tenant')),
 });
-export type UndeleteBody = v.InferOutput<typeof undeleteBody>;
 
 /** Throws Refusal for what is no name of a tenant. `raw`: as it stands in the path. */
 export function tenantNameOf(raw: string): string {

@@ -10,7 +10,13 @@ import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import type { SealedClaims } from '../../api/gen/tenant_pb.js';
 import type { TenantId } from '../../api/member.ts';
-import { type ControlContext, commit, RegistryError, readRows } from '../../control/registry.ts';
+import {
+  type ControlContext,
+  commit,
+  ignoreConflict,
+  RegistryError,
+  readRows,
+} from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type Sealed, unseal } from './token-text.ts';
 
@@ -90,7 +96,7 @@ async function addKey(context: ControlContext, isAsked = false): Promise<Signing
     put: [[next, secret]],
     drop: [],
     ...(isAsked && { audit: ['token-key-add', id, {}] }),
-  });
+  }).catch(ignoreConflict);
   await readKeys(context);
   return newest() as SigningKey;
 }

@@ -434,6 +434,11 @@ await db.put('session', 'me', { lease });`,
       next_cursor: null,
     },
   },
+  'GET /admin/jobs': {
+    text: 'List background jobs. With `failing`, list only those whose last attempt failed.',
+    path: '/admin/jobs?failing=1',
+    answer: { items: [], next_cursor: null },
+  },
   'GET /admin/me': {
     text: 'See your rights as an operator',
     answer: { scope: 'operator' },

@@ -150,7 +150,6 @@ export const codeOfTenantProblem: Readonly<Record<TenantProblem, ProblemCode>> =
   exists: 'tenant-exists',
   'not-found': 'tenant-not-found',
   'not-ready': 'not-ready',
-  contended: 'overloaded',
 };
 
 export function problemOf(error: EtcdErrorName): ProblemCode {

@@ -84,7 +84,7 @@ export async function serveTable(
 
 function answerTo(error: unknown): Response {
   if (error instanceof Refusal) return error.answer();
-  if (error instanceof SourceError) return storeRefusal(error.error, false, error.message).answer();
+  if (error instanceof SourceError) return storeRefusal(error.error, false, error.detail).answer();
   if (error instanceof TenantError) {
     const { tenant } = error;
     return problem(codeOfTenantProblem[error.problem], error.message, { extras: { tenant } });

@@ -4,22 +4,21 @@
  */
 import { steadyMs } from '../../api/clock.ts';
 import { type TenantId, tenantPattern } from '../../api/member.ts';
-import { type ControlContext, RegistryError, readRow, tenantKey } from '../../control/registry.ts';
-import { TenantError } from '../../control/tenants/errors.ts';
-import { firstIdOf, idAtHand, learnId } from '../../control/tenants/names.ts';
-import { parseRecord, retiredKey } from '../../control/tenants/record.ts';
 import { refused } from '../../group/answer.ts';
 import { operator } from '../../group/credentials.ts';
 import { isOver, startDeadline } from '../../group/deadline.ts';
-import type { RouterEnv } from '../env.ts';
-import { Refusal } from '../rest/problems.ts';
-import { createTenant, votersOf } from './create.ts';
+import type { ControlEnv } from '../env.ts';
+import { type ControlContext, RegistryError, readRow, tenantKey } from '../registry.ts';
+import { countVoters, createTenant } from './create.ts';
+import { TenantError } from './errors.ts';
+import { firstIdOf, idAtHand, learnId } from './names.ts';
+import { parseRecord, retiredKey } from './record.ts';
 
 const creationMs = 30_000;
 const lookAgainMs = 50;
 
 /** Null: the tenant of that name was deleted, or no tenant can have it. Throws RegistryError. */
-export async function ownIdOf(env: RouterEnv, name: string): Promise<TenantId | null> {
+export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
   const known = idAtHand(env, name);
   if (known !== null || !tenantPattern.test(name)) return known;
   const context = { env, deadline: startDeadline(creationMs, steadyMs()), credentials: operator };
@@ -28,21 +27,20 @@ export async function ownIdOf(env: RouterEnv, name: string): Promise<TenantId | 
     if (row !== null && parseRecord(row).tenant.state !== 'creating') return learnId(row);
     if (row === null && (await readRow(context, retiredKey(name))) !== null) return null;
     // Several calls may come first. Each repeats the steps, and one of them ends the creation.
-    if (!(await isCreated(context, name)))
+    if (!(await tryToCreate(context, name)))
       await new Promise((resolve) => setTimeout(resolve, lookAgainMs));
   }
   throw new RegistryError(refused('NoLeader', false, `${name} is being created`));
 }
 
-/** False: not yet, or another request creates it with other settings. */
-async function isCreated(context: ControlContext, name: string): Promise<boolean> {
+/** Returns whether the tenant serves. Another request may be creating it with other settings. */
+async function tryToCreate(context: ControlContext, name: string): Promise<boolean> {
   try {
     // Nobody else may have told the registry of the tenant's data.
-    const adopt = (await votersOf(context.env, firstIdOf(name))) > 0;
-    return (await createTenant(context, name, { labels: {}, adopt })).ok;
+    const adopt = (await countVoters(context.env, firstIdOf(name))) > 0;
+    return (await createTenant(context, name, { labels: {}, adopt })).isFinished;
   } catch (error) {
-    if (error instanceof TenantError) return false;
-    if (error instanceof Refusal && error.code !== 'bad-request') return false;
+    if (error instanceof TenantError && error.problem !== 'invalid') return false;
     throw error;
   }
 }

@@ -3,8 +3,11 @@
  * when its time is over. So nothing is left if the router ends before that.
  */
 import { dateMs } from '../../api/clock.ts';
-import { type ControlContext, dueKey, readRow, tenantKey } from '../../control/registry.ts';
-import { firstIdOf } from '../../control/tenants/names.ts';
+import { groupOf } from '../../group/group.ts';
+import { dueKey } from '../jobs/job.ts';
+import { Conflict, type ControlContext, ignoreConflict, readRow, tenantKey } from '../registry.ts';
+import { TenantError, Unfinished } from './errors.ts';
+import { firstIdOf } from './names.ts';
 import {
   deletedKey,
   retiredKey,
@@ -12,26 +15,17 @@ import {
   type Tenant,
   type TenantRecord,
   usageKey,
-} from '../../control/tenants/record.ts';
-import { firstDue, writeRecord } from '../../control/tenants/records.ts';
-import { applySettings } from '../../control/tenants/settings.ts';
-import {
-  beginPurge,
-  finishChange,
-  finishCreation,
-  finishPurge,
-  unlessCutOff,
-} from '../../control/tenants/steps.ts';
-import { groupOf } from '../../group/group.ts';
-import { problem, Refusal } from '../rest/problems.ts';
-import type { Naming } from '../rest/snapshot.ts';
+} from './record.ts';
+import { firstDue, writeRecord } from './records.ts';
+import { applySettings } from './settings.ts';
+import { beginPurge, finishChange, finishCreation, finishPurge, tryStep } from './steps.ts';
 
 /** Longer than the birth of a group and the steps after it take. */
 const namelessMs = 10 * 60_000;
 /** The empty tenant that had the name is closed, and has to be opened again if nothing comes of it. */
 export const revisionsToReplace = 3;
 
-export class RestoredName implements Naming {
+export class RestoredName {
   /** With a new deadline, which is over before the registry's members look at what this has begun. */
   private readonly context: () => ControlContext;
   private readonly tenant: Tenant;
@@ -76,45 +70,58 @@ export class RestoredName implements Naming {
       ],
       // The next tenant of the name gets another id.
       put: retired === null ? [[retiredKey(name), '']] : [],
+    }).catch((error) => {
+      if (!(error instanceof Conflict)) throw error;
+      throw new TenantError('exists', `${name} was created or changed meanwhile`);
     });
-    if (this.nameless === null)
-      throw new Refusal('tenant-exists', `${name} was created or changed meanwhile`);
   }
 
-  async afterBirth(): Promise<Response | null> {
+  /** Throws TenantError if the group cannot have the name. The group is wiped then. */
+  async afterBirth(): Promise<void> {
     const { present, nameless } = this;
     const { name } = this.tenant;
-    const isNamed = await (present === null ? this.takeName(null) : this.replace(present));
-    if (isNamed) return null;
-    const purging = nameless && (await beginPurge(this.context(), nameless));
-    if (purging) await unlessCutOff(finishPurge(this.context(), purging), false);
-    return present === null
-      ? problem('tenant-exists', `${name} was created meanwhile`)
-      : problem('not-ready', `${name} was written to meanwhile, or does not answer`);
+    try {
+      return await (present === null ? this.takeName(null) : this.replace(present));
+    } catch (error) {
+      if (!(error instanceof Conflict || error instanceof Unfinished)) throw error;
+    }
+    const purging = nameless && (await beginPurge(this.context(), nameless).catch(ignoreConflict));
+    if (purging) await tryStep(this.context(), purging, finishPurge);
+    throw present === null
+      ? new TenantError('exists', `${name} was created meanwhile`)
+      : new TenantError('not-ready', `${name} was written to meanwhile, or is unavailable`);
   }
 
   /** Once the empty tenant is closed, nobody can write to it after it was found empty. */
-  private async replace(present: TenantRecord): Promise<boolean> {
+  private async replace(present: TenantRecord): Promise<void> {
     const context = this.context();
     const { tenant } = present;
-    // If this goes no further, the registry's members apply the record, which opens the tenant again.
+    // If this goes no further, the tenant's job applies the record, which opens the tenant again.
     const open = { ...tenant, revision: tenant.revision + 2 };
     const record = await writeRecord(context, present, {
       ...present,
       tenant: open,
       due: firstDue(open),
     });
-    if (record === null) return false;
-    const closed: Tenant = { ...tenant, revision: tenant.revision + 1, state: 'suspended' };
-    const isFree =
-      (await applySettings(context, closed)) && (await this.isEmpty(tenant).catch(() => false));
-    if (isFree && (await this.takeName(record, context))) return true;
-    await unlessCutOff(finishChange(this.context(), record), null);
-    return false;
+    try {
+      await applySettings(context, {
+        ...tenant,
+        revision: tenant.revision + 1,
+        state: 'suspended',
+      });
+      if (!(await this.isEmpty(tenant).catch(() => false)))
+        throw new Unfinished(`${tenant.name} is not known to be empty`);
+      await this.takeName(record, context);
+    } catch (error) {
+      // After any other error, the name may have been taken all the same.
+      if (error instanceof Conflict || error instanceof Unfinished)
+        await tryStep(this.context(), record, finishChange);
+      throw error;
+    }
   }
 
-  /** `former`: has the name and an unfinished step, and is wiped. False: the name was given away, or the former tenant changed. */
-  private async takeName(former: TenantRecord | null, context = this.context()): Promise<boolean> {
+  /** `former` has the name and a job, and is wiped. Throws Conflict if it changed, or the name was taken. */
+  private async takeName(former: TenantRecord | null, context = this.context()): Promise<void> {
     const { tenant, nameless } = this;
     const { name, id, size } = tenant;
     const growsWithNodes = (former?.growsWithNodes ?? true) && size === 1;
@@ -131,14 +138,11 @@ export class RestoredName implements Naming {
         audit: ['tenant-restore', name, { id }],
       },
     );
-    if (record === null) return false;
     if (purging) {
       groupOf(purging.tenant.id).isDeleted = true;
-      const { modRevision } = record;
-      await unlessCutOff(finishPurge(this.context(), { ...purging, modRevision }), false);
+      await tryStep(this.context(), { ...purging, modRevision: record.modRevision }, finishPurge);
     }
-    await unlessCutOff(finishCreation(this.context(), record), null);
-    return true;
+    await tryStep(this.context(), record, finishCreation);
   }
 }
 

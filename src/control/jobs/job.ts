@@ -1,0 +1,113 @@
+/**
+ * The contract between the job runner (runner.ts) and each kind of background work.
+ *
+ * A job is a registry key, `due/{time}/{id}`, so the first of these keys tells the registry's members
+ * when to wake. A request writes the desired state and its job in one transaction.
+ */
+import type { Change, ControlContext, Row } from '../registry.ts';
+
+export const jobKinds = ['tenant', 'rebalance', 'backups', 'alert', 'expiry', 'unknown'] as const;
+export type JobKind = (typeof jobKinds)[number];
+
+export interface JobName {
+  readonly key: string;
+  readonly dueMs: number;
+  /** The part of the key that stays when the job is rescheduled. */
+  readonly id: string;
+  readonly kind: JobKind;
+  /** The id of a tenant, or the key that expires. Empty for jobs of the whole deployment. */
+  readonly subject: string;
+}
+
+export interface Job extends JobName {
+  /** The job's state: its owner's row if it has an owner, or else the job's own. */
+  readonly state: Row;
+  /** How many steps in a row have failed. */
+  readonly failures: number;
+}
+
+export interface Reconciler {
+  /** The job is claimed before each step, because two steps at once would do harm. */
+  readonly isExclusive?: true;
+  /**
+   * The keys at which the job's owner may be: a JSON object whose field `due` holds the job's key. The
+   * runner keeps that field current, and drops a job that its owner does not name.
+   */
+  ownerKeys?(job: JobName, value: string): readonly string[];
+  /** One bounded step. It may run twice, and may be cut off anywhere. An exception counts as `retry`. */
+  reconcile(context: ControlContext, job: Job): Promise<Outcome>;
+}
+
+/** `state` replaces the text of the job's state. `writes` are committed together with the outcome. */
+export type Outcome = { readonly writes?: Pick<Change, 'put' | 'drop'> } & (
+  | { readonly status: 'done' }
+  | {
+      readonly status: 'continue';
+      readonly atMs: number;
+      readonly state?: string;
+      /** The last error still holds, and the next retry goes on with the backoff. */
+      readonly keepsError?: boolean;
+    }
+  | {
+      readonly status: 'retry';
+      readonly error: string;
+      readonly state?: string;
+      /** Postpones the retry beyond the backoff, as `Retry-After` does. */
+      readonly notBeforeMs?: number;
+    }
+  /** The job is given up. Its error is listed for a week. */
+  | { readonly status: 'failed'; readonly error: string }
+);
+
+/** The last error of a job. */
+export interface Failure {
+  readonly error: string;
+  readonly count: number;
+  readonly sinceMs: number;
+  readonly isFinal?: true;
+}
+
+export const duePrefix = 'due/';
+export const failurePrefix = 'failures/';
+
+/** Times have 13 digits until the year 2286, so the keys are in the order of time. */
+export const dueKey = (atMs: number, id: string) => `${duePrefix}${atMs}/${id}`;
+
+/** The error has a key of its own, because version 0.1.0 reads the value of the job's key. */
+export const failureKey = (due: string) => failurePrefix + due.slice(duePrefix.length);
+
+/** The ids of each kind. A tenant's job has the tenant's id, which contains neither `*` nor `/`. */
+export const jobIds = {
+  rebalance: '*nodes',
+  backups: '*backups',
+  alert: (tenantId: string) => `alert/${tenantId}`,
+  /** Only keys below `used/` and `failures/` expire. */
+  expiry: (key: string) => key,
+} as const;
+
+const idPatterns: readonly (readonly [JobKind, RegExp])[] = [
+  ['tenant', /^([a-z0-9_-]+)$/],
+  ['rebalance', /^\*nodes$/],
+  ['backups', /^\*backups$/],
+  ['alert', /^alert\/(.+)$/],
+  ['expiry', /^((?:used|failures)\/.+)$/],
+];
+
+/** Takes the key of a job or of its failure. */
+export function parseJobKey(key: string): JobName {
+  const [, time = '', ...rest] = key.split('/');
+  const [dueMs, id] = [Number(time), rest.join('/')];
+  for (const [kind, pattern] of idPatterns) {
+    const match = pattern.exec(id);
+    if (match) return { key, dueMs, id, kind, subject: match[1] ?? '' };
+  }
+  return { key, dueMs, id, kind: 'unknown', subject: id };
+}
+
+const backoffMinMs = 60_000;
+const backoffMaxMs = 3_600_000;
+
+/** The pause after so many failures in a row: a minute, doubling up to an hour. */
+export function backoffMs(failures: number): number {
+  return Math.min(backoffMaxMs, backoffMinMs * 2 ** (failures - 1));
+}

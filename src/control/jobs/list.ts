@@ -1,0 +1,37 @@
+/** The pending and failed jobs, for operators. */
+import { type ControlContext, endOf, keyAfter, readRows, scanRows } from '../registry.ts';
+import { duePrefix, type Failure, failurePrefix, type JobName, parseJobKey } from './job.ts';
+
+export interface ListedJob extends JobName {
+  /** Where the next page continues: the job's key without its prefix. */
+  readonly position: string;
+  readonly failure?: Failure | undefined;
+}
+
+const positionOf = (key: string) => key.slice(key.indexOf('/') + 1);
+
+/** Up to `limit` jobs after a position, in the order of their times. Throws RegistryError. */
+export async function listJobs(
+  context: ControlContext,
+  { after, limit, onlyFailing }: { after: string; limit: number; onlyFailing: boolean },
+): Promise<ListedJob[]> {
+  const from = (prefix: string) => keyAfter(prefix + after);
+  const listed = (key: string) => ({ ...parseJobKey(key), position: positionOf(key) });
+  const jobs = new Map<string, ListedJob>();
+  if (!onlyFailing)
+    for (const { key } of await readRows(context, from(duePrefix), endOf(duePrefix), limit))
+      jobs.set(positionOf(key), listed(key));
+  let failing = 0;
+  for await (const rows of scanRows(context, from(failurePrefix), endOf(failurePrefix), limit)) {
+    for (const { key, text } of rows) {
+      const failure = JSON.parse(text) as Failure;
+      // Version 0.1.0 finishes a job without removing its error.
+      const due = duePrefix + positionOf(key);
+      if (!failure.isFinal && (await readRows(context, due, '', 1)).length === 0) continue;
+      jobs.set(positionOf(key), { ...listed(key), failure });
+      failing += 1;
+    }
+    if (failing >= limit) break;
+  }
+  return [...jobs.values()].sort((a, b) => (a.position < b.position ? -1 : 1)).slice(0, limit);
+}

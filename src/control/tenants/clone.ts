@@ -1,0 +1,53 @@
+/**
+ * Creates a tenant with the keys that another one has, or had. Writes the record of the new tenant first,
+ * and then copies (copy.ts).
+ */
+import type { TenantId } from '../../api/member.ts';
+import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
+import { checkNewName, insertRecord, newTenant } from './create.ts';
+import { noSuchTenant, TenantError } from './errors.ts';
+import { retiredKey, type Tenant } from './record.ts';
+import { readRecord } from './records.ts';
+import { finishCreation, type Progress, tryStep } from './steps.ts';
+
+export interface CloneSpec {
+  /** The name of the new tenant. */
+  readonly as: string;
+  readonly labels: Tenant['labels'];
+  /** Finds the source's revision to copy. 0 is the newest. */
+  revisionOf(source: TenantId): Promise<number>;
+}
+
+/** Throws TenantError. */
+export async function cloneTenant(
+  context: ControlContext,
+  name: string,
+  { as, labels, revisionOf }: CloneSpec,
+): Promise<Progress> {
+  checkNewName(as);
+  const original = await readRecord(context, tenantKey(name));
+  if (original === null) throw noSuchTenant(context.env, name);
+  const { tenant: source, growsWithNodes } = original;
+  if (source.state === 'creating') throw new TenantError('not-ready', `${name} is being created`);
+  const revision = await revisionOf(source.id);
+  const record = await retryOnConflict(async () => {
+    const known = await readRecord(context, tenantKey(as));
+    // An earlier attempt of this request has started the copy.
+    if (known?.copy?.from === source.id && known.copy.revision === revision) return known;
+    if (known !== null)
+      throw new TenantError('exists', `${as} exists; clone under another name`, known.tenant);
+    const retired = await readRow(context, retiredKey(as));
+    const spec = {
+      ...source,
+      regions: source.regions.length > 0 ? source.regions : undefined,
+      jurisdiction: source.jurisdiction ?? undefined,
+      labels,
+      adopt: false,
+    };
+    const tenant = await newTenant(context, as, spec, retired !== null);
+    const audit = ['tenant-clone', as, { id: tenant.id, from: name, revision }] as const;
+    const copy = { from: source.id, revision, stream: null };
+    return insertRecord(context, tenant, retired?.modRevision ?? 0n, audit, growsWithNodes, copy);
+  });
+  return tryStep(context, record, finishCreation);
+}

@@ -1,0 +1,179 @@
+/** Creates a tenant: writes its record first, and then founds its group. */
+import { type Jurisdiction, jurisdictions, objectsOf } from '../../api/jurisdiction.ts';
+import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { groupSize } from '../../group/env.ts';
+import { groupStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+import {
+  type AuditEvent,
+  type ControlContext,
+  readRow,
+  retryOnConflict,
+  tenantKey,
+} from '../registry.ts';
+import { TenantError } from './errors.ts';
+import { firstIdOf, newIdIn } from './names.ts';
+import { type Copy, envFor, retiredKey, type Tenant, type TenantRecord } from './record.ts';
+import { firstDue, readRecord, writeRecord } from './records.ts';
+import { finishCreation, type Progress, tryStep } from './steps.ts';
+
+/** The settings of a new tenant. Those left out are the deployment's. */
+export interface TenantSpec {
+  readonly size?: number | undefined;
+  readonly regions?: readonly string[] | undefined;
+  readonly jurisdiction?: Jurisdiction | undefined;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly quota_bytes?: number | null | undefined;
+  readonly requests_per_second?: number | null | undefined;
+  /** The name already has data that the registry does not know of, and keeps it. */
+  readonly adopt: boolean;
+}
+
+/** Repeating the call finishes a creation that was interrupted. Throws TenantError. */
+export async function createTenant(
+  context: ControlContext,
+  name: string,
+  spec: TenantSpec,
+): Promise<Progress & { readonly isNew: boolean }> {
+  if (name === defaultTenant) checkNewName(name);
+  const record = await retryOnConflict(async () => {
+    const known = await readRecord(context, tenantKey(name));
+    if (known !== null) return checkSameSettings(known, spec);
+    // A tenant that has data can still be adopted.
+    if (!spec.adopt) checkNewName(name);
+    const retired = await readRow(context, retiredKey(name));
+    const tenant = await newTenant(context, name, spec, retired !== null);
+    const audit = ['tenant-create', name, { id: tenant.id, ...spec }] as const;
+    return insertRecord(
+      context,
+      tenant,
+      retired?.modRevision ?? 0n,
+      audit,
+      spec.size === undefined,
+    );
+  });
+  const { tenant } = record;
+  if (tenant.state !== 'creating') return { tenant, isFinished: true, isNew: false };
+  return { ...(await tryStep(context, record, finishCreation)), isNew: true };
+}
+
+/** Throws TenantError for a name that no new tenant can have. */
+export function checkNewName(name: string): void {
+  if (name === defaultTenant)
+    throw new TenantError('invalid', `${name} exists in every deployment and cannot be created`);
+  // It would not be a valid host name below TENANT_HOST (RFC 1123).
+  if (/^-|-$/.test(name))
+    throw new TenantError('invalid', `${name}: a tenant name cannot start or end with a hyphen`);
+}
+
+/** Writes the record of a new tenant. Throws Conflict if the name was taken or retired meanwhile. */
+export function insertRecord(
+  context: ControlContext,
+  tenant: Tenant,
+  retiredRevision: bigint,
+  audit: AuditEvent,
+  hasDefaultSize: boolean,
+  copy?: Copy,
+): Promise<TenantRecord> {
+  const none = { tenant, due: null, modRevision: 0n };
+  const growsWithNodes = hasDefaultSize && tenant.size === 1;
+  const due = firstDue(tenant);
+  const record = { tenant, due, isResizing: false, growsWithNodes, stateBefore: null, copy };
+  return writeRecord(context, none, record, {
+    unchanged: [[retiredKey(tenant.name), retiredRevision]],
+    audit,
+  });
+}
+
+function checkSameSettings(record: TenantRecord, spec: TenantSpec): TenantRecord {
+  const { tenant } = record;
+  const other = differences(tenant, spec);
+  if (other.length === 0) return record;
+  const message = `${tenant.name} exists with other settings: ${other.join(' and ')}`;
+  throw new TenantError('exists', message, tenant);
+}
+
+/** A setting that is left out matches any value. */
+function differences(tenant: Tenant, spec: TenantSpec): string[] {
+  const { size, regions, jurisdiction, labels, ...limits } = spec;
+  const isOtherLimit = (name: 'quota_bytes' | 'requests_per_second') =>
+    limits[name] !== undefined && limits[name] !== tenant[name];
+  const isOther = {
+    size: size !== undefined && size !== tenant.size,
+    regions: regions !== undefined && regions.join() !== tenant.regions.join(),
+    jurisdiction: jurisdiction !== undefined && jurisdiction !== tenant.jurisdiction,
+    labels: sorted(labels) !== sorted(tenant.labels),
+    quota_bytes: isOtherLimit('quota_bytes'),
+    requests_per_second: isOtherLimit('requests_per_second'),
+  };
+  return Object.entries(isOther).flatMap(([name, is]) => (is ? [name] : []));
+}
+
+function sorted(labels: Readonly<Record<string, string>>): string {
+  return JSON.stringify(Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+export async function newTenant(
+  { env }: ControlContext,
+  name: string,
+  spec: TenantSpec,
+  isRetired: boolean,
+): Promise<Tenant> {
+  const { size = groupSize(env), jurisdiction = null, labels, adopt } = spec;
+  const inside: readonly string[] = jurisdiction === null ? [] : jurisdictions[jurisdiction];
+  const { regions = inside.slice(0, size) } = spec;
+  if (regions.length > size)
+    throw new TenantError('invalid', `regions: ${regions.length} for ${size} places`);
+  if (adopt && (spec.size !== undefined || regions.length > 0))
+    throw new TenantError('invalid', 'adopt: an adopted tenant keeps its size and regions');
+  const outside = jurisdiction && regions.find((region) => !inside.includes(region));
+  if (outside) throw new TenantError('invalid', `regions: ${outside} is not in ${jurisdiction}`);
+  const isFirst = !isRetired && jurisdiction === null;
+  const tenant: Tenant = {
+    name,
+    // No id is used twice, so late requests for a deleted tenant never reach its successor. The
+    // first tenant of a name is found without the registry.
+    id: isFirst ? firstIdOf(name) : newIdIn(jurisdiction),
+    revision: 1,
+    state: 'creating',
+    size,
+    regions: [...regions],
+    jurisdiction,
+    labels,
+    quota_bytes: spec.quota_bytes ?? null,
+    requests_per_second: spec.requests_per_second ?? null,
+    created_at: new Date().toISOString(),
+  };
+  if (jurisdiction !== null) checkJurisdiction(env, tenant.id);
+  const voters = await countVoters(envFor(env, tenant), tenant.id);
+  if (adopt && voters === 0)
+    throw new TenantError('not-found', `adopt: there is no tenant ${name} with data`);
+  if (!adopt && voters > 0)
+    throw new TenantError('exists', `${name} has data already; to keep them, send "adopt": true`);
+  return adopt ? { ...tenant, size: voters } : tenant;
+}
+
+function checkJurisdiction(env: ControlEnv, id: TenantId): void {
+  // Then a name is taken for an id without asking the registry, and that id names no jurisdiction.
+  if (env.OPEN_TENANTS === 'true')
+    throw new TenantError('invalid', 'jurisdiction: not while OPEN_TENANTS is "true"');
+  try {
+    objectsOf(env.RAFT_NODE, id);
+  } catch {
+    throw new TenantError('invalid', 'jurisdiction: this platform has none; Cloudflare has');
+  }
+}
+
+/** How many voters the group of that name has, which the registry does not know. 0: there is none. */
+export async function countVoters(env: ControlEnv, id: TenantId): Promise<number> {
+  const { leader, members } = await groupStatus(env, id);
+  const born = members.flatMap((member) => ('born' in member && member.born ? [member] : []));
+  const said = born.find(({ place }) => place === leader) ?? born[0];
+  if (said !== undefined) return said.voters.length;
+  const silent = members.filter((member) => 'error' in member).map(({ place }) => place);
+  if (silent.length > 0) {
+    const who = `place ${silent.join(' and ')}`;
+    throw new TenantError('not-ready', `${who} does not say whether ${id} has data already`);
+  }
+  return 0;
+}

@@ -1,0 +1,33 @@
+/** A tenant's job: finishes the creation, change or deletion that a request has left unfinished. */
+import type { Reconciler } from '../jobs/job.ts';
+import { type ControlContext, tenantKey } from '../registry.ts';
+import { TenantError } from './errors.ts';
+import { deletedKey, parseRecord, type TenantRecord } from './record.ts';
+import { finishChange, finishCreation, finishDeletion, finishPurge } from './steps.ts';
+
+export const tenantReconciler: Reconciler = {
+  ownerKeys: ({ subject: id }, name) => [tenantKey(name), deletedKey(id)],
+  // Requests run the same steps, so a step removes or reschedules the job when it writes the record.
+  async reconcile(context, { state }) {
+    try {
+      await runStep(context, parseRecord(state));
+      return { status: 'done' };
+    } catch (error) {
+      if (error instanceof TenantError) return { status: 'failed', error: error.message };
+      throw error;
+    }
+  },
+};
+
+function runStep(context: ControlContext, record: TenantRecord): Promise<unknown> {
+  switch (record.tenant.state) {
+    case 'purging':
+      return finishPurge(context, record);
+    case 'deleted':
+      return finishDeletion(context, record);
+    case 'creating':
+      return finishCreation(context, record);
+    default:
+      return finishChange(context, record);
+  }
+}

@@ -1,0 +1,46 @@
+/** Gives a deleted tenant its name back, if the name is free. */
+import { type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
+import { TenantError } from './errors.ts';
+import { deletedKey, type Tenant, type TenantRecord, usageKey } from './record.ts';
+import { firstDue, readRecord, writeRecord } from './records.ts';
+import { finishChange, finishCreation, type Progress, tryStep } from './steps.ts';
+
+/** Throws TenantError. */
+export async function undeleteTenant(
+  context: ControlContext,
+  name: string,
+  id: string,
+): Promise<Progress> {
+  const record = await retryOnConflict(async () => {
+    const present = await readRecord(context, tenantKey(name));
+    // An earlier attempt of this request got that far.
+    if (present?.tenant.id === id) return present;
+    if (present !== null)
+      throw new TenantError('exists', `another tenant is now named ${name}`, present.tenant);
+    const deleted = await readRecord(context, deletedKey(id));
+    if (deleted?.tenant.name !== name || deleted.tenant.state !== 'deleted')
+      throw new TenantError('not-found', `there is no deleted tenant ${name} with the id ${id}`);
+    return reclaimName(context, deleted);
+  });
+  const { tenant, due } = record;
+  if (due === null) return { tenant, isFinished: true };
+  return tryStep(context, record, tenant.state === 'creating' ? finishCreation : finishChange);
+}
+
+function reclaimName(context: ControlContext, deleted: TenantRecord): Promise<TenantRecord> {
+  const { tenant, isResizing, growsWithNodes, stateBefore, usage } = deleted;
+  const { deleted_at: _, purge_at: __, ...rest } = tenant;
+  const back: Tenant = {
+    ...rest,
+    state: stateBefore ?? 'active',
+    revision: tenant.revision + 1,
+    updated_at: new Date().toISOString(),
+  };
+  const due = firstDue(back);
+  const record = { tenant: back, due, isResizing, growsWithNodes, stateBefore: null };
+  return writeRecord(context, deleted, record, {
+    unchanged: [[tenantKey(tenant.name), 0n]],
+    put: usage === undefined ? [] : [[usageKey(tenant.name), JSON.stringify(usage)]],
+    audit: ['tenant-undelete', tenant.name, { id: tenant.id }],
+  });
+}

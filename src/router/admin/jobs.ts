@@ -1,0 +1,61 @@
+/** GET /admin/jobs: the control plane's background work that is pending or has failed. */
+import * as v from 'valibot';
+import { jobKinds } from '../../control/jobs/job.ts';
+import { type ListedJob, listJobs } from '../../control/jobs/list.ts';
+import { type Call, json } from '../rest/call.ts';
+import { flag, integer, param, type QueryOf, timeout } from '../rest/params.ts';
+
+const pageDefault = 100;
+/** Each failing job takes a call to the registry, and the free plan allows 1,000 for a request. */
+const pageMax = 250;
+
+export const jobsQuery = {
+  failing: flag,
+  limit: integer(1, pageMax),
+  cursor: param(
+    { type: 'string' },
+    (given) => (/^\d{13}\/[!-~]{1,300}$/.test(given) ? given : null),
+    'the next_cursor of the previous page',
+  ),
+  timeout,
+};
+
+const job = v.strictObject({
+  kind: v.picklist(jobKinds),
+  /** The id of a tenant, or the record that expires. Absent for jobs of the whole deployment. */
+  subject: v.optional(v.string()),
+  /** A `failing` job is retried, and a `failed` one was given up. */
+  state: v.picklist(['pending', 'failing', 'failed']),
+  next_run_at: v.optional(v.string()),
+  failures: v.optional(v.number()),
+  failing_since: v.optional(v.string()),
+  error: v.optional(v.string()),
+});
+export const jobsSchema = v.strictObject({
+  items: v.array(job),
+  next_cursor: v.nullable(v.string()),
+});
+
+export async function serveJobs(call: Call, query: QueryOf<typeof jobsQuery>): Promise<Response> {
+  const limit = query.limit ?? pageDefault;
+  const after = query.cursor ?? '';
+  const jobs = await listJobs(call, { after, limit: limit + 1, onlyFailing: query.failing });
+  const next_cursor = jobs.length > limit ? (jobs[limit - 1]?.position ?? null) : null;
+  const items = jobs.slice(0, limit).map(itemOf);
+  return json({ items, next_cursor }, { 'cache-control': 'no-store' });
+}
+
+function itemOf({ kind, subject, dueMs, failure }: ListedJob): v.InferOutput<typeof job> {
+  const timestamp = (ms: number) => new Date(ms).toISOString();
+  return {
+    kind,
+    ...(subject !== '' && { subject }),
+    state: failure === undefined ? 'pending' : failure.isFinal ? 'failed' : 'failing',
+    ...(!failure?.isFinal && { next_run_at: timestamp(dueMs) }),
+    ...(failure && {
+      failures: failure.count,
+      failing_since: timestamp(failure.sinceMs),
+      error: failure.error,
+    }),
+  };
+}

@@ -1,0 +1,67 @@
+/** The handlers that create, change, clone, delete and undelete tenants. 202 means that a job finishes the work. */
+import type { TenantId } from '../../api/member.ts';
+import { changeTenant, type Precondition, type TenantPatch } from '../../control/tenants/change.ts';
+import { cloneTenant } from '../../control/tenants/clone.ts';
+import { createTenant, type TenantSpec } from '../../control/tenants/create.ts';
+import { deleteTenant } from '../../control/tenants/delete.ts';
+import type { Progress } from '../../control/tenants/steps.ts';
+import { undeleteTenant } from '../../control/tenants/undelete.ts';
+import { operator } from '../../group/credentials.ts';
+import { revisionToTake } from '../rest/at.ts';
+import type { Call } from '../rest/call.ts';
+import { momentIn } from '../rest/moment.ts';
+import { flag, type QueryOf, text, timeout } from '../rest/params.ts';
+import { matches, readCondition } from '../rest/preconditions.ts';
+import { problem, Refusal } from '../rest/problems.ts';
+import { type CloneBody, tenantNameOf, tenantResponse } from './tenant-forms.ts';
+
+export const deleteQuery = { purge: flag, id: text, timeout };
+
+export async function serveCreate(call: Call, name: string, spec: TenantSpec): Promise<Response> {
+  const { tenant, isFinished, isNew } = await createTenant(call, name, spec);
+  if (isFinished) return tenantResponse(tenant, isNew ? 201 : 200);
+  const detail = `${name} is being created and does not serve requests yet; repeat this request`;
+  return problem('not-ready', detail, { outcome: 'unknown' });
+}
+
+export async function serveChange(call: Call, name: string, patch: TenantPatch): Promise<Response> {
+  return progressResponse(await changeTenant(call, name, patch, ifMatch(call)));
+}
+
+export async function serveClone(call: Call, name: string, body: CloneBody): Promise<Response> {
+  const revisionOf = async (tenant: TenantId) => {
+    const at = body.at === undefined ? null : momentIn(body.at);
+    return (await revisionToTake({ ...call, tenant, credentials: operator }, at)) ?? 0;
+  };
+  const spec = { as: tenantNameOf(body.as), labels: body.labels, revisionOf };
+  return progressResponse(await cloneTenant(call, name, spec), 201);
+}
+
+export async function serveDelete(
+  call: Call,
+  name: string,
+  query: QueryOf<typeof deleteQuery>,
+): Promise<Response> {
+  const progress = await deleteTenant(call, name, query, ifMatch(call));
+  const isWiped = progress.isFinished && progress.tenant.state === 'purging';
+  return isWiped ? new Response(null, { status: 204 }) : progressResponse(progress);
+}
+
+export async function serveUndelete(call: Call, name: string, id: string): Promise<Response> {
+  return progressResponse(await undeleteTenant(call, name, id));
+}
+
+function progressResponse({ tenant, isFinished }: Progress, finishedStatus = 200): Response {
+  return tenantResponse(tenant, isFinished ? finishedStatus : 202);
+}
+
+/** If-Match holds the revision of the record. */
+function ifMatch({ request }: Call): Precondition {
+  return ({ name, revision }) => {
+    const condition = readCondition(request, 'if-match');
+    if (condition === null || matches(condition, BigInt(revision))) return;
+    throw new Refusal('precondition-failed', `${name} is at revision ${revision}`, {
+      extras: { revision },
+    });
+  };
+}

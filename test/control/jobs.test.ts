@@ -1,0 +1,141 @@
+/** The job runner, and the list of jobs. */
+import { beforeEach, expect, test, vi } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
+import { dueKey, failureKey, parseJobKey } from '../../src/control/jobs/job.ts';
+import { runDueJobs } from '../../src/control/jobs/runner.ts';
+import { commit, readRow, readRows } from '../../src/control/registry.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { beginIsolate } from '../support/isolate.ts';
+import { asker, type Deployment, deployment } from './support.ts';
+
+const minute = 60_000;
+let here: Deployment;
+const ask = asker(() => here.fake.env);
+const context = () => ({ env: here.fake.env, deadline: startDeadline(null, steadyMs()) });
+const put = (...rows: [string, string][]) =>
+  commit(context(), { unchanged: [], put: rows, drop: [] });
+const jobs = async (query = '') => (await ask('GET', `/admin/jobs${query}`)).json.items;
+const runAfter = (ms: number) => {
+  vi.setSystemTime(Date.now() + ms);
+  return runDueJobs(here.fake.env);
+};
+
+beforeEach(() => {
+  beginIsolate();
+  here = deployment();
+  vi.useFakeTimers({ toFake: ['Date'] });
+  const log = vi.spyOn(console, 'error').mockImplementation(() => {});
+  return () => {
+    log.mockRestore();
+    vi.useRealTimers();
+  };
+});
+
+/** Starts a purge that fails until the returned function is called. */
+async function startFailingPurge(name: string): Promise<() => void> {
+  await ask('PUT', `/admin/tenants/${name}`);
+  const { other } = here.fake;
+  here.fake.other = (member, ...rest) =>
+    member === `${name}/2` ? new Response(null, { status: 500 }) : other(member, ...rest);
+  expect((await ask('DELETE', `/admin/tenants/${name}?purge=1`)).status).toBe(202);
+  return () => {
+    here.fake.other = other;
+  };
+}
+
+test.each([
+  ['acme', 'tenant', 'acme'],
+  ['_eu_0a1b', 'tenant', '_eu_0a1b'],
+  ['*nodes', 'rebalance', ''],
+  ['*backups', 'backups', ''],
+  ['alert/acme', 'alert', 'acme'],
+  ['used/acme', 'expiry', 'used/acme'],
+  ['move/acme', 'unknown', 'move/acme'],
+])('the stored id %s is a job of the kind %s', (id, kind, subject) => {
+  expect(parseJobKey(`due/1800000000000/${id}`)).toMatchObject({ id, kind, subject });
+});
+
+test('a failing job is listed with its error, backs off to an hour, and leaves nothing behind', async () => {
+  const repair = await startFailingPurge('acme');
+  expect(await jobs()).toMatchObject([{ kind: 'tenant', subject: 'acme', state: 'pending' }]);
+  expect(await jobs('?failing=1')).toEqual([]);
+  const pauses: number[] = [];
+  for (let pause = minute; pauses.length < 8; pauses.push(pause / minute)) {
+    await runAfter(pause);
+    const [job] = await jobs('?failing=1');
+    expect(job).toMatchObject({ state: 'failing', failures: pauses.length + 1 });
+    expect(job.error).toContain('member 2 of acme');
+    pause = Date.parse(job.next_run_at) - Date.now();
+  }
+  expect(pauses).toEqual([1, 2, 4, 8, 16, 32, 60, 60]);
+  repair();
+  await runAfter(60 * minute);
+  expect(await jobs()).toEqual([]);
+  expect(await readRows(context(), 'failures/', 'failures0', 1)).toEqual([]);
+});
+
+test('the record names its rescheduled job, which version 0.1.0 would delete otherwise', async () => {
+  await startFailingPurge('acme');
+  await runAfter(minute);
+  const record = JSON.parse((await readRow(context(), 'deleted/acme'))?.text ?? '');
+  expect(await readRow(context(), record.due)).toMatchObject({ text: 'acme' });
+});
+
+test('a request that finishes the work removes the error', async () => {
+  const repair = await startFailingPurge('acme');
+  await runAfter(minute);
+  repair();
+  expect((await ask('DELETE', '/admin/tenants/acme?purge=1&id=acme')).status).toBe(204);
+  expect(await readRows(context(), 'failures/', 'failures0', 1)).toEqual([]);
+});
+
+test('jobs of a newer version are postponed with their state, and none overwrites another', async () => {
+  await put([dueKey(Date.now() - 2, 'move/acme'), 'a'], [dueKey(Date.now() - 1, 'move/acme'), 'b']);
+  await runAfter(0);
+  const rows = await readRows(context(), 'due/', 'due0', 9);
+  expect(rows.map(({ text }) => text).sort()).toEqual(['a', 'b']);
+  expect(await jobs()).toMatchObject(Array(2).fill({ kind: 'unknown', state: 'failing' }));
+});
+
+test('a job that throws does not hold up the others', async () => {
+  const now = Date.now();
+  await put([dueKey(now - 2, 'alert/x'), 'not JSON'], ['used/y', ''], [dueKey(now, 'used/y'), '']);
+  await runAfter(0);
+  expect(await jobs()).toMatchObject([{ kind: 'alert', state: 'failing' }]);
+  expect(await readRow(context(), 'used/y')).toBeNull();
+});
+
+test('a job that no record names is dropped', async () => {
+  await ask('PUT', '/admin/tenants/acme');
+  await put([dueKey(Date.now(), 'acme'), 'acme']);
+  await runAfter(0);
+  expect(await jobs()).toEqual([]);
+});
+
+test('a job that is given up stays listed for a week', async () => {
+  await ask('PUT', '/admin/tenants/acme');
+  const record = JSON.parse((await readRow(context(), 'tenants/acme'))?.text ?? '');
+  const due = dueKey(Date.now(), 'copy');
+  const copy = { from: 'acme', revision: 999, stream: null };
+  const clone = { ...record, name: 'copy', id: 'copy', state: 'creating', due, copy };
+  await put(['tenants/copy', JSON.stringify(clone)], [due, 'copy']);
+  for (let place = 1; place <= 5; place += 1) here.wiped.add(`acme/${place}`);
+  await runAfter(0);
+  expect(await jobs('?failing=1')).toMatchObject([{ subject: 'copy', state: 'failed' }]);
+  await runAfter(7 * 24 * 60 * minute);
+  expect(await jobs()).toEqual([]);
+});
+
+test('the list has pages, and omits errors whose job an older version has finished', async () => {
+  const failure = JSON.stringify({ error: 'x', count: 1, sinceMs: 0 });
+  const keys = ['a', 'b', 'c'].map((id, at) => dueKey(Date.now() + minute + at, id));
+  await put(
+    ...keys.map((key): [string, string] => [key, '']),
+    [failureKey(keys[2] as string), failure],
+    [failureKey(dueKey(Date.now(), 'gone')), failure],
+  );
+  const first = (await ask('GET', '/admin/jobs?limit=2')).json;
+  expect(first.items).toMatchObject([{ subject: 'a' }, { subject: 'b' }]);
+  const second = (await ask('GET', `/admin/jobs?limit=2&cursor=${first.next_cursor}`)).json;
+  expect(second).toMatchObject({ items: [{ subject: 'c', state: 'failing' }], next_cursor: null });
+});
