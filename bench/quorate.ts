@@ -27,7 +27,9 @@ export async function startQuorate(
   const dataDirectory = join(directory, 'data');
   mkdirSync(dataDirectory, { recursive: true });
   const port = await freePort();
-  const child = new Child('quorate', process.execPath, [script], {
+  // HTTP only, so that no request passes through the gRPC bridge. Older checkouts read PORT.
+  const args = [script, '--listen-client-http-urls', `http://127.0.0.1:${port}`];
+  const child = new Child('quorate', process.execPath, args, {
     PORT: String(port),
     HOST: '127.0.0.1',
     DATA_DIR: dataDirectory,

@@ -14,6 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
 import { sayInOneLine } from '../src/cli/serve.ts';
 import { lockData } from '../src/serving/data-lock.ts';
+import { trimEnvironment } from '../src/serving/environment.ts';
 import { refuseUsedPorts } from '../src/serving/free-port.ts';
 import { spawnGuard } from '../src/serving/guard.ts';
 import { stopRequest } from '../src/serving/stop-request.ts';
@@ -29,6 +30,7 @@ Variables:
   QUOTA_BYTES, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, PACKED_ROWS: as npm run serve has them
 `;
 
+trimEnvironment();
 const projectRoot = join(import.meta.dirname, '..');
 const port = process.env.PORT || '8787';
 const dataDirectory = process.env.DATA_DIR || '.wrangler/state';

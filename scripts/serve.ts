@@ -1,8 +1,9 @@
 /**
- * `npm run serve`: the Worker as its sources are, on plain workerd. `npm run serve -- --help` lists flags and variables.
+ * `npm run serve`: `quorate serve`, with the Worker built from the current sources.
+ * `npm run serve -- --help` lists the flags and variables.
  *
- * Prints one line with the URL once it answers. Ends on SIGTERM and SIGINT with status 0, after
- * workerd has ended; with another status when it cannot start or workerd ends by itself.
+ * Prints its URLs when it is ready. Exits with status 0 on SIGTERM and SIGINT, after workerd has
+ * stopped, and with status 1 if it cannot start or workerd exits by itself.
  */
 import { Command } from 'commander';
 import { defineServe } from '../src/cli/serve.ts';
@@ -14,5 +15,5 @@ const worker = async () => {
   return built;
 };
 const command = new Command('npm run serve --');
-defineServe(command, { worker, speaksGrpc: false });
+defineServe(command, { worker, keepsHttpOnlyUrl: true });
 await command.parseAsync();

@@ -6,6 +6,7 @@
  */
 import * as runtime from 'cloudflare:workers';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
+import { trimmedEnv } from './api/trim-settings.ts';
 import { ownIdOf } from './control/tenants/own.ts';
 import { rawPath, rawQuery } from './router/http/path.ts';
 import { serveRest } from './router/rest/routes.ts';
@@ -237,7 +238,7 @@ const ownSecret = 'store.ts';
 export function openStore(env: QuorateEnv, tenant: string = defaultTenant): OwnStore {
   if (tenant !== defaultTenant && !tenantPattern.test(tenant))
     throw new TypeError(`${JSON.stringify(tenant)} is no name of a tenant`);
-  const ownEnv = { ...env, API_TOKEN: ownSecret };
+  const ownEnv = { ...trimmedEnv(env), API_TOKEN: ownSecret };
 
   async function serveOwn(url: string, init: RequestInit = {}): Promise<Response> {
     const request = new Request(url, init);

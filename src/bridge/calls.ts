@@ -1,8 +1,9 @@
 /** Calls with one request and a stream of answers, and how calls of grpc-js end. */
 import type { handleServerStreamingCall } from '@grpc/grpc-js';
-import { GrpcCode } from '../api/errors.ts';
+import type { GrpcCode } from '../api/errors.ts';
 import { begin } from './asking.ts';
-import { CallFailed } from './status.ts';
+import { failureFrom } from './faults.ts';
+import type { CallFailed } from './status.ts';
 import type { Streams } from './streams.ts';
 import type { Upstream } from './upstream.ts';
 
@@ -34,10 +35,8 @@ export function serverStream(
 
 /** Half a surrogate pair would make grpc-js end the process. */
 export function statusOf(error: unknown): { code: GrpcCode; details: string } {
-  if (error instanceof CallFailed)
-    return { code: error.code, details: error.message.toWellFormed() };
-  console.error(error);
-  return { code: GrpcCode.Internal, details: 'quorate-grpc: internal error' };
+  const { code, message } = failureFrom(error);
+  return { code, details: message.toWellFormed() };
 }
 
 export function fail(

@@ -1,9 +1,35 @@
-/**
- * Keeps the process alive when the code for one connection throws outside of any promise. The bridge
- * has no state beside its connections, so the others are served on.
- */
+/** Unexpected exceptions: each ends the call that it concerns, and never the process. */
+import { GrpcCode } from '../api/errors.ts';
+import { CallFailed } from './status.ts';
 
-/** The returned function ends it. */
+/** The status for any exception. One that is not a CallFailed is a bug, and is logged. */
+export function failureFrom(error: unknown): CallFailed {
+  if (error instanceof CallFailed) return error;
+  console.error('quorate-grpc: internal error:', error);
+  return new CallFailed(GrpcCode.Internal, 'quorate-grpc: internal error');
+}
+
+/**
+ * Wraps a callback of a stream, so that an exception ends the stream. Otherwise its client would
+ * wait forever.
+ */
+export function guarded<Args extends unknown[]>(
+  end: (why: CallFailed) => void,
+  callback: (...args: Args) => void,
+): (...args: Args) => void {
+  return (...args) => {
+    try {
+      callback(...args);
+    } catch (error) {
+      end(failureFrom(error));
+    }
+  };
+}
+
+/**
+ * Keeps the process alive after any other exception, until the returned function is called. The
+ * bridge has no state besides its connections, so it can continue to serve the others.
+ */
 export function surviveFaults(): () => void {
   const report = (error: unknown) =>
     console.error('quorate-grpc: a fault in the handling of one connection:', error);

@@ -64,11 +64,15 @@ class Batches {
 
   /** Settles the answered keep-alives, even if the request fails later. At least one is settled. */
   private async askSome(batch: readonly Waiting[]): Promise<void> {
-    const deadline = performance.now() + questionMs;
-    const asking = { ...onBehalfOf(this.user), deadline, signal: AbortSignal.timeout(questionMs) };
     let answered = 0;
     let why: unknown = outcomeUnknown();
     try {
+      const deadline = performance.now() + questionMs;
+      const asking = {
+        ...onBehalfOf(this.user),
+        deadline,
+        signal: AbortSignal.timeout(questionMs),
+      };
       const body = Buffer.concat(batch.map(({ request }) => frame(0, request)));
       for await (const response of this.upstream.stream(path, body, asking))
         batch[answered++]?.resolve(response);
@@ -120,10 +124,10 @@ export function keepAlives(
       forgetLeader();
     };
     signal.addEventListener('abort', forget);
-    const ask = (request: Bytes) => {
+    const ask = async (request: Bytes) => {
       passedOn(request);
       const known = knownOf(request);
-      if (known === null) return Promise.reject(unreadable());
+      if (known === null) throw unreadable();
       return batchesOf({ userToken, certifiedUser }).ask(known);
     };
     serve(call, signal, ask, forget);

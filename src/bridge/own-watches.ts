@@ -7,6 +7,7 @@ import type { WebSocket } from 'ws';
 import { isReceipt } from '../api/paced-watch.ts';
 import type { Asking } from './asking.ts';
 import { drained } from './calls.ts';
+import { guarded } from './faults.ts';
 import { passedOn } from './messages.ts';
 import { type CallFailed, failureOf } from './status.ts';
 import { Turns } from './turns.ts';
@@ -37,7 +38,7 @@ export function ownWatches(
   const openings = new Turns(openingsMax);
   return (call, requests, asking, end) => {
     let socket: WebSocket | null = null;
-    const opened = openings.take(() => {
+    const open = guarded(end, () => {
       const own = upstream.openWatch(asking);
       socket = own;
       own.on('open', () => {
@@ -47,6 +48,7 @@ export function ownWatches(
       tellAll(call, own, asking.signal, end);
       followSocket(own, upstream, asking, end);
     });
+    const opened = openings.take(open);
     return () => {
       opened();
       socket?.terminate();
@@ -81,7 +83,7 @@ function tellAll(
     for (const receipt of receipts.splice(0))
       if (socket.readyState === socket.OPEN) socket.send(receipt);
   };
-  socket.on('message', (data: Buffer, isBinary) => {
+  const receive = guarded(end, (data: Buffer, isBinary: boolean) => {
     const text = isBinary ? null : data.toString();
     if (text !== null && !isReceipt(text)) {
       end(failureOf(400, data));
@@ -100,4 +102,5 @@ function tellAll(
       returnAll();
     });
   });
+  socket.on('message', receive);
 }

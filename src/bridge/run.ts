@@ -1,4 +1,5 @@
 /** `quorate-grpc` and `quorate bridge`: runs a bridge until it is told to stop. */
+import { trimEnvironment } from '../serving/environment.ts';
 import { stopRequest } from '../serving/stop-request.ts';
 import { limitYoungGeneration } from '../serving/young-generation.ts';
 import { CannotListen } from './address.ts';
@@ -7,12 +8,17 @@ import { BadOptions, readOptions, usage } from './options.ts';
 
 /** Ends the process: with status 0 on SIGTERM and SIGINT, after the calls under way. */
 export async function runBridge(args: readonly string[]): Promise<never> {
+  trimEnvironment();
   try {
     const options = readOptions(args, process.env);
     if (options === 'help') {
       console.log(usage);
       process.exit(0);
     }
+    if (options.tls?.clientCertAuth && options.target.token === null)
+      console.error(
+        'quorate-grpc: warning: --client-cert-auth identifies no user without --token, because the service accepts user names only from a bridge that has its API_TOKEN',
+      );
     const stopRequested = stopRequest('bridge', 'npx');
     limitYoungGeneration();
     const bridge = await startBridge(options);

@@ -13,6 +13,7 @@ import {
 import { sharedWatch } from '../api/shared-watch.ts';
 import type { Connection, ConnectionUser } from '../watch/session.ts';
 import { type Asking, onBehalfOf } from './asking.ts';
+import { guarded } from './faults.ts';
 import { type CallFailed, failureOf } from './status.ts';
 import { tellInTurn } from './told-in-turns.ts';
 import type { Upstream } from './upstream.ts';
@@ -113,13 +114,17 @@ class SharedSocket {
       this.served(socket.protocol === sharedWatch.protocol);
       if (socket.protocol !== sharedWatch.protocol) this.close();
     });
-    socket.on('message', (data: Buffer, isBinary) => {
+    // After an exception, any stream of this socket may have missed an event, so all of them end.
+    const end: End = (why) => this.end(why);
+    const dispatch = guarded(end, (message: WatchTell | null, data: Buffer) =>
+      message ? this.hear(message) : this.hearText(data),
+    );
+    const receive = guarded(end, (data: Buffer, isBinary: boolean) => {
       const message = isBinary ? fromBinary(WatchTellSchema, data) : null;
-      tellInTurn(message?.slots.length ?? 0, () =>
-        message ? this.hear(message) : this.hearText(data),
-      );
+      tellInTurn(message?.slots.length ?? 0, () => dispatch(message, data));
     });
-    followSocket(socket, upstream, asking, (why) => this.end(why));
+    socket.on('message', receive);
+    followSocket(socket, upstream, asking, end);
   }
 
   get hasRoom(): boolean {

@@ -15,6 +15,7 @@ import { oncePerResponse } from '../watch/once-per-response.ts';
 import { Session } from '../watch/session.ts';
 import { type Asking, begin } from './asking.ts';
 import { drained, fail } from './calls.ts';
+import { failureFrom, guarded } from './faults.ts';
 import { streamUnder } from './frames.ts';
 import { passedOn } from './messages.ts';
 import { ownWatches } from './own-watches.ts';
@@ -55,17 +56,20 @@ export function watches(
       ? setTimeout(() => end(late()), Math.min(timerMaxMs, asking.deadline - performance.now()))
       : undefined;
     asking.signal.addEventListener('abort', () => end(null));
-    void shared.join(asking, end).then((line) => {
+    const start = async () => {
+      const line = await shared.join(asking, end);
       if (isOver) {
         line?.close();
         return;
       }
+      close = () => line?.close();
       close = line
         ? serve(call, requests, asking, line, upstream.progressNotifyMs, end)
         : serveOwn(call, requests, asking, end);
       // The first request may have ended it.
       if (isOver) close();
-    });
+    };
+    start().catch((error: unknown) => end(failureFrom(error)));
   };
 }
 
@@ -81,7 +85,10 @@ function serve(
   const { requiresLeader: requireLeader, signal } = asking;
   const session = new Session((user) => line.connect(user), { requireLeader });
   const stream = new EtcdWatchStream(session);
-  const ticker = setInterval(() => stream.tick(), notifyMs).unref();
+  const ticker = setInterval(
+    guarded(end, () => stream.tick()),
+    notifyMs,
+  ).unref();
   requests.readBy((request) => {
     passedOn(request);
     const asked = request.length > maxMessageBytes ? null : read(request);
@@ -91,7 +98,7 @@ function serve(
   // Messages go past grpc-js, which costs as much again as the session.
   const client = streamUnder(call);
   const later = () => queueMicrotask(tell);
-  const tell = () => {
+  const tell: () => void = guarded(end, () => {
     for (let message = session.take(later); message; message = session.take(later)) {
       if (message.type === 'noLeader') end(noLeader());
       // grpc-js ends a call by itself at its deadline, or when the client sends an invalid frame.
@@ -102,7 +109,7 @@ function serve(
       void drained(client, signal).then(tell);
       return;
     }
-  };
+  });
   tell();
   return () => {
     clearInterval(ticker);

@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { runBridge } from '../bridge/run.ts';
+import { trimEnvironment } from '../serving/environment.ts';
 import type { Compatibility, WorkerCode } from '../serving/workerd-config.ts';
 import { argumentsAsGiven } from './client/arguments.ts';
 import { defineClient } from './client/define.ts';
@@ -27,13 +28,15 @@ function takesOptions(command: Command): boolean {
   return command.options.length > 0 || command.name() === 'bridge';
 }
 
+// Only the client's own settings, because `quorate lock` passes the environment on to a command.
+trimEnvironment(/^(QUORATE|ETCDCTL|AWS|XDG)_/);
 const { version } = await readBuild();
 const program = new Command('quorate')
   .description('A consistent key-value store with etcd’s API')
   .version(version, '--version');
 sayInOneLine(program);
 program.commandsGroup('A service of your own:');
-defineServe(program.command('serve'), { worker, speaksGrpc: true });
+defineServe(program.command('serve'), { worker });
 program
   .command('bridge')
   .description('serve gRPC in front of a service that runs elsewhere; see quorate bridge --help')

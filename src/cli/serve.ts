@@ -4,6 +4,7 @@
  * A client URL speaks gRPC and HTTP, as etcd's does: the bridge hands HTTP on to workerd, which costs
  * some 60 µs a request. An HTTP URL is workerd's own.
  */
+import { randomUUID } from 'node:crypto';
 import type { Command } from 'commander';
 import { CannotListen } from '../bridge/address.ts';
 import { type Bridge, startBridge } from '../bridge/bridge.ts';
@@ -11,6 +12,7 @@ import { type Options, readOptions } from '../bridge/options.ts';
 import { type CertificateFlags, isOn, readCertificates } from '../serving/certificates.ts';
 import { type Cluster, untilRemoved } from '../serving/cluster-file.ts';
 import { hasBeenUsed, lockData } from '../serving/data-lock.ts';
+import { trimEnvironment } from '../serving/environment.ts';
 import { refuseForeign } from '../serving/foreign-data.ts';
 import { joinCluster, type Wish } from '../serving/founding.ts';
 import { arePortsFree, refuseUsedPorts, type WantedPort } from '../serving/free-port.ts';
@@ -28,8 +30,11 @@ import { type Address, addressIn, originOf } from './urls.ts';
 
 interface Defaults {
   readonly worker: () => Promise<WorkerCode>;
-  /** Whether HOST and PORT are a client URL; else an HTTP URL. */
-  readonly speaksGrpc: boolean;
+  /**
+   * For `npm run serve`, whose URL flags keep the meaning they had in 0.1.0: once either is given,
+   * gRPC is served only at --listen-client-urls, and HOST and PORT are the default HTTP-only URL.
+   */
+  readonly keepsHttpOnlyUrl?: boolean;
 }
 
 interface Flags extends ClusterFlags, CertificateFlags {
@@ -41,11 +46,13 @@ interface Flags extends ClusterFlags, CertificateFlags {
 const example = 'http://127.0.0.1:2379';
 const anyPort: Address = { host: '127.0.0.1', port: 0 };
 
-export function defineServe(command: Command, { worker, speaksGrpc }: Defaults): void {
-  const usual = 'http://127.0.0.1:2379';
-  const [client, http] = speaksGrpc
-    ? [usual, 'any free port']
-    : ['none', `${usual}; if it is in use beside client URLs, any free port`];
+export function defineServe(command: Command, { worker, keepsHttpOnlyUrl }: Defaults): void {
+  const [client, http] = keepsHttpOnlyUrl
+    ? [
+        `${example}, unless --listen-client-http-urls is given`,
+        'a free port; with --listen-client-urls, PORT if it is free',
+      ]
+    : [example, 'a free port'];
   defineClusterFlags(command)
     .description(
       'serve all members in one process, or as a node of a cluster, with data on the disk',
@@ -57,13 +64,16 @@ export function defineServe(command: Command, { worker, speaksGrpc }: Defaults):
     .option('--trusted-ca-file <file>', 'who signs the certificates that clients have to show')
     .option(
       '--client-cert-auth [on]',
-      'with API_TOKEN: the common name in them is the gRPC client’s user',
+      'authenticate each gRPC client as the user in its certificate’s common name',
     )
     .option('--data-dir <directory>', 'the same as DATA_DIR')
     .addHelpText('after', variablesHelp)
     .action(async (flags: Flags) => {
+      trimEnvironment();
       try {
         const all = withEnvironment(flags, command, process.env);
+        const hasUrl = (all.listenClientUrls ?? all.listenClientHttpUrls) !== undefined;
+        const speaksGrpc = !(keepsHttpOnlyUrl && hasUrl);
         process.exit(await serve(all, worker, speaksGrpc));
       } catch (error) {
         console.error(error instanceof Error ? error.message : error);
@@ -81,6 +91,7 @@ export function sayInOneLine(command: Command): void {
   });
 }
 
+/** `speaksGrpc`: whether HOST and PORT are the default client URL, or the default HTTP-only URL. */
 async function serve(
   flags: Flags,
   worker: () => Promise<WorkerCode>,
@@ -122,7 +133,8 @@ async function serve(
   let started: Started;
   let joinedTo: Cluster | undefined;
   try {
-    const ofClients = clients.map((one) => ({ ...one, advice: insteadOf('--listen-client-urls') }));
+    const clientAdvice = clientUrl && insteadOf('--listen-client-urls');
+    const ofClients = clients.map((one) => ({ ...one, advice: clientAdvice }));
     const advice = httpUrl && insteadOf('--listen-client-http-urls');
     const ofHttp = isForBridge || mayMove ? [] : [{ ...http, advice }];
     const ofPeers = wish ? [{ ...wish, advice: insteadOf('--listen-peer-urls') }] : [];
@@ -212,7 +224,10 @@ async function start(
   bridgeFlags: readonly string[],
 ): Promise<Started> {
   const hasBridge = clients.length > 0;
-  const service = await startService({ ...settings, hasBridge }, worker);
+  // The service accepts the user of a certificate only from a bridge that knows a secret.
+  const namesUsers = bridgeFlags.includes('--client-cert-auth');
+  const bridgeSecret = namesUsers && settings.apiToken === undefined ? randomUUID() : undefined;
+  const service = await startService({ ...settings, hasBridge, bridgeSecret }, worker);
   if (!hasBridge) return { service, bridge: null };
   const listen = clients.flatMap(({ host, port }) => ['--listen', `${bracketed(host)}:${port}`]);
   const args = ['--target', service.url, ...listen, ...bridgeFlags];
@@ -220,7 +235,14 @@ async function start(
   const { bridgeSocket } = service;
   // workerd speaks no TLS at the bridge's own socket.
   const at = bridgeSocket === null ? {} : { url: 'http://127.0.0.1', socketPath: bridgeSocket };
-  const target = { ...options.target, ...at, isOwn: true };
+  const token = namesUsers
+    ? (bridgeSecret ?? options.target.token ?? settings.apiToken ?? null)
+    : options.target.token;
+  if (namesUsers && token !== (bridgeSecret ?? settings.apiToken))
+    console.error(
+      'Warning: --client-cert-auth identifies no user, because QUORATE_TOKEN differs from API_TOKEN. Unset QUORATE_TOKEN.',
+    );
+  const target = { ...options.target, ...at, token, isOwn: true };
   limitYoungGeneration();
   try {
     const bridge = await startBridge({ ...options, target }, 'service');

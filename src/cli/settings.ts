@@ -141,7 +141,9 @@ function identityProvider(env: NodeJS.ProcessEnv): IdentityProvider | null {
   const isUrl = URL.canParse(keys) && /^https?:$/.test(new URL(keys).protocol);
   if (!isUrl && !isKeySet(keys))
     throw new Error('JWT_KEYS is a URL of http or https, or a JWKS: {"keys":[…]}');
-  return { keys, issuer, audience, ...(claim && { claim }) };
+  // A JWKS from a file has several lines, which workerd's configuration cannot hold.
+  const oneLine = isUrl ? keys : JSON.stringify(JSON.parse(keys));
+  return { keys: oneLine, issuer, audience, ...(claim && { claim }) };
 }
 
 function isKeySet(text: string): boolean {

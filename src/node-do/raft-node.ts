@@ -31,6 +31,7 @@ import {
 import { beginSpan, type Span, type SpanEnv } from '../api/spans.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
 import { depthHeader, type SubrequestEnv } from '../api/subrequests.ts';
+import { trimmedEnv } from '../api/trim-settings.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
 import { logChange } from './change-lines.ts';
 import { type Counters, newCounters } from './counters.ts';
@@ -72,7 +73,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   constructor(ctx: DurableObjectState, env: RaftNodeEnv) {
     const invocation = new Invocation(() => this.member.arrangeAlarm());
     // Background work receives this env, so all of its calls count against the invocation.
-    super(ctx, { ...env, subrequests: invocation });
+    super(ctx, { ...trimmedEnv(env), subrequests: invocation });
     this.invocation = invocation;
     const name = parseMemberName(ctx.id.name ?? '');
     if (!name)

@@ -10,6 +10,7 @@ import { type Context, Hono } from 'hono';
 import { GrpcCode } from '../api/errors.ts';
 import { type TenantId, tenantPattern } from '../api/member.ts';
 import { rpcAt } from '../api/rpcs.ts';
+import { trimmedEnv } from '../api/trim-settings.ts';
 import { idAtHand } from '../control/tenants/names.ts';
 import { countRequest } from '../group/counters.ts';
 import { type Credentials, nobody } from '../group/credentials.ts';
@@ -102,7 +103,7 @@ export function createRouter(prefix = ''): RouterApp {
   const { fetch } = app;
   app.fetch = (request, env, ctx) =>
     isHost(request.headers.get('host'))
-      ? fetch(request, locatedEnv(env as RouterEnv, request), ctx)
+      ? fetch(request, locatedEnv((env && trimmedEnv(env)) as RouterEnv, request), ctx)
       : noHost(request);
   return app;
 }

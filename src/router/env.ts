@@ -12,6 +12,11 @@ export interface RouterEnv extends ControlEnv {
   /** Secret that clients send as `Authorization: Bearer`. Empty or absent: no token is right. */
   readonly API_TOKEN?: string;
   /**
+   * Stands in for a missing API_TOKEN under `quorate serve --client-cert-auth`. Only the bridge of
+   * that process knows it, and names the users of certificates with it.
+   */
+  readonly QUORATE_BRIDGE_SECRET?: string;
+  /**
    * The platform's identity provider (auth/persons.ts): its keys, or the URL that has them, and what its tokens
    * must say. Unless all three are there, its tokens mean nothing.
    */

@@ -68,6 +68,8 @@ export interface WorkerSettings {
   readonly chaos: boolean;
   /** The secret travels by environment, so that it is never written to the config file. */
   readonly hasApiToken: boolean;
+  /** QUORATE_BRIDGE_SECRET (src/router/env.ts), which also travels by environment. */
+  readonly bridgeSecret?: string | undefined;
   /**
    * True: workerd evicts an object after some 10 s without a request, as the platform does. That
    * frees its memory and file descriptors, and writes its database file once.
@@ -145,10 +147,10 @@ export function workerdConfig(settings: WorkerSettings, compatibility: Compatibi
 using Workerd = import "/workerd/workerd.capnp";
 
 const config :Workerd.Config = (
-  v8Flags = [${v8Flags.map(text).join(', ')}],
+  v8Flags = [${v8Flags.map((flag) => text(flag)).join(', ')}],
   services = [
     (name = "quorate", worker = .quorate),
-    (name = "objects", disk = (path = ${text(settings.objectsDirectory)}, writable = true)),
+    (name = "objects", disk = (path = ${text(settings.objectsDirectory, 'DATA_DIR')}, writable = true)),
     (name = "notes", disk = (path = ${text(settings.notesDirectory)}, writable = true)),
     (name = "serving-time", external = (address = ${text(`unix:${settings.timeSocket}`)}, http = ())),
 ${externalServices(settings)}
@@ -164,7 +166,7 @@ ${settings.node ? peerSocket(settings.node) : ''}
 const quorate :Workerd.Worker = (
   modules = [(name = "worker.js", esModule = embed "worker.js")],
   compatibilityDate = ${text(compatibility.date)},
-  compatibilityFlags = [${flags.map(text).join(', ')}],
+  compatibilityFlags = [${flags.map((flag) => text(flag)).join(', ')}],
   bindings = [
     (name = "RAFT_NODE", durableObjectNamespace = "RaftNode"),
     (name = "NOTES", service = "notes"),
@@ -187,7 +189,7 @@ const outside = `    (name = "outside", network = (allow = ["public", "private"]
 
 function backupService({ backups }: WorkerSettings): string {
   if (!backups?.directory) return '';
-  return `    (name = "backups", disk = (path = ${text(backups.directory)}, writable = true)),`;
+  return `    (name = "backups", disk = (path = ${text(backups.directory, 'BACKUP_TO')}, writable = true)),`;
 }
 
 function asksOutside({ telemetry, alertUrl, backups, identityProvider }: WorkerSettings): boolean {
@@ -212,7 +214,7 @@ function variableBindings(settings: WorkerSettings): string {
   };
   const all = { ...variables, ...nodeVariables(settings), ...observed(settings) };
   const lines = Object.entries(all).map(
-    ([name, value]) => `    (name = ${text(name)}, text = ${text(value)}),`,
+    ([name, value]) => `    (name = ${text(name)}, text = ${text(value, name)}),`,
   );
   for (const { number } of others(settings))
     lines.push(`    (name = "NODE_${number}", service = "node-${number}"),`);
@@ -223,7 +225,7 @@ function variableBindings(settings: WorkerSettings): string {
   if (settings.telemetry) lines.push('    (name = "OTEL_COLLECTOR", service = "outside"),');
   if (settings.alertUrl)
     lines.push(
-      `    (name = "ALERT_URL", text = ${text(settings.alertUrl)}),`,
+      `    (name = "ALERT_URL", text = ${text(settings.alertUrl, 'ALERT_URL')}),`,
       '    (name = "ALERT_SECRET", fromEnvironment = "ALERT_SECRET"),',
       '    (name = "ALERTS", service = "outside"),',
     );
@@ -244,11 +246,13 @@ function variableBindings(settings: WorkerSettings): string {
       JWT_CLAIM: claim,
     };
     for (const [name, value] of Object.entries(provider))
-      lines.push(`    (name = ${text(name)}, text = ${text(value)}),`);
+      lines.push(`    (name = ${text(name)}, text = ${text(value, name)}),`);
     lines.push('    (name = "JWT_NETWORK", service = "outside"),');
   }
   if (settings.telemetry?.headers)
     lines.push(`    (name = "${headersName}", fromEnvironment = "${headersName}"),`);
+  if (settings.bridgeSecret)
+    lines.push('    (name = "QUORATE_BRIDGE_SECRET", fromEnvironment = "QUORATE_BRIDGE_SECRET"),');
   if (settings.hasApiToken) lines.push('    (name = "API_TOKEN", fromEnvironment = "API_TOKEN"),');
   return lines.join('\n');
 }
@@ -364,9 +368,12 @@ export function bracketed(host: string): string {
   return host.includes(':') ? `[${host}]` : host;
 }
 
-/** A Cap'n Proto text literal: JSON's quoting, but it has no `\\u` for control characters. */
-function text(value: string): string {
+/**
+ * A Cap'n Proto text literal. It is quoted as in JSON, but has no `\u` escapes for control
+ * characters. `name`: the setting that the value comes from.
+ */
+function text(value: string, name = JSON.stringify(value)): string {
   if ([...value].some((character) => character < ' '))
-    throw new Error('control character in a setting');
+    throw new Error(`${name} contains a line break or another control character; remove it`);
   return JSON.stringify(value);
 }

@@ -202,6 +202,7 @@ async function spawnWorkerd(
         ...process.env,
         ...(hasApiToken && { API_TOKEN: apiToken }),
         ...(settings.telemetry?.headers && { [headersName]: settings.telemetry.headers }),
+        ...(settings.bridgeSecret && { QUORATE_BRIDGE_SECRET: settings.bridgeSecret }),
         ...(node && { CLUSTER_SECRET: node.cluster.secret }),
       },
     },

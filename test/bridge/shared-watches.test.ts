@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import { Duplex, Writable } from 'node:stream';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import {
   type WatchCreateRequestSchema,
   WatchRequestSchema,
@@ -299,5 +299,64 @@ describe('watch streams that share a socket', () => {
     expect(bad.status).toMatchObject({ code: 13 });
     await write('a');
     expect(good.client.heard).toEqual(['0 created', '0 a@2']);
+  });
+});
+
+describe('an unexpected exception', () => {
+  const internal = { code: 13, details: 'quorate-grpc: internal error' };
+  const bug = () => {
+    throw new Error('a bug');
+  };
+
+  beforeEach(() => {
+    const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
+    return () => {
+      expect(logged).toHaveBeenCalledOnce();
+      logged.mockRestore();
+    };
+  });
+
+  it('while a socket opens ends the stream with an error', async () => {
+    const call = new Call();
+    const serve = watches({ openSharedWatches: bug } as unknown as Upstream, new Streams());
+    serve(call as unknown as ServerDuplexStream<Uint8Array, Uint8Array>);
+    await settled();
+    expect(call.status).toEqual(internal);
+  });
+
+  it('while a stream is written to ends that stream alone', async () => {
+    const { open, write } = started();
+    const [broken, other] = [open(), open()];
+    for (const call of [broken, other]) call.watch('a');
+    await settled();
+    broken.client.write = bug;
+    await write('a');
+    expect([broken.status, other.status]).toEqual([internal, null]);
+    expect(other.client.heard).toEqual(['0 created', '0 a@2']);
+  });
+
+  it('while a request is passed on ends the stream with an error', async () => {
+    const { sockets, open } = started();
+    const call = open();
+    await settled();
+    vi.spyOn(sockets[0] as Socket, 'send').mockImplementationOnce(bug);
+    call.watch('a');
+    await settled();
+    expect(call.status).toEqual(internal);
+  });
+
+  it('while a message is handled ends the streams of its socket, and later ones work', async () => {
+    const { sockets, open, write } = started();
+    const first = open();
+    await settled();
+    vi.spyOn(sockets[0] as Socket, 'send').mockImplementationOnce(bug);
+    sockets[0]?.emit('message', Buffer.from('a receipt'), false);
+    await settled();
+    expect(first.status).toEqual(internal);
+    const later = open();
+    later.watch('a');
+    await settled();
+    await write('a');
+    expect(later.client.heard).toEqual(['0 created', '0 a@2']);
   });
 });

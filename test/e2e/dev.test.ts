@@ -84,13 +84,24 @@ it('answers, ends on SIGTERM without leaving a process, and keeps the data', asy
   second.close();
 });
 
-it('compresses nothing for a client that names no encoding, as curl', async () => {
+it('compresses nothing for a client that names no encoding, and never a stream', async () => {
   const url = await startDev();
   for (const path of ['/metrics', '/docs/book.json']) {
     const [answer] = await once(get(url + path), 'response');
     answer.resume();
     expect([answer.statusCode, answer.headers['content-encoding']]).toEqual([200, undefined]);
   }
+  const watch = await fetch(`${url}/v3/watch`, {
+    method: 'POST',
+    headers: { 'accept-encoding': 'gzip' },
+    body: '{"create_request":{"key":"YQ=="}}',
+    signal: AbortSignal.timeout(answersWithinMs),
+  });
+  const lines = (watch.body as ReadableStream).pipeThrough(new TextDecoderStream()).getReader();
+  expect((await lines.read()).value).toContain('"created":true');
+  await fetch(`${url}/v1/kv/a`, { method: 'PUT', body: 'x' });
+  expect((await lines.read()).value).toContain('"events"');
+  await lines.cancel();
 });
 
 it('does not take for itself who listens at its port already, and starts nothing', async () => {

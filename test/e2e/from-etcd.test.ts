@@ -34,7 +34,7 @@ it('flags of etcd set what they set there, or are said to have no meaning', {
 
 it('the page for them lists exactly the flags that are taken', () => {
   const command = new Command();
-  defineServe(command, { worker: () => Promise.reject(), speaksGrpc: true });
+  defineServe(command, { worker: () => Promise.reject() });
   const [, list = ''] = page('from-etcd.md').split('## Flags');
   const [listed = ''] = list.split('## ');
   const named = new Set(listed.match(/(?<=`)--[\w-]+/g));

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { credentials } from '@grpc/grpc-js';
+import { Etcd3 } from 'etcd3';
 import { Agent, fetch } from 'undici';
 import { afterAll, describe, expect, it, vi } from 'vitest';
 import { WatchRequestSchema, WatchResponseSchema } from '../../src/api/gen/rpc_pb.js';
@@ -145,6 +146,37 @@ it('where clients have to show a certificate, nobody gets in without one by defa
   } finally {
     await program.end('SIGTERM');
     await alice.destroy();
+  }
+});
+
+it.each([
+  ['without', {}],
+  ['with', { API_TOKEN: 'sesame' }],
+])('--client-cert-auth identifies users %s API_TOKEN', { tags: 'long' }, async (_, env) => {
+  const args = [...anyClientUrl, ...flags('--')];
+  const program = Program.start('scripts/serve.ts', { args, env });
+  const url = await program.says(/listening on (https:\S+)/);
+  const clientOf = (name: string) => {
+    const { cert: certChain, key: privateKey } = as(name);
+    return new Etcd3({ hosts: url, credentials: { rootCertificate: ca, certChain, privateKey } });
+  };
+  const [alice, other] = [clientOf('alice'), clientOf('server')];
+  const overHttp = new Agent({ connect: { ca, ...as('server') } });
+  try {
+    await alice.role('root').create();
+    for (const name of ['root', 'alice'])
+      await (await alice.user(name).create('password')).addRole('root');
+    await alice.auth.authEnable();
+    await alice.put('a').value('x');
+    await expect(other.put('a').value('y')).rejects.toThrow('permission denied');
+    // HTTP reaches the service through the same socket as the bridge, and may not name a user.
+    const headers = { 'quorate-user': 'alice' };
+    const named = await fetch(`${url}/v1/kv/a`, { headers, dispatcher: overHttp });
+    expect(named.status).toBe(401);
+  } finally {
+    for (const client of [alice, other]) client.close();
+    await overHttp.destroy();
+    await program.end('SIGTERM');
   }
 });
 

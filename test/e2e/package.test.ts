@@ -14,6 +14,7 @@ import {
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
+import { Etcd3 } from 'etcd3';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import {
   PutRequestSchema,
@@ -29,7 +30,10 @@ const run = promisify(execFile);
 /** npm downloads up to 300 MB when its cache is empty. */
 const installMs = 1_200_000;
 
-/** By major version, a directory with that Node alone. The project brings 24. */
+const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const versions = { 20: /^>=(20\.\d+\.\d+)$/.exec(engines.node)?.[1], 22: '22' };
+
+/** By major version, a directory with that Node alone. 20 is the oldest that `engines` names. */
 const nodesFolder = join(folder, 'nodes');
 const nodes = {
   20: join(nodesFolder, 'node20'),
@@ -65,7 +69,7 @@ async function installNodes(): Promise<void> {
   const name = `${platform === 'darwin' && arch === 'arm64' ? 'node-bin' : 'node'}-${platform}-${arch}`;
   mkdirSync(nodes[24], { recursive: true });
   symlinkSync(process.execPath, join(nodes[24], 'node'));
-  const aliases = ([20, 22] as const).map((major) => `node${major}@npm:${name}@${major}`);
+  const aliases = ([20, 22] as const).map((major) => `node${major}@npm:${name}@${versions[major]}`);
   await npm(nodesFolder, 'install', '--prefix', nodesFolder, ...aliases);
   for (const major of [20, 22] as const)
     symlinkSync(join(nodesFolder, 'node_modules', `node${major}`, 'bin'), nodes[major]);
@@ -124,6 +128,67 @@ async function writeAndRead([clientUrl = '', httpUrl = '']: string[]): Promise<v
   const { kvs } = await client.call('etcdserverpb.KV/Range', range, RangeResponseSchema);
   client.close();
   expect(kvs.map((kv) => new TextDecoder().decode(kv.value))).toEqual(['by gRPC']);
+}
+
+/** Put, watch, lease and a contended lock. */
+async function useGrpc(url: string): Promise<void> {
+  const etcd = new Etcd3({ hosts: url });
+  try {
+    const watcher = await etcd.watch().key('grpc').create();
+    const [put, deleted] = [once(watcher, 'put'), once(watcher, 'delete')];
+    const lease = etcd.lease(60, { autoKeepAlive: false });
+    await lease.put('grpc').value('leased');
+    expect(String((await put)[0].value)).toBe('leased');
+    expect((await lease.keepaliveOnce()).TTL).toBe('60');
+    await lease.revoke();
+    await deleted;
+    await watcher.cancel();
+
+    // An election is etcd's lock recipe: the second campaign waits on a watch.
+    const first = await etcd.election('lock').campaign('first').wait();
+    const second = etcd.election('lock').campaign('second');
+    const elected = once(second, 'elected');
+    await expect.poll(() => etcd.getAll().prefix('election/').count()).toBe(2);
+    await first.resign();
+    await elected;
+    await second.resign();
+  } finally {
+    etcd.close();
+  }
+}
+
+/** The same over HTTP, with the client library. */
+const clientProgram = `
+import { connect } from 'quorate';
+const db = connect(process.argv[2]);
+const lease = await db.leases.grant('60s');
+const { revision } = await db.put('http', 'leased', { lease });
+await lease.end();
+const seen = [];
+for await (const { events } of db.watch({ key: 'http', from: revision })) {
+  seen.push(...events.map(({ type }) => type));
+  if (seen.length === 2) break;
+}
+const count = () => db.withLock('counter', async (lock) => {
+  await lock.put('count', ((await db.get('count'))?.json() ?? 0) + 1);
+});
+await Promise.all([count(), count()]);
+console.log(process.versions.node, seen.join(), (await db.get('count')).json());
+`;
+
+/** The same with the CLI. */
+async function useCli(major: Major, cwd: string, url: string): Promise<void> {
+  const options = { cwd, env: { ...environment(major), QUORATE_URL: `${url}\n` } };
+  const bin = join(cwd, 'node_modules', '.bin', 'quorate');
+  const quorate = async (...args: string[]) => (await run(bin, args, options)).stdout;
+  await quorate('put', 'cli', 'leased', '--ttl', '10m');
+  expect(await quorate('lock', 'cli-lock', '--', bin, 'get', 'cli')).toBe('leased');
+  const watch = spawn(bin, ['watch', 'cli', '--from', '1'], options);
+  try {
+    expect(String(await once(watch.stdout, 'data'))).toContain('cli');
+  } finally {
+    watch.kill();
+  }
 }
 
 const ownWorker = `
@@ -201,7 +266,19 @@ describe('a package that npm pack has made', () => {
       expect(installed).not.toContain(tool);
   });
 
-  it.each([20, 22, 24] as const)('serves, over HTTP and gRPC, on Node %i', async (major) => {
+  it('puts, watches, leases and locks on the oldest Node that it supports', async () => {
+    writeFileSync(join(empty, 'client.mjs'), clientProgram);
+    await withProgram(20, empty, ['quorate', 'serve'], async (urls) => {
+      const [url = ''] = urls;
+      await writeAndRead(urls);
+      await useGrpc(url);
+      const client = await run('node', ['client.mjs', url], { cwd: empty, env: environment(20) });
+      expect(client.stdout).toBe(`${versions[20]} put,delete 2\n`);
+      await useCli(20, empty, url);
+    });
+  });
+
+  it.each([22, 24] as const)('serves, over HTTP and gRPC, on Node %i', async (major) => {
     await withProgram(major, empty, ['quorate', 'serve'], writeAndRead);
   });
 

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { Etcd3 } from 'etcd3';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import {
   WatchRequestSchema,
@@ -94,16 +95,20 @@ async function keysAt(url: string): Promise<string[]> {
   return found.kvs.map(({ key }) => key.toString());
 }
 
-it('prints one line with the URL, ends with 0 on SIGTERM, and keeps the data', async () => {
+it('prints its URLs, speaks gRPC, ends with 0 on SIGTERM, and keeps the data', async () => {
   const first = serve();
   const url = await urlOf(first);
-  await put(url, 'first');
+  const etcd = new Etcd3({ hosts: url });
+  await etcd.put('first').value('value');
+  etcd.close();
   const running = workerd();
   first.child.kill('SIGTERM');
   const { code, stdout, stderr } = await first.ended;
   expect({ code, stdout, stderr }).toEqual({
     code: 0,
-    stdout: `Quorate is listening on ${url}\n`,
+    stdout: expect.stringMatching(
+      `^Quorate is listening on ${url} for gRPC and HTTP\nFor HTTP alone, http://\\S+ is faster\n$`,
+    ),
     stderr: '',
   });
   expect(isAlive(running)).toBe(false);
@@ -112,6 +117,32 @@ it('prints one line with the URL, ends with 0 on SIGTERM, and keeps the data', a
   expect(await keysAt(await urlOf(second))).toEqual(['first']);
   second.child.kill('SIGINT');
   expect((await second.ended).code).toBe(0);
+});
+
+it('serves only HTTP with --listen-client-http-urls, and takes settings as files have them', async () => {
+  const settings = {
+    DATA_DIR: `${dataDir}\n`,
+    MEMBERS: '1\r\n',
+    CONSOLE: 'off\n',
+    API_TOKEN: 'sesame\n',
+    ALERT_URL: 'http://127.0.0.1:1/alerts\n',
+    JWT_KEYS: '{\r\n\t"keys": []\r\n}\r\n',
+    JWT_ISSUER: 'https://login.example\n',
+    JWT_AUDIENCE: 'quorate\n',
+  };
+  const program = serve(settings, '--listen-client-http-urls', 'http://127.0.0.1:0');
+  const url = await urlOf(program);
+  expect(program.stdout()).toBe(`Quorate is listening on ${url}\n`);
+  expect(isAlive(workerd())).toBe(true);
+  const headers = { authorization: 'Bearer sesame' };
+  expect((await fetch(`${url}/v1/kv/a`, { method: 'PUT', headers })).status).toBe(201);
+  expect((await fetch(`${url}/console/`, { headers })).status).toBe(404);
+});
+
+it('names a setting that has a line break in the middle', async () => {
+  const { code, stderr } = await serve({ CORS_ORIGINS: 'https://a.example,\nhttps://b.example' })
+    .ended;
+  expect([code, stderr]).toEqual([1, expect.stringMatching(/^CORS_ORIGINS contains a line break/)]);
 });
 
 it('gives a new tenant one member, or as many as MEMBERS says, and leaves the others as they are', async () => {

@@ -28,9 +28,9 @@ export function shownSecret(request: Request): string | null {
   return header === null ? null : withoutBearer(header);
 }
 
-export function isDeploymentSecret(shown: string, { API_TOKEN }: RouterEnv): boolean {
-  if (API_TOKEN === undefined || API_TOKEN === '') return false;
-  return equalBytes(encoder.encode(shown), encoder.encode(API_TOKEN));
+export function isDeploymentSecret(shown: string, env: RouterEnv): boolean {
+  const secret = env.API_TOKEN || env.QUORATE_BRIDGE_SECRET;
+  return Boolean(secret) && equalBytes(encoder.encode(shown), encoder.encode(secret));
 }
 
 /**

@@ -45,7 +45,9 @@ export async function keepAlive(call: GatewayCall): Promise<Response> {
       return;
     }
   };
-  void answerAll().finally(() => lines.close());
+  void answerAll()
+    .catch(lines.fail)
+    .finally(() => lines.close());
   return lines.response;
 }
 

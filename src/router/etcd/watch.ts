@@ -103,13 +103,15 @@ async function serveStream(call: Asked): Promise<Response> {
       if (stream.isIdle) nothingLeft ??= timer(nothingLeftMs, () => session.close());
     }
   };
-  void run().finally(async () => {
-    clearTimeout(late);
-    clearTimeout(nothingLeft);
-    session.close();
-    await outbox.settled();
-    lines.close();
-  });
+  void run()
+    .catch(lines.fail)
+    .finally(async () => {
+      clearTimeout(late);
+      clearTimeout(nothingLeft);
+      session.close();
+      await outbox.settled();
+      lines.close();
+    });
   return lines.response;
 }
 

@@ -23,6 +23,8 @@ export interface Lines {
   every(ms: number, work: () => void): void;
   /** Joined pieces that still wait are sent first. */
   close(): void;
+  /** Logs an unexpected exception and aborts the response, so that the client sees an error. */
+  fail(error: unknown): void;
 }
 
 /**
@@ -56,10 +58,15 @@ export function streamLines(request: Request, headers: HeadersInit, onGone: () =
   let leaving: Promise<void> | null = null;
   const ended = endOfWriter(writer);
   void ended.then(end);
-  request.signal?.addEventListener('abort', () => {
-    writer.abort().catch(() => {});
+  const abort = (reason?: unknown) => {
+    writer.abort(reason).catch(() => {});
     end();
-  });
+  };
+  const fail = (error: unknown) => {
+    console.error(error);
+    abort(error);
+  };
+  request.signal?.addEventListener('abort', () => abort());
   const write = async (piece: string | Uint8Array) => {
     if (!open) return false;
     isQuiet = false;
@@ -86,6 +93,9 @@ export function streamLines(request: Request, headers: HeadersInit, onGone: () =
   const response = new Response(readable, { headers });
   // Without this header nginx and similar proxies would hold back what is written.
   response.headers.set('x-accel-buffering', 'no');
+  // So would compression. Cloudflare obeys no-transform, and `wrangler dev` only the encoding.
+  response.headers.set('cache-control', 'no-store, no-transform');
+  response.headers.set('content-encoding', 'identity');
   return {
     response: noteEnd(response, ended),
     get isBlocked() {
@@ -107,7 +117,17 @@ export function streamLines(request: Request, headers: HeadersInit, onGone: () =
       if (joinedBytes >= joinedBytesMax) await leaving;
       return open;
     },
-    every: (ms, work) => void timers.push(setInterval(work, ms)),
+    every(ms, work) {
+      const tick = () => {
+        try {
+          work();
+        } catch (error) {
+          fail(error);
+        }
+      };
+      timers.push(setInterval(tick, ms));
+    },
+    fail,
     close() {
       stopTimers();
       void Promise.resolve(leaving)

@@ -111,10 +111,7 @@ function stream(
   format: Format,
   withProgress: boolean,
 ): Response {
-  const headers = {
-    'content-type': format.contentType,
-    'cache-control': 'no-store, no-transform',
-  };
+  const headers = { 'content-type': format.contentType };
   const lines = streamLines(request, headers, () => session.close());
   const state: State = { last: 0, showsProgress: false };
   lines.every(pingEveryMs, () => {
@@ -127,10 +124,12 @@ function stream(
     session.progress();
   };
   if (withProgress) lines.every(progressEveryMs, askProgress);
-  void run(session, early, format, lines, state).finally(() => {
-    session.close();
-    lines.close();
-  });
+  void run(session, early, format, lines, state)
+    .catch(lines.fail)
+    .finally(() => {
+      session.close();
+      lines.close();
+    });
   return lines.response;
 }
 

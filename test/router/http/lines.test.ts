@@ -1,5 +1,5 @@
 /** Bodies that go on for as long as their client listens (src/router/http/lines.ts). */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { streamLines } from '../../../src/router/http/lines.ts';
 
 it('texts that are joined while a chunk is under way leave in one, and before the end', async () => {
@@ -20,6 +20,19 @@ it('a reader that does not read holds up who writes to it', async () => {
   expect(await Promise.race([large, ticks(100)])).toBe('waits');
   void lines.response.body?.cancel();
   expect(await large).toBe('taken');
+});
+
+it('an exception in periodic work is logged, and the client sees an error', async () => {
+  const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
+  const onGone = vi.fn();
+  const lines = streamLines(new Request('http://quorate/'), {}, onGone);
+  lines.every(1, () => {
+    throw new Error('a bug');
+  });
+  await expect(lines.response.text()).rejects.toThrow('a bug');
+  expect(onGone).toHaveBeenCalledOnce();
+  expect(logged).toHaveBeenCalledOnce();
+  logged.mockRestore();
 });
 
 async function ticks(count: number): Promise<string> {
