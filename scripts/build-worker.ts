@@ -91,7 +91,9 @@ export async function readCompatibility(): Promise<Compatibility> {
   const date = /^compatibility_date = "(\d{4}-\d\d-\d\d)"$/m.exec(toml)?.[1];
   const flags = /^compatibility_flags = (\[.*\])$/m.exec(toml)?.[1];
   if (date === undefined || flags === undefined) {
-    throw new Error('wrangler.toml: compatibility_date and compatibility_flags: one line each');
+    throw new Error(
+      'wrangler.toml must set compatibility_date and compatibility_flags, each on a single line',
+    );
   }
   return { date, flags: JSON.parse(flags) as string[] };
 }

@@ -21,13 +21,15 @@ import { stopRequest } from '../src/serving/stop-request.ts';
 import { buildConsole } from './build-console.ts';
 
 const variablesHelp = `
-Variables:
-  PORT          8787
-  DATA_DIR      .wrangler/state; one service per directory
-  MEMBERS       members of a group that is created: 1, 3 or 5; 3
-  CORS_ORIGINS  origins whose pages may use /v1, separated by commas; *: all
-  CONSOLE       the console at /console/: on or off; on
-  QUOTA_BYTES, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, PACKED_ROWS: as npm run serve has them
+Environment variables:
+  PORT          port to listen on (default: 8787)
+  DATA_DIR      directory to store data in (default: .wrangler/state)
+  MEMBERS       members of each new tenant: 1, 3 or 5 (default: 3)
+  CORS_ORIGINS  comma-separated origins that may call /v1 from a browser, or * for all
+  CONSOLE       serve the web console at /console/: on or off (default: on)
+
+QUOTA_BYTES, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION and PACKED_ROWS also work; see
+npm run serve -- --help.
 `;
 
 trimEnvironment();
@@ -72,7 +74,7 @@ function refuse(error: unknown): never {
 // First of all, because a process that asks for its parent after that was killed gets another one.
 const stopRequested = stopRequest('start', 'dev');
 const command = new Command('npm start --')
-  .description('serve the sources under wrangler dev, rebuilt as you edit them')
+  .description('run Quorate under wrangler dev, and rebuild it when a source file changes')
   .addHelpText('after', variablesHelp);
 sayInOneLine(command);
 command.parse();
@@ -102,7 +104,7 @@ const wrangler = spawn(
 
 const ended = once(wrangler, 'exit') as Promise<[number | null, NodeJS.Signals | null]>;
 const { pid } = wrangler;
-if (pid === undefined) throw new Error('cannot run wrangler');
+if (pid === undefined) throw new Error('Cannot run wrangler');
 const group = -pid;
 lock.noteProcess(pid);
 const dismissGuard = spawnGuard(group);
@@ -151,7 +153,7 @@ Quorate is listening on ${url}. Try:
   curl -X PUT ${url}/v1/kv/greeting -d hello
   curl ${url}/v1/kv/greeting
 
-${url}/console/ shows all keys, and ${url}/docs all requests.
+Browse your keys at ${url}/console/ and read the documentation at ${url}/docs
 `);
 }
 const [code] = await ended;

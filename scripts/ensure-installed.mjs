@@ -70,13 +70,15 @@ function isOlder(path, thanMs) {
 function npm(...args) {
   const result = spawnSync('npm', args, { cwd: root, stdio: 'inherit' });
   if (result.status !== 0) {
-    console.error(`npm ${args.join(' ')} failed; nothing was started.`);
+    console.error(
+      `npm ${args.join(' ')} failed. Fix the error above, then run your command again.`,
+    );
     process.exit(result.status ?? 1);
   }
 }
 
 if (!packagesAreInstalled()) {
-  console.error('Installing the packages of this project. This takes about a minute.');
+  console.error('Installing dependencies. This takes about a minute.');
   npm('ci');
 }
 if (!messagesAreGenerated()) {

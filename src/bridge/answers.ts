@@ -50,7 +50,7 @@ export class Answers {
   /** Any call but a range may have changed something, so its outcome is unknown. */
   private refusal(path: string): CallFailed {
     if (path !== rangePath) return outcomeUnknown();
-    const why = `large replies have ${this.limits.mebibytes} MiB together; use limit, or wait`;
+    const why = `large responses in flight have reached the limit of ${this.limits.mebibytes} MiB; set a limit on the range, or retry later`;
     return new CallFailed(GrpcCode.ResourceExhausted, `quorate-grpc: ${why}`);
   }
 }

@@ -12,7 +12,7 @@ export async function readAll(body: AsyncIterable<Uint8Array>, max: number): Pro
   for await (const chunk of body) {
     size += chunk.length;
     if (size > max)
-      throw new CallFailed(GrpcCode.ResourceExhausted, `answer larger than ${max} bytes`);
+      throw new CallFailed(GrpcCode.ResourceExhausted, `response larger than ${max} bytes`);
     chunks.push(chunk);
   }
   return chunks.length === 1 ? (chunks[0] as Uint8Array) : Buffer.concat(chunks);

@@ -107,7 +107,11 @@ export class Connections {
     const server = this.tls === null ? this.plainServer() : this.tlsServer(this.tls);
     server.maxConnections = this.max;
     server.on('drop', (dropped) =>
-      this.handlers.refused('limit', dropped?.remoteAddress, `${this.max} are open`),
+      this.handlers.refused(
+        'limit',
+        dropped?.remoteAddress,
+        `the limit of ${this.max} connections is reached (--max-connections)`,
+      ),
     );
     return new Promise((resolve, reject) => {
       server.once('error', reject);
@@ -165,15 +169,15 @@ export class Connections {
   private refuseCertificate(socket: TLSSocket): void {
     // If the client sent no certificate, Node's error says that the issuer is missing.
     const isThere = socket.getPeerX509Certificate() !== undefined;
-    const why = isThere ? String(socket.authorizationError) : 'no certificate is shown';
+    const why = isThere ? String(socket.authorizationError) : 'no certificate was presented';
     this.handlers.refused('certificate', socket.remoteAddress, why);
     this.keep(socket);
-    refuse(socket, `quorate-grpc: certificate of the client: ${why}`);
+    refuse(socket, `quorate-grpc: client certificate rejected: ${why}`);
   }
 
   private keep(socket: Socket): NodeJS.Timeout {
     const timer = setTimeout(() => {
-      this.handlers.refused('silent', socket.remoteAddress, 'it says nothing');
+      this.handlers.refused('silent', socket.remoteAddress, 'the client sent no request in time');
       socket.destroy();
     }, firstWordsMs);
     this.open.add(socket);

@@ -32,7 +32,7 @@ export function guarded<Args extends unknown[]>(
  */
 export function surviveFaults(): () => void {
   const report = (error: unknown) =>
-    console.error('quorate-grpc: a fault in the handling of one connection:', error);
+    console.error('quorate-grpc: unexpected error while handling a connection:', error);
   process.on('uncaughtException', report);
   return () => process.off('uncaughtException', report);
 }

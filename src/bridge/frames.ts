@@ -50,7 +50,8 @@ export class FrameReader {
 /** `call` must not be wrapped by an interceptor. */
 export function streamOf(call: Call): ServerHttp2Stream {
   const { stream } = call as unknown as { stream?: ServerHttp2Stream };
-  if (stream === undefined) throw new Error('grpc-js keeps its streams elsewhere');
+  if (stream === undefined)
+    throw new Error('Unsupported version of grpc-js: cannot access its streams');
   return stream;
 }
 

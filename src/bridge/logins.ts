@@ -25,7 +25,10 @@ export class Logins {
       return await this.upstream.call(path, request, asking);
     } catch (error) {
       if (!(error instanceof CallFailed) || !passing.has(error.code)) throw error;
-      throw new CallFailed(GrpcCode.Unavailable, `no login yet: ${error.message}`);
+      throw new CallFailed(
+        GrpcCode.Unavailable,
+        `login is temporarily unavailable: ${error.message}`,
+      );
     }
   }
 }

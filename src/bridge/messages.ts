@@ -18,7 +18,8 @@ export function countMessages(call: Call, hold: (bytes: number) => void): void {
   const stream = streamOf(call);
   const own = call as unknown as { decompressMessage?: Unpack };
   const unpack = own.decompressMessage?.bind(call);
-  if (unpack === undefined) throw new Error('grpc-js unpacks its messages elsewhere');
+  if (unpack === undefined)
+    throw new Error('Unsupported version of grpc-js: cannot access its decompression');
   own.decompressMessage = async (packed, encoding) => {
     hold(packed.length);
     // Nobody needs the message of a call that is over.

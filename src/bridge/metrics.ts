@@ -36,7 +36,7 @@ export class Metrics {
     // The library takes longer to add to a number than a call may take, so it gets sums.
     const started = new Counter({
       name: 'grpc_server_started_total',
-      help: 'Calls begun.',
+      help: 'Number of gRPC calls started.',
       labelNames,
       registers,
       collect: () => {
@@ -46,7 +46,7 @@ export class Metrics {
     });
     const handled = new Counter({
       name: 'grpc_server_handled_total',
-      help: 'Calls ended, by code.',
+      help: 'Number of gRPC calls completed, by status code.',
       labelNames: [...labelNames, 'grpc_code'],
       registers,
       collect: () => {
@@ -58,7 +58,7 @@ export class Metrics {
     });
     const open = new Gauge({
       name: 'quorate_bridge_open_calls',
-      help: 'Calls and streams under way.',
+      help: 'Number of calls and streams in progress.',
       labelNames,
       registers,
       collect: () => {
@@ -67,13 +67,13 @@ export class Metrics {
     });
     this.refusals = new Counter({
       name: 'quorate_bridge_refused_connections_total',
-      help: 'Connections that the bridge has closed, by reason.',
+      help: 'Number of connections that the bridge has refused, by reason.',
       labelNames: ['reason'],
       registers,
     });
     this.connections = new Gauge({
       name: 'quorate_bridge_open_connections',
-      help: 'Connections of clients.',
+      help: 'Number of open client connections.',
       registers,
       collect: () => this.connections.set(connectionsNow()),
     });
@@ -90,13 +90,13 @@ export class Metrics {
     const now = performance.now();
     if (now - (this.said.get(why) ?? Number.NEGATIVE_INFINITY) < quietMs) return;
     this.said.set(why, now);
-    console.error(`quorate-grpc: refused a connection of ${client ?? 'a client'}: ${why}`);
+    console.error(`quorate-grpc: refused a connection from ${client ?? 'a client'}: ${why}`);
   };
 
   /** `rpc`: one of etcd's, `/{package}.{service}/{method}`. */
   counted(rpc: string): Counted {
     const counts = this.byRpc.get(rpc);
-    if (counts === undefined) throw new Error(`no RPC is called ${rpc}`);
+    if (counts === undefined) throw new Error(`Unknown RPC: ${rpc}`);
     return counts;
   }
 

@@ -7,25 +7,34 @@ import type { Tls } from './connections.ts';
 import type { KeepAlive } from './server.ts';
 import type { Target } from './upstream.ts';
 
-export const usage = `quorate-grpc: native gRPC in front of a Quorate service
+export const usage = `Usage: quorate bridge [options]
+       quorate-grpc [options]
 
-  --target URL          the service, http://127.0.0.1:2379
-  --listen HOST:PORT    where to accept gRPC, 127.0.0.1:2389; may be given several times; port 0: any
-  --tenant NAME         whose group is served; without it the default tenant's
-  --token SECRET        the deployment's API_TOKEN, if it has one (or QUORATE_TOKEN in the environment)
-  --cert FILE           certificate chain in PEM; with --key: TLS
-  --key FILE            its private key
-  --trusted-ca FILE     who signs clients' certificates, of which each client has to show one
-  --client-cert-auth    with --token: the common name in that certificate is the client's user
-  --max-connections N   of clients, at each address, 20000; those above are closed
-  --grpc-keepalive-interval 2h, --grpc-keepalive-timeout 20s
-                        how often a client that is silent is asked whether it is there, and how long it may take to answer
-  --grpc-keepalive-min-time 5s
-                        between a client's own pings while it has no call under way; who pings more often is let go
-  --watch-progress-notify-interval 10m
-                        how often a watch that asks for progress is told of it while nothing happens
-  --metrics HOST:PORT   where to serve /metrics and /health over HTTP
-  --help
+Run a proxy that serves etcd's gRPC API and forwards each call to a Quorate service over HTTP.
+
+Options:
+  --target URL          URL of the service (default: http://127.0.0.1:2379)
+  --listen HOST:PORT    address to serve gRPC on (default: 127.0.0.1:2389); can be repeated;
+                        port 0 picks a free port
+  --tenant NAME         tenant to serve (default: the default tenant)
+  --token SECRET        the service's API_TOKEN, if it has one; you can also set QUORATE_TOKEN
+  --cert FILE           TLS certificate chain in PEM format; requires --key
+  --key FILE            private key of --cert
+  --trusted-ca FILE     require clients to present a certificate signed by this CA
+  --client-cert-auth    authenticate each client as the user in its certificate's common name;
+                        requires --token
+  --max-connections N   maximum number of client connections per address (default: 20000)
+  --grpc-keepalive-interval TIME
+                        ping a client after it has been idle this long (default: 2h)
+  --grpc-keepalive-timeout TIME
+                        disconnect a client that does not respond to a ping in this time (default: 20s)
+  --grpc-keepalive-min-time TIME
+                        disconnect a client that has no active call and pings more often than this
+                        (default: 5s)
+  --watch-progress-notify-interval TIME
+                        interval between progress notifications on idle watches (default: 10m)
+  --metrics HOST:PORT   address to serve /metrics and /health on, over HTTP
+  --help                show this help
 `;
 
 export interface Options {
@@ -122,7 +131,9 @@ function urlOf(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null;
   const isHttp = url?.protocol === 'http:' || url?.protocol === 'https:';
   if (url === null || !isHttp || url.href !== `${url.origin}/`)
-    throw new BadOptions(`--target ${text} is no URL of a service: http://127.0.0.1:2379`);
+    throw new BadOptions(
+      `Invalid --target ${text}: expected a URL without a path, such as http://127.0.0.1:2379`,
+    );
   return url.origin;
 }
 
@@ -135,7 +146,8 @@ function tokenIn({ QUORATE_TOKEN }: NodeJS.ProcessEnv): string | null {
 }
 
 function countOf(option: string, text: string): number {
-  if (!/^[1-9]\d{0,6}$/.test(text)) throw new BadOptions(`${option} ${text} is no number above 0`);
+  if (!/^[1-9]\d{0,6}$/.test(text))
+    throw new BadOptions(`Invalid ${option} ${text}: expected a positive integer`);
   return Number(text);
 }
 
@@ -147,13 +159,15 @@ function msOf(option: string, text: string): number {
   const [, digits, unit] = /^(\d{1,9})(ms|s|m|h)$/.exec(text) ?? [];
   const ms = Number(digits) * unitMs[(unit ?? 's') as keyof typeof unitMs];
   if (!(ms > 0 && ms <= msMax))
-    throw new BadOptions(`${option} ${text} is no length of time: 500ms, 20s, 5m, 2h`);
+    throw new BadOptions(
+      `Invalid ${option} ${text}: expected a duration such as 500ms, 20s, 5m or 2h`,
+    );
   return ms;
 }
 
 function addressOf(option: string, text: string): string {
   if (!/^.+:\d{1,5}$/.test(text))
-    throw new BadOptions(`${option} ${text} is no address: 127.0.0.1:2389`);
+    throw new BadOptions(`Invalid ${option} ${text}: expected HOST:PORT, such as 127.0.0.1:2389`);
   return text;
 }
 
@@ -163,12 +177,13 @@ function tlsOf(values: Values): Tls | null {
   const clientCertAuth = values.clientCertAuth ?? false;
   if (cert === undefined && key === undefined) {
     if (ca !== undefined || clientCertAuth)
-      throw new BadOptions('--trusted-ca and --client-cert-auth go with --cert and --key');
+      throw new BadOptions('--trusted-ca and --client-cert-auth require --cert and --key');
     return null;
   }
-  if (cert === undefined || key === undefined) throw new BadOptions('--cert and --key go together');
+  if (cert === undefined || key === undefined)
+    throw new BadOptions('--cert and --key must be used together');
   if (clientCertAuth && ca === undefined)
-    throw new BadOptions('--client-cert-auth needs --trusted-ca');
+    throw new BadOptions('--client-cert-auth requires --trusted-ca');
   try {
     const tls = {
       cert: readPem('--cert', cert),
@@ -178,7 +193,7 @@ function tlsOf(values: Values): Tls | null {
     };
     const certificate = certificateIn('--cert', cert, tls.cert);
     if (!certificate?.checkPrivateKey(keyIn('--key', key, tls.key)))
-      throw new BadOptions(`--key ${key} is not the key of --cert ${cert}`);
+      throw new BadOptions(`--key ${key} does not match --cert ${cert}`);
     // Node would accept a file without a certificate, and then refuse every client.
     if (ca !== undefined && tls.trustedCa !== null)
       certificateIn('--trusted-ca', ca, tls.trustedCa);

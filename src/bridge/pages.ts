@@ -15,9 +15,9 @@ import type { Page, Upstream } from './upstream.ts';
 const text = 'text/plain; charset=utf-8';
 const ofService = /^\/(?:version|(?:livez|readyz)(?:\/\w+)?)(?:\?|$)/;
 const notHere =
-  'quorate-grpc: this port speaks gRPC, over HTTP/2. The service itself answers HTTP/1.1, at its own address.\n';
+  'quorate-grpc: this port serves gRPC over HTTP/2. Send HTTP requests directly to the Quorate service.\n';
 
-const noAnswer = 'the target does not answer as a Quorate service';
+const noAnswer = 'the target is unreachable or is not a Quorate service';
 
 /** Resolves when the server listens. Throws CannotListen. */
 export function servePages(address: string, metrics: Metrics, upstream: Upstream): Promise<Server> {

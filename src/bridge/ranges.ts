@@ -142,7 +142,7 @@ export class Ranges {
   }
 
   private tooLarge(): CallFailed {
-    const why = `the reply has more than ${this.bytesMax} bytes; use limit and read in pages`;
+    const why = `the response is larger than ${this.bytesMax} bytes; set a limit and read the range in pages`;
     return new CallFailed(GrpcCode.ResourceExhausted, `quorate-grpc: ${why}`);
   }
 }

@@ -49,7 +49,7 @@ const problemType = 'application/problem+json';
 
 /** The form of `/v1`, because the client library and the command line show its `detail`. */
 function problemOf(detail: string): string {
-  const [title, code] = ['A certificate is needed', 'permission-denied'];
+  const [title, code] = ['Client certificate required', 'permission-denied'];
   const refusal = { title, status: 403, code, detail, retryable: false, outcome: 'not-applied' };
   return `${JSON.stringify(refusal)}\n`;
 }

@@ -93,7 +93,7 @@ function begin(
   const asks = !stream.endAfterHeaders && (Number(length) > refusedBytesMax || Boolean(expect));
   const own = { ...(host && { host }), ...(asks && { expect: '100-continue' }) };
   try {
-    if (method === 'CONNECT') throw new Error('this is no proxy');
+    if (method === 'CONNECT') throw new Error('CONNECT is not supported');
     const all = { ...endToEnd(headers), ...own };
     const request = requestHttp1({ agent, method, path, headers: all } as object);
     if (stream.endAfterHeaders) request.end();

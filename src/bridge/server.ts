@@ -103,7 +103,8 @@ export function unaryRpcs(upstream: Upstream, metrics: Metrics): ReadonlyMap<str
 /** Must run before an injector is created. grpc-js has no options for these settings. */
 function beLenient(server: Server): void {
   const { commonServerOptions } = server as unknown as { commonServerOptions?: ServerOptions };
-  if (commonServerOptions === undefined) throw new Error('grpc-js keeps its options elsewhere');
+  if (commonServerOptions === undefined)
+    throw new Error('Unsupported version of grpc-js: cannot access its server options');
   const { settings } = commonServerOptions;
   const initialWindowSize = windowBytes.stream;
   Object.assign(commonServerOptions, givenUpCalls, {

@@ -58,7 +58,8 @@ export function watchSessions(
   const [http2] = (
     server as unknown as { http2Servers: Map<Http2Server, unknown> }
   ).http2Servers.keys();
-  if (http2 === undefined) throw new Error('grpc-js keeps its servers elsewhere');
+  if (http2 === undefined)
+    throw new Error('Unsupported version of grpc-js: cannot access its HTTP/2 server');
   http2.on('session', (session) => {
     session.setLocalWindowSize(windowBytes.connection);
     countPings(session, minTimeMs, () => {
@@ -68,7 +69,8 @@ export function watchSessions(
     });
   });
   const [serve] = http2.listeners('stream') as StreamListener[];
-  if (serve === undefined) throw new Error('grpc-js takes its calls elsewhere');
+  if (serve === undefined)
+    throw new Error('Unsupported version of grpc-js: cannot access its stream listener');
   http2.removeAllListeners('stream');
   http2.on('stream', (stream, headers) => {
     // A stream that closes with a code emits an error. Only the code that serves the stream cares.

@@ -132,8 +132,8 @@ export class Upstream {
     if (failure.code !== GrpcCode.Unauthenticated || userToken !== '') return failure;
     const why =
       this.target.token === null
-        ? 'the target asks for a secret, and this bridge has been given no --token'
-        : "the target refuses this bridge's --token";
+        ? 'the target requires a token; start the bridge with --token, or set QUORATE_TOKEN'
+        : "the target rejected this bridge's --token";
     return new CallFailed(GrpcCode.Unauthenticated, why);
   }
 
@@ -305,7 +305,7 @@ function failed(error: unknown, { deadline, signal }: Asking): CallFailed {
   if (signal.aborted) return performance.now() >= deadline ? late() : canceled();
   const { code } = error as { code?: unknown };
   if (error instanceof NotConnected) return noConnection();
-  if (error instanceof errors.HTTPParserError) return noService('not in HTTP');
+  if (error instanceof errors.HTTPParserError) return noService('with something other than HTTP');
   if (error instanceof errors.UndiciError || typeof code === 'string') return outcomeUnknown();
   throw error;
 }

@@ -28,7 +28,7 @@ export class WatchRequests {
       bytes += request.length;
       if (bytes > waitingBytesMax)
         end(
-          new CallFailed(GrpcCode.ResourceExhausted, 'too many requests before the first answer'),
+          new CallFailed(GrpcCode.ResourceExhausted, 'too many requests before the first response'),
         );
     });
   }

@@ -47,7 +47,7 @@ function keepLooking(socket: WebSocket, end: (why: CallFailed) => void): void {
   let isAlive = true;
   const pinger = setInterval(() => {
     if (socket.readyState !== socket.OPEN || socket.isPaused) return;
-    if (!isAlive) end(unreachable('the target does not answer'));
+    if (!isAlive) end(unreachable('the target is not responding'));
     isAlive = false;
     socket.ping();
   }, pingEveryMs);
@@ -62,7 +62,9 @@ function keepLooking(socket: WebSocket, end: (why: CallFailed) => void): void {
 
 function brokenBy({ code, message }: NodeJS.ErrnoException): CallFailed {
   // The code of an error in Node's HTTP parser.
-  return code?.startsWith('HPE_') ? noService('not in HTTP') : unreachable(message);
+  return code?.startsWith('HPE_')
+    ? noService('with something other than HTTP')
+    : unreachable(message);
 }
 
 function endOf(code: number, reason: string): CallFailed {

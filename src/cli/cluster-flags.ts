@@ -24,26 +24,47 @@ export interface ClusterFlags {
 
 const peerUrl = 'http://10.0.0.1:2380';
 const clusterHelp = `
-A cluster of 3 or 5 nodes begins with --initial-cluster. Then each flag may also come from the
-environment, as with etcd: ETCD_NAME, ETCD_DATA_DIR and so on. CLUSTER_SECRET may have a secret that all
-nodes share; without it they draw one when they first meet.`;
+To run a cluster of 3 or 5 nodes, pass --initial-cluster. In a cluster, you can also set each flag in
+the environment, as with etcd: ETCD_NAME, ETCD_DATA_DIR and so on. The nodes generate a shared secret
+when they first connect; to choose it yourself, set CLUSTER_SECRET to the same value on every node.`;
 
 export function defineClusterFlags(command: Command): Command {
   return command
-    .option('--initial-cluster <nodes>', 'all nodes: a=http://10.0.0.1:2380,b=…,c=…')
-    .option('--name <name>', 'which of them this is')
-    .option('--listen-peer-urls <url>', 'for the other nodes (default: as in --initial-cluster)')
-    .option('--initial-advertise-peer-urls <url>', 'the same as in --initial-cluster')
-    .option('--initial-cluster-token <text>', 'tells clusters apart (default: etcd-cluster)')
-    .option('--initial-cluster-state <state>', 'new; existing: after `etcdctl member add`')
+    .option(
+      '--initial-cluster <nodes>',
+      'names and peer URLs of all nodes: a=http://10.0.0.1:2380,b=…,c=…',
+    )
+    .option('--name <name>', 'name of this node in --initial-cluster')
+    .option(
+      '--listen-peer-urls <url>',
+      'URL to listen on for other nodes (default: this node’s URL in --initial-cluster)',
+    )
+    .option(
+      '--initial-advertise-peer-urls <url>',
+      'this node’s peer URL; must match --initial-cluster',
+    )
+    .option(
+      '--initial-cluster-token <text>',
+      'name that distinguishes this cluster from others (default: etcd-cluster)',
+    )
+    .option(
+      '--initial-cluster-state <state>',
+      'new (the default), or existing to join after `etcdctl member add`',
+    )
     .option(
       '--advertise-client-urls <url>',
-      'where clients reach this node (default: as it listens)',
+      'URL that clients use to reach this node (default: the URL it listens on)',
     )
-    .option('--peer-cert-file <file>', 'for https URLs in --initial-cluster: own certificate')
-    .option('--peer-key-file <file>', 'its key')
-    .option('--peer-trusted-ca-file <file>', 'who signs the certificates of all nodes')
-    .option('--peer-client-cert-auth [on]', 'the same as --peer-trusted-ca-file, which it needs')
+    .option('--peer-cert-file <file>', 'this node’s TLS certificate for https peer URLs')
+    .option('--peer-key-file <file>', 'private key of --peer-cert-file')
+    .option(
+      '--peer-trusted-ca-file <file>',
+      'require other nodes to present a certificate signed by this CA',
+    )
+    .option(
+      '--peer-client-cert-auth [on]',
+      'accepted for compatibility with etcd; --peer-trusted-ca-file already turns it on',
+    )
     .addHelpText('after', clusterHelp);
 }
 
@@ -67,27 +88,31 @@ export function wishOf(flags: ClusterFlags, secret?: string): Wish | null {
   const { initialAdvertisePeerUrls: advertised, initialClusterState: state = 'new' } = flags;
   if (initialCluster === undefined) {
     if (name ?? flags.listenPeerUrls ?? advertised)
-      throw new Error('--name and the flags for peers need --initial-cluster');
+      throw new Error('--name and the peer flags require --initial-cluster');
     return null;
   }
   const isJoining = state === 'existing';
   const nodes = isJoining ? listedIn(initialCluster, name) : nodesOf(initialCluster);
   const self = nodes.find((node) => node.name === name);
   if (name === undefined || self === undefined)
-    throw new Error(`--initial-cluster does not have this node: --name ${name ?? 'is missing'}`);
+    throw new Error(
+      name === undefined
+        ? '--initial-cluster requires --name'
+        : `--name ${name} is not one of the nodes in --initial-cluster`,
+    );
   if (
     advertised !== undefined &&
     originOf('--initial-advertise-peer-urls', advertised, peerUrl) !== self.url
   )
     throw new Error(
-      `--initial-advertise-peer-urls ${advertised}: --initial-cluster has ${self.url}`,
+      `--initial-advertise-peer-urls ${advertised} does not match this node’s URL in --initial-cluster, ${self.url}`,
     );
   if (state !== 'new' && state !== 'existing')
-    throw new Error(`--initial-cluster-state ${state}: it is new or existing`);
+    throw new Error(`Invalid --initial-cluster-state ${state}: expected new or existing`);
   const listen = originOf('--listen-peer-urls', flags.listenPeerUrls ?? self.url, peerUrl);
   const { host, port, isSecure } = addressIn(listen);
   const schemes = new Set([listen, ...nodes.map(({ url }) => url)].map((url) => url.split(':')[0]));
-  if (schemes.size > 1) throw new Error('the URLs of all peers begin with http, or all with https');
+  if (schemes.size > 1) throw new Error('Peer URLs cannot mix http and https');
   const files = {
     certFile: flags.peerCertFile,
     keyFile: flags.peerKeyFile,
@@ -106,7 +131,7 @@ function itemsOf(items: readonly string[]): Node[] {
   return items.map((item): Node => {
     const [name = '', url] = item.trim().split(/=(.*)/s);
     if (name === '' || url === undefined)
-      throw new Error(`${flag}: ${item} is no name=http://host:port`);
+      throw new Error(`Invalid entry "${item}" in ${flag}: expected name=http://host:port`);
     return { name, url: originOf(flag, url, peerUrl) };
   });
 }
@@ -119,8 +144,9 @@ function listedIn(list: string, name: string | undefined): Node[] {
   const named = list.split(',').filter((item) => !item.trim().startsWith('='));
   const nodes = itemsOf(named).filter(({ url }) => !/^https?:\/\/place-\d+[.:]/.test(url));
   const self = nodes.filter((node) => node.name === name);
-  if (self.length > 1) throw new Error(`${flag} has ${name} twice`);
-  if (self.length === nodes.length) throw new Error(`${flag} has no other node`);
+  if (self.length > 1) throw new Error(`${flag} lists ${name} twice`);
+  if (self.length === nodes.length)
+    throw new Error(`${flag} must list at least one other node to join`);
   return nodes;
 }
 
@@ -128,10 +154,10 @@ function nodesOf(list: string): Node[] {
   const nodes = itemsOf(list.split(','));
   for (const part of ['name', 'url'] as const) {
     const twice = nodes.find((node, at) => nodes.findIndex((one) => one[part] === node[part]) < at);
-    if (twice) throw new Error(`${flag} has ${twice[part]} twice`);
+    if (twice) throw new Error(`${flag} lists ${twice[part]} twice`);
   }
   if (![1, 3, 5].includes(nodes.length))
-    throw new Error(`${flag} has ${nodes.length} nodes: 1, 3 or 5 are possible`);
+    throw new Error(`${flag} lists ${nodes.length} nodes, but a new cluster must have 1, 3 or 5`);
   // Each node sorts them, so the order in which they are named means nothing.
   return nodes.sort((a, b) => (a.name < b.name ? -1 : 1));
 }

@@ -42,12 +42,13 @@ const withoutMeaning = [
 
 export function defineEtcdFlags(command: Command): void {
   for (const [flag, variable] of Object.entries(settings))
-    command.option(`${flag} <value>`, `the same as ${variable}`);
+    command.option(`${flag} <value>`, `overrides ${variable}`);
   command.option(
     `${ofBridge[0]} <time>`,
-    'how often idle gRPC watches are told progress (default: 10m)',
+    'interval between progress notifications on idle gRPC watches (default: 10m)',
   );
-  for (const flag of ofBridge.slice(1)) command.option(`${flag} <time>`, 'as for quorate bridge');
+  for (const flag of ofBridge.slice(1))
+    command.option(`${flag} <time>`, 'see quorate bridge --help');
   for (const flag of withoutMeaning) command.addOption(new Option(`${flag} [value]`).hideHelp());
 }
 

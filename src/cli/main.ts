@@ -32,14 +32,14 @@ function takesOptions(command: Command): boolean {
 trimEnvironment(/^(QUORATE|ETCDCTL|AWS|XDG)_/);
 const { version } = await readBuild();
 const program = new Command('quorate')
-  .description('A consistent key-value store with etcd’s API')
+  .description('A strongly consistent key-value store with etcd’s API')
   .version(version, '--version');
 sayInOneLine(program);
-program.commandsGroup('A service of your own:');
+program.commandsGroup('Run the service:');
 defineServe(program.command('serve'), { worker });
 program
   .command('bridge')
-  .description('serve gRPC in front of a service that runs elsewhere; see quorate bridge --help')
+  .description('run a gRPC proxy for a Quorate service, such as one on Cloudflare')
   // The bridge reads its own options.
   .helpOption(false)
   .allowUnknownOption()

@@ -68,8 +68,8 @@ export class Outages {
       const before = this.failures.get(name) ?? failuresMin - firstFailuresMin;
       const failures = isThere ? 0 : before + 1;
       this.failures.set(name, failures);
-      if (failures === failuresMin) lines.push(`Node ${name} does not answer`);
-      if (isThere && before >= failuresMin) lines.push(`Node ${name} answers again`);
+      if (failures === failuresMin) lines.push(`Node ${name} is unreachable`);
+      if (isThere && before >= failuresMin) lines.push(`Node ${name} is reachable again`);
     }
     const away = others.filter(([name]) => (this.failures.get(name) ?? 0) >= failuresMin).length;
     const all = others.length + 1;
@@ -77,8 +77,8 @@ export class Outages {
     if (isMajority !== this.isMajority)
       lines.push(
         isMajority
-          ? `${all - away} of ${all} nodes are there, which is a majority again`
-          : `No majority: ${all - away} of ${all} nodes ${all - away === 1 ? 'is' : 'are'} there, so writes and linearizable reads wait`,
+          ? `Quorum restored: ${all - away} of ${all} nodes are reachable`
+          : `Quorum lost: only ${all - away} of ${all} nodes ${all - away === 1 ? 'is' : 'are'} reachable, so writes and linearizable reads are blocked`,
       );
     this.isMajority = isMajority;
     return lines;
@@ -99,7 +99,8 @@ export async function tellOfCertificates(
   for (; left.size > 0; await sleep(lookEveryMs, undefined, { ref: false }))
     for (const [flag, certificates] of left) {
       const end = certificates && endsSoon(certificates, new Date());
-      if (end) say(`The certificate in ${flag} ends on ${end}: renew it, then restart this node`);
+      if (end)
+        say(`The certificate in ${flag} expires on ${end}. Renew it, then restart this node`);
       if (end || certificates === null) left.delete(flag);
     }
 }

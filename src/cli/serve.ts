@@ -50,23 +50,30 @@ export function defineServe(command: Command, { worker, keepsHttpOnlyUrl }: Defa
   const [client, http] = keepsHttpOnlyUrl
     ? [
         `${example}, unless --listen-client-http-urls is given`,
-        'a free port; with --listen-client-urls, PORT if it is free',
+        'a free port, or PORT if you set --listen-client-urls and PORT is free',
       ]
     : [example, 'a free port'];
   defineClusterFlags(command)
-    .description(
-      'serve all members in one process, or as a node of a cluster, with data on the disk',
+    .description('run Quorate on this machine, standalone or as a node of a cluster')
+    .option(
+      '--listen-client-urls <urls>',
+      `comma-separated URLs to serve gRPC and HTTP on (default: ${client})`,
     )
-    .option('--listen-client-urls <urls>', `for gRPC and HTTP (default: ${client})`)
-    .option('--listen-client-http-urls <url>', `for HTTP alone, and faster (default: ${http})`)
-    .option('--cert-file <file>', 'for https client URLs: the certificate')
-    .option('--key-file <file>', 'its key')
-    .option('--trusted-ca-file <file>', 'who signs the certificates that clients have to show')
+    .option(
+      '--listen-client-http-urls <url>',
+      `URL to serve only HTTP on, which is slightly faster (default: ${http})`,
+    )
+    .option('--cert-file <file>', 'TLS certificate for https client URLs')
+    .option('--key-file <file>', 'private key of --cert-file')
+    .option(
+      '--trusted-ca-file <file>',
+      'require clients to present a certificate signed by this CA',
+    )
     .option(
       '--client-cert-auth [on]',
       'authenticate each gRPC client as the user in its certificate’s common name',
     )
-    .option('--data-dir <directory>', 'the same as DATA_DIR')
+    .option('--data-dir <directory>', 'directory to store data in (overrides DATA_DIR)')
     .addHelpText('after', variablesHelp)
     .action(async (flags: Flags) => {
       trimEnvironment();
@@ -113,11 +120,11 @@ async function serve(
   const [client] = clients;
   const isSecure = client?.isSecure === true;
   if (clients.some((one) => (one.isSecure === true) !== isSecure))
-    throw new Error('--listen-client-urls: all of them begin with http, or all with https');
+    throw new Error('--listen-client-urls cannot mix http and https URLs');
   const http = addressOf('--listen-client-http-urls', httpUrl) ?? (speaksGrpc ? anyPort : usual);
   const forGrpc = bridgeFlagsIn({ ...flags });
   if (forGrpc.length > 0 && client === undefined)
-    throw new Error(`${forGrpc[0]} needs --listen-client-urls: it is for gRPC`);
+    throw new Error(`${forGrpc[0]} applies only to gRPC, so it requires --listen-client-urls`);
   const certificates = readCertificates('--', flags, isSecure || http.isSecure === true);
   const bridgeFlags = [...forGrpc, ...(isSecure ? tlsFlags(flags) : [])];
   // Where clients have to show a certificate, there is no way in without one unless it is asked for.
@@ -129,7 +136,8 @@ async function serve(
   const wish = wishOf(flags, secretIn('CLUSTER_SECRET', env.CLUSTER_SECRET));
   const advertised = advertisedUrl(flags, client ?? http);
   const meaningless = meaninglessIn({ ...flags });
-  if (meaningless.length > 0) console.error(`Without meaning here: ${meaningless.join(' ')}`);
+  if (meaningless.length > 0)
+    console.error(`Ignoring etcd flags that have no effect in Quorate: ${meaningless.join(' ')}`);
   let started: Started;
   let joinedTo: Cluster | undefined;
   try {
@@ -160,7 +168,9 @@ async function serve(
     if (!isForBridge) console.log(`For HTTP alone, ${service.url} is faster`);
   }
   if (settings.backups && !env.BACKUP_EVERY)
-    console.error('BACKUP_TO without BACKUP_EVERY: backups can be restored, and none is made');
+    console.error(
+      'BACKUP_TO is set without BACKUP_EVERY: you can restore existing backups, but no new ones will be created',
+    );
   const { NOTIFY_SOCKET: manager } = process.env;
   if (manager) await tellReady(manager).catch((error: Error) => console.error(error.message));
   const removed = joinedTo ? [untilRemoved(settings.dataDirectory, joinedTo)] : [];
@@ -172,7 +182,7 @@ async function serve(
   await Promise.all([bridge?.stop(), service.stop()]);
   if (event === undefined) return 0;
   if (event instanceof Error) throw event;
-  console.error(`workerd ended (${event.signal ?? `exit code ${event.code}`})`);
+  console.error(`workerd exited unexpectedly (${event.signal ?? `exit code ${event.code}`})`);
   return 1;
 }
 
@@ -183,7 +193,7 @@ function isFirstHere({ name, nodes }: Wish): boolean {
   return hosts.indexOf(hosts[own] ?? '') === own;
 }
 
-const insteadOf = (flag: string) => `name another address with ${flag}`;
+const insteadOf = (flag: string) => `choose another address with ${flag}`;
 
 /** Before anything is written, and before this node waits for others. */
 async function refuseUsed(ports: readonly WantedPort[], dataDirectory: string): Promise<void> {

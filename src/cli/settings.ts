@@ -13,35 +13,43 @@ import type { ServiceSettings } from '../serving/workerd-process.ts';
 import { telemetryIn } from './telemetry.ts';
 
 export const variablesHelp = `
-Variables:
-  PORT                       2379; 0: any free port
-  HOST                       127.0.0.1
-  DATA_DIR                   .quorate
-  MEMBERS                    members of a group that is created: 1, 3 or 5; as many as there are nodes
-  PREFERRED_LEADERS          places that should lead, best first: 2,1,3
-  CORS_ORIGINS               origins whose pages may use /v1, separated by commas; *: all
-  CONSOLE                    the console at /console/: on or off; on
-  QUOTA_BYTES                of each tenant's database: 2147483648; 4 GiB at most
-  AUTO_COMPACTION_RETENTION  history that is kept, as etcd has it: 1h, or 1000; else only clients compact
-  AUTO_COMPACTION_MODE       periodic or revision; periodic
-  PACKED_ROWS                tenants write fewer rows, which Cloudflare bills: true or false; false
-  API_TOKEN                  the secret that clients send as a bearer token
-  OPEN_DEFAULT               serves clients without it, too: true, or false when API_TOKEN is set
-  OPEN_TENANTS               any well-formed name under /t/ is a tenant: true
-  TENANT_HOST                a domain: {name}.{domain}/ is /t/{name}/; none
-  KEEP_DELETED_DAYS          for so long a deleted tenant can be had back: 0 to 365; 7
-  CHAOS                      fault injection routes: false
-  EVICT_IDLE                 evicts idle objects, as Cloudflare does: true
-  SLOW_REQUEST_MS            a request that takes so long, or fails, is told in the log; none
-  ALERT_URL                  a webhook that is told which tenants need somebody; none
-  ALERT_SECRET               signs what it gets: whsec_ and base64
-  BACKUP_EVERY               saves tenants that have changed: 30m, 1h or 1d; never
-  BACKUP_TO                  where: a directory, or s3://bucket/prefix with the usual AWS_* variables
-  BACKUP_KEEP                deletes older backups but these: 24 hourly, 7 daily, 4 weekly; none
-  JWT_KEYS                   keys of your identity provider, whose tokens let people in: a JWKS or its URL; none
-  JWT_ISSUER, JWT_AUDIENCE   the iss and aud that its tokens must have
-  JWT_CLAIM                  the claim that holds a token's grant, such as custom.quorate; quorate
-  OTEL_EXPORTER_OTLP_ENDPOINT  sends spans to this collector: http://127.0.0.1:4318; none
+Environment variables:
+  PORT                         port to listen on; 0 picks a free port (default: 2379)
+  HOST                         address to listen on (default: 127.0.0.1)
+  DATA_DIR                     directory to store data in (default: .quorate)
+  MEMBERS                      members of each new tenant: 1, 3 or 5 (default: one per node)
+  PREFERRED_LEADERS            member IDs to prefer as the leader, in order, such as 2,1,3
+  CONSOLE                      serve the web console at /console/: on or off (default: on)
+  EVICT_IDLE                   unload idle tenants from memory, as Cloudflare does (default: true)
+  CHAOS                        enable fault injection routes, for tests only (default: false)
+
+Access:
+  API_TOKEN                    secret that clients must send as a bearer token
+  OPEN_DEFAULT                 serve requests without a token (default: true unless API_TOKEN is set)
+  CORS_ORIGINS                 comma-separated origins that may call /v1 from a browser, or * for all
+  JWT_KEYS                     accept your identity provider’s tokens: its JWKS, or the URL of the JWKS
+  JWT_ISSUER, JWT_AUDIENCE     the iss and aud claims that those tokens must have
+  JWT_CLAIM                    claim that holds the permissions, such as custom.quorate (default: quorate)
+
+Tenants and storage:
+  OPEN_TENANTS                 create a tenant when /t/{name}/ is first used (default: true)
+  TENANT_HOST                  domain whose subdomains are tenants: {name}.{domain}/ serves /t/{name}/
+  KEEP_DELETED_DAYS            days for which a deleted tenant can be undeleted, 0 to 365 (default: 7)
+  QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
+  AUTO_COMPACTION_MODE         periodic or revision, as in etcd (default: periodic)
+  AUTO_COMPACTION_RETENTION    history to keep, such as 1h, or 1000 in revision mode (default: all)
+  PACKED_ROWS                  use the storage format that writes fewer rows (default: false)
+
+Backups:
+  BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d
+  BACKUP_TO                    a directory, or s3://bucket/prefix with the usual AWS_* variables
+  BACKUP_KEEP                  backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)
+
+Monitoring:
+  ALERT_URL                    webhook to notify when a tenant needs attention
+  ALERT_SECRET                 key for signing webhook requests: whsec_ followed by base64
+  SLOW_REQUEST_MS              log requests that fail or take at least this many milliseconds
+  OTEL_EXPORTER_OTLP_ENDPOINT  OpenTelemetry collector to send traces to, such as http://127.0.0.1:4318
 `;
 
 export function settingsFromEnvironment(env: NodeJS.ProcessEnv): ServiceSettings {
@@ -95,16 +103,18 @@ function integer<Fallback extends number | null>(
   if (value === undefined || value === '') return fallback;
   const parsed = Number(value);
   if (!Number.isInteger(parsed) || !accept(parsed))
-    throw new Error(`${name}=${value} is not allowed: it is ${allowed}`);
+    throw new Error(`${name}=${value} is invalid: expected ${allowed}`);
   return parsed;
 }
 
 function alertUrl({ ALERT_URL: url, ALERT_SECRET: secret }: NodeJS.ProcessEnv): string | undefined {
   if (!url) return undefined;
   if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol))
-    throw new Error(`ALERT_URL=${url} is not allowed: it is a URL of http or https`);
+    throw new Error(`ALERT_URL=${url} is invalid: expected an http or https URL`);
   if (secret && !/^(whsec_)?[\w+/]{16,}={0,2}\s*$/.test(secret))
-    throw new Error('ALERT_SECRET is whsec_ and base64: whsec_$(openssl rand -base64 32)');
+    throw new Error(
+      'ALERT_SECRET is invalid: expected whsec_ followed by base64, such as whsec_$(openssl rand -base64 32)',
+    );
   return url;
 }
 
@@ -113,13 +123,17 @@ export function backupsIn(
 ): BackupSettings | null {
   const { BACKUP_EVERY = '', BACKUP_TO = '', BACKUP_KEEP = '' } = env;
   if (BACKUP_EVERY && everyIn(BACKUP_EVERY) === null)
-    throw new Error(`BACKUP_EVERY=${BACKUP_EVERY} is not allowed: it is such as 30m, 1h or 1d`);
+    throw new Error(
+      `BACKUP_EVERY=${BACKUP_EVERY} is invalid: expected an interval such as 30m, 1h or 1d`,
+    );
   if (BACKUP_KEEP && ruleIn(BACKUP_KEEP) === null)
-    throw new Error(`BACKUP_KEEP=${BACKUP_KEEP} is not allowed: it is such as 24 hourly, 7 daily`);
+    throw new Error(
+      `BACKUP_KEEP=${BACKUP_KEEP} is invalid: expected a rule such as "24 hourly, 7 daily"`,
+    );
   if (!BACKUP_TO) {
     if (!BACKUP_EVERY && !BACKUP_KEEP) return null;
     throw new Error(
-      'BACKUP_EVERY and BACKUP_KEEP need BACKUP_TO: a directory, or s3://bucket/prefix',
+      'BACKUP_EVERY and BACKUP_KEEP require BACKUP_TO: set it to a directory or s3://bucket/prefix',
     );
   }
   const variables = { BACKUP_EVERY, BACKUP_KEEP, BACKUP_TO };
@@ -137,10 +151,12 @@ function identityProvider(env: NodeJS.ProcessEnv): IdentityProvider | null {
   const { JWT_CLAIM: claim = '' } = env;
   if (!keys && !issuer && !audience && !claim) return null;
   if (!keys || !issuer || !audience)
-    throw new Error('JWT_KEYS, JWT_ISSUER and JWT_AUDIENCE go together');
+    throw new Error('JWT_KEYS, JWT_ISSUER and JWT_AUDIENCE must be set together');
   const isUrl = URL.canParse(keys) && /^https?:$/.test(new URL(keys).protocol);
   if (!isUrl && !isKeySet(keys))
-    throw new Error('JWT_KEYS is a URL of http or https, or a JWKS: {"keys":[…]}');
+    throw new Error(
+      'JWT_KEYS is invalid: expected an http or https URL, or a JWKS such as {"keys":[…]}',
+    );
   // A JWKS from a file has several lines, which workerd's configuration cannot hold.
   const oneLine = isUrl ? keys : JSON.stringify(JSON.parse(keys));
   return { keys: oneLine, issuer, audience, ...(claim && { claim }) };
@@ -156,13 +172,13 @@ function isKeySet(text: string): boolean {
 
 function domain(name: string, value: string): string {
   if (value !== '' && !/^[a-z0-9-]+(\.[a-z0-9-]+)*$/i.test(value))
-    throw new Error(`${name}=${value} is not allowed: it is a domain, such as kv.example.com`);
+    throw new Error(`${name}=${value} is invalid: expected a domain such as kv.example.com`);
   return value;
 }
 
 function places(name: string, list: string): string {
   if (!/^([1-9][0-9]{0,2}(,[1-9][0-9]{0,2})*)?$/.test(list))
-    throw new Error(`${name}=${list} is not allowed: it is a list of places, 2,1,3`);
+    throw new Error(`${name}=${list} is invalid: expected a list of member IDs such as 2,1,3`);
   return list;
 }
 
@@ -172,7 +188,9 @@ function origins(name: string, list: string): string {
   const named = list.split(',').map((one) => one.trim());
   const wrong = named.find((one) => one !== '' && !isOrigin(one));
   if (wrong !== undefined)
-    throw new Error(`${name}: ${wrong} is no origin, as https://app.example:8443 is, nor *`);
+    throw new Error(
+      `${name} has the invalid entry ${wrong}: expected * or an origin such as https://app.example:8443`,
+    );
   return list;
 }
 
@@ -186,12 +204,14 @@ function upkeep(env: NodeJS.ProcessEnv): UpkeepVariables {
 }
 
 function onOrOff(name: string, value: string): 'on' | 'off' {
-  if (value !== 'on' && value !== 'off') throw new Error(`${name}=${value}: on or off`);
+  if (value !== 'on' && value !== 'off')
+    throw new Error(`${name}=${value} is invalid: expected on or off`);
   return value;
 }
 
 function flag(name: string, value: string | undefined, fallback: boolean): boolean {
   if (value === undefined || value === '') return fallback;
-  if (value !== 'true' && value !== 'false') throw new Error(`${name}=${value}: true or false`);
+  if (value !== 'true' && value !== 'false')
+    throw new Error(`${name}=${value} is invalid: expected true or false`);
   return value === 'true';
 }

@@ -11,12 +11,16 @@ export function telemetryIn(env: Readonly<Record<string, string | undefined>>): 
   const { OTEL_EXPORTER_OTLP_ENDPOINT: endpoint, OTEL_TRACES_EXPORTER: exporter } = env;
   if (!endpoint || exporter === 'none' || env.OTEL_SDK_DISABLED === 'true') return null;
   const isUrl = URL.canParse(endpoint) && /^https?:$/.test(new URL(endpoint).protocol);
-  if (!isUrl) throw refused('OTEL_EXPORTER_OTLP_ENDPOINT', endpoint, 'a URL of http or https');
+  if (!isUrl) throw refused('OTEL_EXPORTER_OTLP_ENDPOINT', endpoint, 'an http or https URL');
   if (exporter && exporter !== 'otlp')
     throw refused('OTEL_TRACES_EXPORTER', exporter, 'otlp or none');
   const { OTEL_EXPORTER_OTLP_PROTOCOL: protocol } = env;
   if (protocol === 'grpc')
-    throw refused('OTEL_EXPORTER_OTLP_PROTOCOL', protocol, 'http/json; the port is mostly 4318');
+    throw refused(
+      'OTEL_EXPORTER_OTLP_PROTOCOL',
+      protocol,
+      'http/json, which collectors usually serve on port 4318',
+    );
   const { OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: share } = env;
   if (sampler && !samplers.includes(sampler))
     throw refused('OTEL_TRACES_SAMPLER', sampler, `one of ${samplers.join(', ')}`);
@@ -32,5 +36,5 @@ export function telemetryIn(env: Readonly<Record<string, string | undefined>>): 
 }
 
 function refused(name: string, value: string, allowed: string): Error {
-  return new Error(`${name}=${value} is not allowed: it is ${allowed}`);
+  return new Error(`${name}=${value} is invalid: expected ${allowed}`);
 }

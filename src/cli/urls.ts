@@ -10,7 +10,7 @@ export function originOf(flag: string, text: string, example: string): string {
   const url = URL.canParse(text) ? new URL(text) : null;
   const isKnown = url?.protocol === 'http:' || url?.protocol === 'https:';
   if (!url || !isKnown || url.href !== `${url.origin}/`)
-    throw new Error(`${flag} ${text}: it is one URL, such as ${example}`);
+    throw new Error(`Invalid ${flag} ${text}: expected a URL without a path, such as ${example}`);
   return url.origin;
 }
 

@@ -39,21 +39,21 @@ export function readCertificates(
 ): Certificates | null {
   const [certFlag, keyFlag] = [`${prefix}cert-file`, `${prefix}key-file`];
   const caFlag = `${prefix}trusted-ca-file`;
-  const asksClients = isOn(clientCertAuth);
+  const asksClients = isOn(clientCertAuth, `${prefix}client-cert-auth`);
   if (!isSecure) {
     if (certFile ?? keyFile ?? trustedCaFile ?? (asksClients || undefined))
-      throw new BadFile(`${certFlag} and the flags that go with it need an https URL`);
+      throw new BadFile(`${certFlag} and the related TLS flags require an https URL`);
     return null;
   }
   if (certFile === undefined || keyFile === undefined)
-    throw new BadFile(`an https URL needs ${certFlag} and ${keyFlag}`);
+    throw new BadFile(`An https URL requires ${certFlag} and ${keyFlag}`);
   if (asksClients && trustedCaFile === undefined)
-    throw new BadFile(`${prefix}client-cert-auth needs ${caFlag}`);
+    throw new BadFile(`${prefix}client-cert-auth requires ${caFlag}`);
   const certificates = certificatesIn(certFlag, certFile, readPem(certFlag, certFile));
   const key = readPem(keyFlag, keyFile);
   const own = certificates[0] as X509Certificate;
   if (!own.checkPrivateKey(keyIn(keyFlag, keyFile, key)))
-    throw new BadFile(`${keyFlag} ${keyFile} is not the key of ${certFlag} ${certFile}`);
+    throw new BadFile(`${keyFlag} ${keyFile} does not match ${certFlag} ${certFile}`);
   refuseOtherTimes(certFlag, certFile, own);
   const authorities =
     trustedCaFile === undefined
@@ -73,8 +73,12 @@ export function readCertificates(
   };
 }
 
-export function isOn(flag: boolean | string | undefined): boolean {
-  return flag === true || flag === 'true';
+/** Reads a boolean flag in the spellings that etcd accepts. */
+export function isOn(flag: boolean | string | undefined, name = '--client-cert-auth'): boolean {
+  if (typeof flag !== 'string') return flag === true;
+  if (/^(1|t|true)$/i.test(flag)) return true;
+  if (/^(0|f|false|)$/i.test(flag)) return false;
+  throw new Error(`Invalid ${name} ${flag}: expected true or false`);
 }
 
 export function readPem(option: string, path: string): Buffer {
@@ -97,7 +101,7 @@ export function certificatesIn(option: string, path: string, pem: Buffer): X509C
   } catch {
     // It has the lines around a certificate, but no certificate.
   }
-  throw new BadFile(`${option} ${path} has no certificate in PEM in it`);
+  throw new BadFile(`${option} ${path} does not contain a PEM certificate`);
 }
 
 const encrypted = /^(-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYPTED)/m;
@@ -105,12 +109,12 @@ const encrypted = /^(-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYPTE
 export function keyIn(option: string, path: string, pem: Buffer): KeyObject {
   if (encrypted.test(pem.toString('latin1')))
     throw new BadFile(
-      `${option} ${path} is encrypted; without its password: openssl pkey -in ${path} -out FILE`,
+      `${option} ${path} is encrypted; decrypt it with: openssl pkey -in ${path} -out FILE`,
     );
   try {
     return createPrivateKey(pem);
   } catch {
-    throw new BadFile(`${option} ${path} has no private key in PEM in it`);
+    throw new BadFile(`${option} ${path} does not contain a PEM private key`);
   }
 }
 
@@ -118,7 +122,9 @@ export function keyIn(option: string, path: string, pem: Buffer): KeyObject {
 export function otherTimes({ validFrom, validTo }: X509Certificate): string | null {
   const now = Date.now();
   const isValid = Date.parse(validFrom) <= now && now <= Date.parse(validTo);
-  return isValid ? null : `is valid from ${validFrom} to ${validTo}`;
+  return isValid
+    ? null
+    : `${now > Date.parse(validTo) ? 'has expired' : 'is not valid yet'} (valid from ${validFrom} to ${validTo})`;
 }
 
 function refuseOtherTimes(option: string, path: string, certificate: X509Certificate): void {

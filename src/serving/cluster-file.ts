@@ -81,7 +81,7 @@ export function refuseRemoved(cluster: Cluster): void {
 }
 
 export function removed({ self }: Cluster): Error {
-  const detail = 'etcdctl member add, and an empty data directory, make it a node again';
+  const detail = 'to rejoin, run etcdctl member add and start it with an empty data directory';
   return new Error(`${self} was removed from the cluster; ${detail}`);
 }
 

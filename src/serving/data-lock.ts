@@ -69,7 +69,7 @@ async function openLock(dataDirectory: string): Promise<number> {
     if (performance.now() > deadline) {
       closeSync(file);
       throw new DataInUseError(
-        `another Quorate is using the data directory ${dataDirectory}; stop it, or set DATA_DIR`,
+        `Another Quorate process is using the data directory ${dataDirectory}; stop it, or set DATA_DIR to another directory`,
       );
     }
     await sleep(lockPollMs);
@@ -84,8 +84,8 @@ async function waitForOrphan(note: string, dataDirectory: string): Promise<void>
   while (isAlive(orphan)) {
     if (performance.now() > deadline) {
       throw new DataInUseError(
-        `a service without its keeper (process ${orphan.pid}) is using the data directory ` +
-          `${dataDirectory}; end it first`,
+        `Process ${orphan.pid}, left over from an earlier run, is still using the data directory ` +
+          `${dataDirectory}; stop it first`,
       );
     }
     await sleep(orphanPollMs);

@@ -58,7 +58,8 @@ const pauseMs = 100;
 const toldWithinMs = 2_000;
 const answerWithinMs = 5_000;
 const twinAnswersWithinMs = 1_000;
-const waysIn = 'a new node needs etcdctl member add and --initial-cluster-state existing';
+const waysIn =
+  'to add a node, run etcdctl member add and start the node with --initial-cluster-state existing';
 
 /** Resolves when this node may serve. `say` tells the operator whom it waits for. */
 export async function joinCluster(
@@ -94,11 +95,15 @@ export async function joinCluster(
 /** Only the founder's databases are copied to the others, and only when the nodes meet. */
 function refuseToHandOver({ name, nodes, secret }: Wish, dataDirectory: string): void {
   const [founder] = nodes;
-  const data = `${dataDirectory} has the data of a service of one process`;
+  const data = `${dataDirectory} contains the data of a standalone service`;
   if (founder?.name !== name)
-    throw new Error(`${data}: start it as ${founder?.name}, the first node by name`);
+    throw new Error(
+      `${data}. Only the node whose name sorts first can bring data into a cluster, so start it with --name ${founder?.name}`,
+    );
   if (secret !== undefined && nodes.length > 1)
-    throw new Error(`${data}: start all nodes without CLUSTER_SECRET, so that they get the data`);
+    throw new Error(
+      `${data}. Start all nodes without CLUSTER_SECRET, so that the data is copied to them`,
+    );
 }
 
 function refuseOther(known: Cluster, wish: Wish, dataDirectory: string): void {
@@ -109,10 +114,10 @@ function refuseOther(known: Cluster, wish: Wish, dataDirectory: string): void {
   if (known.token !== token && !takesToken)
     throw new Error(`${dataDirectory} belongs to the cluster ${known.token}, not to ${token}`);
   const self = known.nodes.find((node) => node.name === name);
-  if (!self) throw new Error(`${name} is no node of the cluster in ${dataDirectory}`);
+  if (!self) throw new Error(`${name} is not a node of the cluster stored in ${dataDirectory}`);
   if (self.url.startsWith('https:') !== (tls !== null))
     throw new Error(
-      `${name} has the URL ${self.url} in cluster.json; change it there on all nodes`,
+      `${name} has the URL ${self.url} in cluster.json. To switch between http and https, change the URLs in that file on all nodes`,
     );
 }
 
@@ -127,7 +132,9 @@ async function refuseTwin(
 ): Promise<void> {
   const node = nodes.find(({ name }) => name === self) as Node;
   if (await ask(node, { ...rest, nodes, name: self }, tls, twinAnswersWithinMs))
-    throw new Error(`${self} runs already at ${node.url}, perhaps with a copy of ${dataDirectory}`);
+    throw new Error(
+      `${self} is already running at ${node.url}, perhaps with a copy of ${dataDirectory}`,
+    );
 }
 
 async function comeBack(known: Cluster, wish: Wish, dataDirectory: string): Promise<Cluster> {
@@ -174,8 +181,8 @@ async function refuseFounded({ name, token, nodes, tls }: Wish): Promise<void> {
 }
 
 function refusedBy({ name, url }: Node, { body }: Answer): Error {
-  const { detail = `the cluster is founded already; ${waysIn}` } = body as Refusal;
-  return new Error(`${name} at ${url} refuses: ${detail}`);
+  const { detail = `the cluster already exists; ${waysIn}` } = body as Refusal;
+  return new Error(`${name} at ${url} rejected this node: ${detail}`);
 }
 
 /** The founder's part: gives the secret to each of the others, until all have confirmed it. */
@@ -192,16 +199,22 @@ async function admit(
   const answer = (asked: Partial<Asked>): PeerAnswer => {
     const { name = '', secret, token, nodes, database } = asked;
     if (token !== cluster.token || JSON.stringify(nodes) !== JSON.stringify(cluster.nodes))
-      return [409, { detail: 'it has another --initial-cluster or --initial-cluster-token' }];
+      return [
+        409,
+        {
+          detail:
+            'the two nodes have different values for --initial-cluster or --initial-cluster-token',
+        },
+      ];
     if (secret === undefined) {
-      if (!waitsFor.includes(name)) return [409, { detail: `${name} has joined already` }];
+      if (!waitsFor.includes(name)) return [409, { detail: `${name} has already joined` }];
       return [200, { id: cluster.id, secret: cluster.secret } satisfies Given];
     }
-    if (secret !== cluster.secret) return [403, { detail: 'the secret is another one' }];
+    if (secret !== cluster.secret) return [403, { detail: 'the cluster secret does not match' }];
     if (database === '') return [200, { databases: databasesIn(dataDirectory) }];
     if (database !== undefined) {
       const content = readDatabase(dataDirectory, database);
-      return content ? [200, content] : [404, { detail: `it has no ${database}` }];
+      return content ? [200, content] : [404, { detail: `database ${database} not found` }];
     }
     if (waitsFor.includes(name)) {
       waitsFor = waitsFor.filter((one) => one !== name);
@@ -237,11 +250,11 @@ async function takeOver(
   // A founder that serves already has nothing for this node, which has confirmed before.
   const { databases = [] } = answer.body as { databases?: string[] };
   if (databases.length === 0) return;
-  waiting.say(`Copying ${databases.length} databases of ${founder.name}`);
+  waiting.say(`Copying ${databases.length} databases from ${founder.name}`);
   await copyDatabases(dataDirectory, databases, async (database) => {
     const response = await post(founder.url + foundingPath, { ...asked, database }, tls);
     if (response.statusCode === 200) return response;
-    throw new Error(`${founder.name} at ${founder.url} does not send ${database}`);
+    throw new Error(`${founder.name} at ${founder.url} failed to send the database ${database}`);
   });
 }
 
@@ -256,7 +269,8 @@ async function confirm(
     const answer = await ask(founder, { token, nodes, name, secret }, tls);
     if (answer && answer.status !== 200) {
       const { detail } = answer.body as Refusal;
-      if (detail) throw new Error(`${founder.name} at ${founder.url} refuses: ${detail}`);
+      if (detail)
+        throw new Error(`${founder.name} at ${founder.url} rejected this node: ${detail}`);
       // The founder serves already, and has no word for whoever is no node.
       return;
     }
@@ -291,7 +305,7 @@ async function ask(
     return { status: response.statusCode ?? 0, body: text === '' ? {} : JSON.parse(text) };
   } catch (error) {
     const fault = tlsFault(error);
-    if (fault !== null) throw new Error(`no TLS with ${asked} at ${url}: ${fault}`);
+    if (fault !== null) throw new Error(`TLS handshake with ${asked} at ${url} failed: ${fault}`);
     return null;
   }
 }
@@ -308,7 +322,7 @@ class Waiting {
   for(nodes: readonly Node[]): void {
     const line = nodes.map(({ name, url }) => `${name} (${url})`).join(', ');
     if (line !== '' && line !== this.said)
-      this.say(`Waiting for ${line}: all nodes take part in the founding`);
+      this.say(`Waiting for ${line}: all nodes must be running to create the cluster`);
     this.said = line;
   }
 }

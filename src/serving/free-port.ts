@@ -13,7 +13,7 @@ export interface WantedPort {
 export async function refuseUsedPorts(wanted: readonly WantedPort[]): Promise<void> {
   const probes: Server[] = [];
   try {
-    for (const { host, port, advice = 'set PORT to one that is free' } of wanted) {
+    for (const { host, port, advice = 'set PORT to a free port' } of wanted) {
       if (port === 0) continue;
       const probe = createServer().listen({ port, ...(host === '*' ? {} : { host }) });
       await once(probe, 'listening').catch((error: Error) => {

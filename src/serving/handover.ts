@@ -46,7 +46,7 @@ export async function copyDatabases(
   rmSync(unfinished, { recursive: true, force: true });
   const folders = new Set([unfinished]);
   for (const name of names) {
-    if (!isName(name)) throw new Error(`${name} is no name of a database`);
+    if (!isName(name)) throw new Error(`Invalid database name: ${name}`);
     const path = join(unfinished, name);
     folders.add(dirname(path));
     makeFolder(dirname(path));

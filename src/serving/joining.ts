@@ -34,7 +34,9 @@ export async function joinExisting(
   say: (line: string) => void,
 ): Promise<Cluster> {
   if (!known && hasData(dataDirectory))
-    throw new Error(`${dataDirectory} has data already; a node joins with an empty data directory`);
+    throw new Error(
+      `${dataDirectory} already contains data; a joining node needs an empty data directory`,
+    );
   const { name, secret = '' } = wish;
   const save = (given: Given, waitsFor: readonly string[]): Cluster => {
     const { id, token = wish.token, number, version, next, ring, nodes } = given;
@@ -91,7 +93,7 @@ async function ask(
       if (answer === null) continue;
       if (answer.status === 200) return answer.body as Given;
       const { detail = 'it runs an older version' } = answer.body as { detail?: string };
-      if (answer.status !== 503) throw new Error(`${node.url} refuses: ${detail}`);
+      if (answer.status !== 503) throw new Error(`${node.url} rejected this node: ${detail}`);
       line = `Waiting for ${node.url}: ${detail}`;
     }
     if (line !== said) say(line);
@@ -114,7 +116,7 @@ async function answerOf(
     return { status: response.statusCode ?? 0, body: text === '' ? {} : JSON.parse(text) };
   } catch (error) {
     const fault = tlsFault(error);
-    if (fault !== null) throw new Error(`no TLS with ${url}: ${fault}`);
+    if (fault !== null) throw new Error(`TLS handshake with ${url} failed: ${fault}`);
     return null;
   }
 }

@@ -101,6 +101,6 @@ function clientOptions({ chain, key, authorities }: Certificates) {
 /** Null: the client may be a node. */
 function certificateFault({ authorities }: Certificates, socket: TLSSocket): string | null {
   if (authorities.length === 0) return null;
-  if (socket.getPeerX509Certificate() === undefined) return 'no certificate is shown';
+  if (socket.getPeerX509Certificate() === undefined) return 'no certificate was presented';
   return socket.authorized ? null : `certificate: ${String(socket.authorizationError)}`;
 }

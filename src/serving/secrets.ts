@@ -11,10 +11,10 @@ export function secretIn(name: string, value: string | undefined): string | unde
   if (!value) return undefined;
   const secret = value.trim();
   if (secret === '')
-    throw new Error(`${name} has nothing but white space; leave it out, or set it`);
+    throw new Error(`${name} contains only whitespace; unset it or give it a value`);
   if (unsendable.test(secret))
     throw new Error(
-      `${name} has more than one line, or a control character: no header can have it`,
+      `${name} contains a line break or another control character, so it cannot be sent in an HTTP header`,
     );
   return secret;
 }

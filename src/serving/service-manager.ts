@@ -29,7 +29,7 @@ export async function tellReady(socket: string): Promise<void> {
   } catch (error) {
     const { message } = error as Error;
     throw new Error(
-      `cannot tell systemd at ${socket} that the service is ready (${message}): use Type=exec`,
+      `Cannot notify systemd at ${socket} that the service is ready (${message}); use Type=exec in the unit file`,
     );
   }
 }

@@ -76,7 +76,7 @@ export async function startService(given: ServiceSettings, worker: WorkerCode): 
   const settings = given.node ? { ...given, node: newest(given.node, dataDirectory) } : given;
   // Alone it would found groups at places that live at other nodes.
   if (!settings.node && readCluster(dataDirectory))
-    throw new Error(`${dataDirectory} belongs to a node of a cluster; name --initial-cluster`);
+    throw new Error(`${dataDirectory} belongs to a cluster node; start it with --initial-cluster`);
   const lock = await lockData(dataDirectory);
   // Over TCP, workerd's messages on a WebSocket wait for each other's acknowledgement. Who has to show a
   // certificate elsewhere gets no other way in than a socket of this user.
@@ -98,7 +98,7 @@ export async function startService(given: ServiceSettings, worker: WorkerCode): 
     throw error;
   }
   const pid = child.pid;
-  if (pid === undefined) throw new Error(`cannot run ${workerdPath}`);
+  if (pid === undefined) throw new Error(`Cannot run ${workerdPath}`);
   lock.noteProcess(pid);
   const dismissGuard = spawnGuard(pid);
   const ended = once(child, 'exit').then(([code, signal]): Exit => {
@@ -228,7 +228,7 @@ async function listeningPort(child: ChildProcess, name: 'http' | 'bridge'): Prom
     control.resume();
     return Number(port);
   }
-  throw new Error('workerd closed its control pipe before it listened');
+  throw new Error('workerd closed its control pipe before it started listening');
 }
 
 /** The router answers it by itself: no group, not even a sick one, keeps the service from starting. */
@@ -249,14 +249,14 @@ async function untilAnswering(url: string, socketPath: string | null): Promise<v
       // Not yet.
     }
     if (performance.now() > deadline)
-      throw new Error(`workerd does not answer at ${url}${startProbePath}`);
+      throw new Error(`workerd is not responding at ${url}${startProbePath}`);
     await sleep(readyPollMs);
   }
 }
 
 async function failure(ended: Promise<Exit>): Promise<never> {
   const { code, signal } = await ended;
-  throw new Error(`workerd ended at its start (${signal ?? `exit code ${code}`})`);
+  throw new Error(`workerd exited during startup (${signal ?? `exit code ${code}`})`);
 }
 
 async function stop(child: ChildProcess, ended: Promise<Exit>): Promise<void> {

@@ -35,6 +35,6 @@ it('an intermediate authority lets its own clients in, and no others, without it
   expect(head).toContain('403 Forbidden');
   expect(JSON.parse(body)).toMatchObject({
     ...{ code: 'permission-denied', outcome: 'not-applied' },
-    detail: expect.stringContaining('certificate of the client'),
+    detail: expect.stringContaining('client certificate rejected'),
   });
 });

@@ -17,8 +17,6 @@ it('what the code for one connection throws is reported, and ends no process', (
   const args = ['--input-type=module', '--eval', script];
   const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
   expect(stdout).toBe('served on\n');
-  expect(stderr).toMatch(
-    /one connection: Error: in a handler.*one connection: Error: in a promise/s,
-  );
+  expect(stderr).toMatch(/a connection: Error: in a handler.*a connection: Error: in a promise/s);
   expect(status).toBe(1);
 });

@@ -30,7 +30,7 @@ describe('--target', () => {
     '127.0.0.1:2379',
     '',
   ])('"%s" is none', (text) => {
-    expect(() => options('--target', text)).toThrow('is no URL of a service');
+    expect(() => options('--target', text)).toThrow('expected a URL without a path');
   });
 });
 
@@ -44,7 +44,7 @@ it('a wrong number, length of time or address is said', () => {
     ['--grpc-keepalive-min-time', '-1s'],
     ['--listen', '2389'],
   ] as const)
-    expect(() => options(`${option}=${text}`)).toThrow(`${option} ${text} is no`);
+    expect(() => options(`${option}=${text}`)).toThrow(`Invalid ${option} ${text}: expected`);
 });
 
 it('pings and their answers are as with etcd', () => {
@@ -63,29 +63,33 @@ describe('certificates', () => {
   });
 
   it.each([
-    ['one without its key', pair.slice(0, 2), '--cert and --key go together'],
-    ['those of clients without TLS', ['--client-cert-auth'], 'go with --cert and --key'],
-    ['those of clients that nobody signs', [...pair, '--client-cert-auth'], 'needs --trusted-ca'],
+    ['one without its key', pair.slice(0, 2), '--cert and --key must be used together'],
+    ['those of clients without TLS', ['--client-cert-auth'], 'require --cert and --key'],
+    [
+      'those of clients that nobody signs',
+      [...pair, '--client-cert-auth'],
+      'requires --trusted-ca',
+    ],
     ['a file that is not there', ['--cert', '/nowhere', '--key', '/nowhere'], 'ENOENT'],
     [
       'a key of another certificate',
       ['--cert', pathOf('server.pem'), '--key', pathOf('alice.key')],
-      /--key .*alice.key is not the key of --cert .*server.pem/,
+      /--key .*alice.key does not match --cert .*server.pem/,
     ],
     [
       'a certificate that is none',
       ['--cert', pathOf('make.sh'), '--key', pathOf('server.key')],
-      /--cert .*make.sh has no certificate in PEM/,
+      /--cert .*make.sh does not contain a PEM certificate/,
     ],
     [
       'a key that is none',
       ['--cert', pathOf('server.pem'), '--key', pathOf('server.pem')],
-      /--key .*server.pem has no private key in PEM/,
+      /--key .*server.pem does not contain a PEM private key/,
     ],
     [
       'an authority that is none',
       [...pair, '--trusted-ca', pathOf('make.sh'), '--client-cert-auth'],
-      /--trusted-ca .*make.sh has no certificate in PEM/,
+      /--trusted-ca .*make.sh does not contain a PEM certificate/,
     ],
   ])('%s is said', (_, args, why) => {
     expect(() => options(...args)).toThrow(BadOptions);
@@ -95,7 +99,7 @@ describe('certificates', () => {
   it('that are valid no more are said, and taken', () => {
     const said = vi.spyOn(console, 'error').mockReturnValue();
     options('--cert', pathOf('expired.pem'), '--key', pathOf('expired.key'));
-    expect(said.mock.calls.join()).toMatch(/expired.pem is valid from .* to /);
+    expect(said.mock.calls.join()).toMatch(/expired.pem has expired \(valid from .* to /);
     said.mockRestore();
   });
 });

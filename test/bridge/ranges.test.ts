@@ -181,7 +181,7 @@ describe('memory is bounded:', () => {
 
   it('an answer that would be too large is refused', async () => {
     const { ask } = bridged({ bytesMax: 4 * 1024 });
-    const message = expect.stringContaining('use limit and read in pages');
+    const message = expect.stringContaining('set a limit and read the range in pages');
     await expect(ask(all)).rejects.toMatchObject({ code: 8, message });
     expect((await ask({ ...all, limit: 50n })).kvs.length).toBe(50);
   });

@@ -17,25 +17,25 @@ describe('the other nodes', () => {
   it('are told of once when they go away or come back, and so is the majority', () => {
     expect(look(true, true)).toEqual([]);
     expect(look(false, true)).toEqual([]);
-    expect(look(false, true)).toEqual(['Node b does not answer']);
+    expect(look(false, true)).toEqual(['Node b is unreachable']);
     expect(look(false, false)).toEqual([]);
     expect(look(false, false)).toEqual([
-      'Node c does not answer',
-      'No majority: 1 of 3 nodes is there, so writes and linearizable reads wait',
+      'Node c is unreachable',
+      'Quorum lost: only 1 of 3 nodes is reachable, so writes and linearizable reads are blocked',
     ]);
     expect(look(false, false)).toEqual([]);
     expect(look(true, false)).toEqual([
-      'Node b answers again',
-      '2 of 3 nodes are there, which is a majority again',
+      'Node b is reachable again',
+      'Quorum restored: 2 of 3 nodes are reachable',
     ]);
-    expect(look(true, true)).toEqual(['Node c answers again']);
+    expect(look(true, true)).toEqual(['Node c is reachable again']);
   });
 
   it('have half a minute for their first answer', () => {
     const starting = new Outages();
     const failed = Array.from({ length: 15 }, () => starting.look([['b', false]]));
     expect(failed.findIndex((lines) => lines.length > 0)).toBe(14);
-    expect(starting.look([['b', true]])[0]).toBe('Node b answers again');
+    expect(starting.look([['b', true]])[0]).toBe('Node b is reachable again');
   });
 
   it('may lose one answer', () => {

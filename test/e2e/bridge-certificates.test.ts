@@ -100,29 +100,31 @@ describe('a client', () => {
     ['expired', 'CERT_HAS_EXPIRED'],
     ['future', 'CERT_NOT_YET_VALID'],
     ['mallory', 'UNABLE_TO_GET_ISSUER_CERT_LOCALLY'],
-    [null, 'no certificate is shown'],
+    [null, 'no certificate was presented'],
   ] as const;
 
   it.each(refused)('whose certificate is "%s" is refused in words', async (name, why) => {
     const before = asked;
     const client = clientOf(name);
-    const details = `quorate-grpc: certificate of the client: ${why}`;
+    const details = `quorate-grpc: client certificate rejected: ${why}`;
     await expect(get(client)).rejects.toMatchObject({ code: 7, details });
     client.close();
     const pair = name === null ? {} : pairOf(name);
-    const words = `quorate-grpc: certificate of the client: ${why}`;
+    const words = `quorate-grpc: client certificate rejected: ${why}`;
     expect((await sayTo(pair)).heard).toContain(words);
     const http1 = await sayTo({ ...pair, ALPNProtocols: ['http/1.1'] });
     expect(http1.heard).toMatch(new RegExp(`^HTTP/1.1 403 .*${words}`, 's'));
     expect(asked).toBe(before);
-    expect(bridge.log()).toContain(`refused a connection of 127.0.0.1: ${why}`);
+    expect(bridge.log()).toContain(`refused a connection from 127.0.0.1: ${why}`);
   });
 
   it('without a certificate is not let in by a session that it resumes', async () => {
     const { sessions } = await sayTo({});
     for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const)
       for (const session of [...sessions, ...(await sayTo({ maxVersion })).sessions])
-        expect((await sayTo({ session, maxVersion })).heard).toContain('no certificate is shown');
+        expect((await sayTo({ session, maxVersion })).heard).toContain(
+          'no certificate was presented',
+        );
   });
 
   it('that expects another host goes away by itself', async () => {
@@ -139,7 +141,7 @@ describe('a client', () => {
     socket.resume();
     socket.write(greeting);
     await closed;
-    expect(bridge.log()).toContain('refused a connection of 127.0.0.1: wrong version number');
+    expect(bridge.log()).toContain('refused a connection from 127.0.0.1: wrong version number');
     await expectServed();
   });
 });
@@ -166,7 +168,9 @@ it('connections above the limit are closed, until others have gone', async () =>
       closedCount += 1;
     });
   await expect.poll(() => closedCount, soon).toBeGreaterThanOrEqual(connectionsMax);
-  expect(bridge.log()).toContain(`refused a connection of 127.0.0.1: ${connectionsMax} are open`);
+  expect(bridge.log()).toContain(
+    `refused a connection from 127.0.0.1: the limit of ${connectionsMax} connections`,
+  );
   for (const socket of open) socket.destroy();
   await expect
     .poll(() => get(clientOf('alice')).then(String, String), soon)

@@ -58,7 +58,10 @@ it('a client of a bridge with the secret that guesses at a password slows down n
   // The same one again would be no guess.
   let guesses = 0;
   const guess = () => logIn(bridge, `wrong ${guesses++}`);
-  const refusal = { code: 14, details: 'no login yet: etcdserver: too many requests' };
+  const refusal = {
+    code: 14,
+    details: 'login is temporarily unavailable: etcdserver: too many requests',
+  };
   await expect.poll(guess, { interval: 0, timeout: 20_000 }).toEqual(refusal);
   const other = await logIn(bridge, 'wrong', '127.0.0.2');
   expect(other.details).toContain('authentication failed');

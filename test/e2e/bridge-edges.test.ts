@@ -100,7 +100,7 @@ async function answerTo(said: string | Buffer, address = bridge.address): Promis
 
 describe('a connection that does not begin as HTTP/2 is answered in HTTP/1.1', () => {
   it.each([
-    ['a request', 'GET / HTTP/1.1\r\nHost: x\r\n\r\n', /^HTTP\/1.1 505 .*this port speaks gRPC/s],
+    ['a request', 'GET / HTTP/1.1\r\nHost: x\r\n\r\n', /^HTTP\/1.1 505 .*this port serves gRPC/s],
     ['/health', 'GET /health HTTP/1.1\r\nHost: x\r\n\r\n', /^HTTP\/1.1 503 .*"health":"false"/s],
     ['/metrics', 'GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n', /^HTTP\/1.1 200 .*grpc_server/s],
     ['garbage', '\0\x01\x02nothing that anybody speaks', /^HTTP\/1.1 400 /],
@@ -294,8 +294,8 @@ describe('a request over HTTP/2 that is not gRPC’s gets a page, as with etcd',
     ['GET', '/health', {}, 503, /"health":"false"/],
     ['GET', '/metrics', {}, 200, /grpc_server/],
     ['HEAD', '/metrics', {}, 200, /^$/],
-    ['GET', '/', {}, 415, /this port speaks gRPC/],
-    ['POST', `/${range}`, json, 415, /this port speaks gRPC/],
+    ['GET', '/', {}, 415, /this port serves gRPC/],
+    ['POST', `/${range}`, json, 415, /this port serves gRPC/],
   ])('%s %s', async (method, path, more, status, body) => {
     const session = openSession(bridge.address);
     const stream = session.request({ ':method': method, ':path': path, ...more });
@@ -432,7 +432,9 @@ describe('a client that', () => {
     await expect
       .poll(() => metric('quorate_bridge_refused_connections_total{reason="silent"}'), soon)
       .toBeGreaterThan(0);
-    expect(bridge.log()).toContain('refused a connection of 127.0.0.1: it says nothing');
+    expect(bridge.log()).toContain(
+      'refused a connection from 127.0.0.1: the client sent no request in time',
+    );
   }, 30_000);
 });
 

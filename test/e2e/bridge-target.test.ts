@@ -75,7 +75,7 @@ const targets: readonly (readonly [string, Answerer, object])[] = [
   [
     'refuses the secret',
     (response) => response.writeHead(401).end(unauthenticated),
-    { code: 16, details: "the target refuses this bridge's --token" },
+    { code: 16, details: "the target rejected this bridge's --token" },
   ],
 ];
 

@@ -118,7 +118,9 @@ it('does not take for itself who listens at its port already, and starts nothing
 it('is refused a data directory that another one uses, and leaves it to the next when it is killed', async () => {
   const url = await startDev();
   const [first] = [dev];
-  await expect(startDev(port + 1)).rejects.toThrow(/another Quorate is using the data directory/);
+  await expect(startDev(port + 1)).rejects.toThrow(
+    /Another Quorate process is using the data directory/,
+  );
   expect((await fetch(`${url}/version`)).ok).toBe(true);
   first?.kill('SIGKILL');
   await expect.poll(survivors, { timeout: 5_000 }).toEqual([]);

@@ -64,9 +64,11 @@ describe('a cluster', () => {
     const stranger = { ...b, name: 'b' };
     const elsewhere = join(directory, 'elsewhere');
     await expect(joinCluster(stranger, elsewhere, () => {})).rejects.toThrow(
-      'b has joined already',
+      'b has already joined',
     );
-    await expect(joinCluster({ ...c, token: 'x' }, elsewhere, () => {})).rejects.toThrow('another');
+    await expect(joinCluster({ ...c, token: 'x' }, elsewhere, () => {})).rejects.toThrow(
+      'different values',
+    );
     expect(existsSync(elsewhere)).toBe(false);
     await Promise.all([founding, told, start(c)]);
   });
@@ -76,7 +78,7 @@ describe('a cluster', () => {
     const { host, port } = b;
     const running = createServer((_, response) => response.writeHead(403).end());
     await new Promise<void>((resolve) => running.listen(port, host, resolve));
-    await expect(start(b)).rejects.toThrow(`b runs already at ${b.nodes[1]?.url}`);
+    await expect(start(b)).rejects.toThrow(`b is already running at ${b.nodes[1]?.url}`);
     await new Promise((resolve) => running.close(resolve));
     expect((await start(b)).self).toBe('b');
   });
@@ -85,7 +87,7 @@ describe('a cluster', () => {
     const running = createServer((_, response) => response.writeHead(403).end());
     await new Promise<void>((resolve) => running.listen(b.port, b.host, resolve));
     await expect(start(a)).rejects.toThrow(
-      `b at ${b.nodes[1]?.url} refuses: the cluster is founded already; a new node needs etcdctl member add`,
+      `b at ${b.nodes[1]?.url} rejected this node: the cluster already exists; to add a node, run etcdctl member add`,
     );
     expect(existsSync(folderOf(a))).toBe(false);
     await new Promise((resolve) => running.close(resolve));
@@ -118,17 +120,17 @@ describe('a data directory', () => {
     saveCluster(folderOf(a), { ...founded, nodes: a.nodes });
     const env = { PORT: '0', DATA_DIR: folderOf(a) };
     const program = Program.start('scripts/serve.ts', { env });
-    await program.says(/belongs to a node of a cluster; name --initial-cluster/);
+    await program.says(/belongs to a cluster node; start it with --initial-cluster/);
     expect(program.said().trim()).not.toContain('\n');
     expect(await program.end('SIGTERM')).toBe(1);
   });
 
   it('of a service of one process becomes only the first node’s, and only when all nodes meet', async () => {
     mkdirSync(join(folderOf(b), 'objects'), { recursive: true });
-    await expect(start(b)).rejects.toThrow('start it as a, the first node by name');
+    await expect(start(b)).rejects.toThrow('so start it with --name a');
     mkdirSync(join(folderOf(a), 'objects'), { recursive: true });
     const secret = 'of the operator';
-    await expect(start({ ...a, secret })).rejects.toThrow('start all nodes without CLUSTER_SECRET');
+    await expect(start({ ...a, secret })).rejects.toThrow('Start all nodes without CLUSTER_SECRET');
     for (const one of [a, b]) expect(readdirSync(folderOf(one))).toEqual(['objects']);
   });
 });
@@ -148,7 +150,7 @@ it('a port that is in use is named before anything is written, or anybody waited
   for (const flag of Object.keys(all)) {
     const args = [...own, ...Object.entries({ ...all, [flag]: used }).flat()];
     const program = Program.start('scripts/serve.ts', { args, env: { DATA_DIR: dataDir } });
-    await program.says(new RegExp(`EADDRINUSE.*:${port}; name another address with ${flag}\n`));
+    await program.says(new RegExp(`EADDRINUSE.*:${port}; choose another address with ${flag}\n`));
     expect(await program.end('SIGCONT')).toBe(1);
     expect(program.said().trim()).not.toContain('\n');
     expect(existsSync(dataDir)).toBe(false);
@@ -174,24 +176,24 @@ describe('flags of a cluster', () => {
     const initialCluster = 'a=http://127.0.0.1:1,=http://127.0.0.1:3,b=http://127.0.0.1:2';
     const wish = wishOf({ ...right, initialCluster, initialClusterState: 'existing' });
     expect(wish?.nodes.map(({ name }) => name)).toEqual(['a', 'b']);
-    expect(() => wishOf({ ...right, initialCluster })).toThrow('is no name=http://host:port');
+    expect(() => wishOf({ ...right, initialCluster })).toThrow('expected name=http://host:port');
   });
 
   it.each<[string, ClusterFlags]>([
-    ['does not have this node', { name: 'd' }],
-    ['--name is missing', { name: undefined } as unknown as ClusterFlags],
-    ['has a twice', { initialCluster: `${list},a=http://127.0.0.1:4` }],
-    ['has http://127.0.0.1:1 twice', { initialCluster: `${list},d=http://127.0.0.1:1` }],
-    ['has 2 nodes', { initialCluster: list.split(',').slice(0, 2).join() }],
-    ['is no name=http://host:port', { initialCluster: 'b' }],
-    ['it is one URL', { initialCluster: 'b=127.0.0.1:1' }],
-    ['it is new or existing', { initialClusterState: 'old' }],
+    ['is not one of the nodes', { name: 'd' }],
+    ['requires --name', { name: undefined } as unknown as ClusterFlags],
+    ['lists a twice', { initialCluster: `${list},a=http://127.0.0.1:4` }],
+    ['lists http://127.0.0.1:1 twice', { initialCluster: `${list},d=http://127.0.0.1:1` }],
+    ['lists 2 nodes', { initialCluster: list.split(',').slice(0, 2).join() }],
+    ['expected name=http://host:port', { initialCluster: 'b' }],
+    ['expected a URL without a path', { initialCluster: 'b=127.0.0.1:1' }],
+    ['expected new or existing', { initialClusterState: 'old' }],
     [
-      'has no other node',
+      'must list at least one other node',
       { initialClusterState: 'existing', initialCluster: 'b=http://127.0.0.1:2' },
     ],
-    ['--initial-cluster has', { initialAdvertisePeerUrls: 'http://127.0.0.1:9' }],
-    ['need --initial-cluster', { initialCluster: undefined } as unknown as ClusterFlags],
+    ['does not match this node', { initialAdvertisePeerUrls: 'http://127.0.0.1:9' }],
+    ['require --initial-cluster', { initialCluster: undefined } as unknown as ClusterFlags],
   ])('that are wrong are refused in one line: %s', (message, wrong) => {
     const refused = () => wishOf({ ...right, ...wrong });
     expect(refused).toThrow(message);

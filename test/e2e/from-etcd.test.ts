@@ -25,7 +25,9 @@ it('flags of etcd set what they set there, or are said to have no meaning', {
       expect((await fetch(`${url}/v1/kv/a`, { method: 'PUT', body: 'x' })).ok).toBe(true);
     const metrics = await (await fetch(`${listening[0]}/metrics`)).text();
     expect(metrics).toMatch(/^etcd_server_quota_backend_bytes\S* 123456789$/m);
-    expect(program.said()).toContain('Without meaning here: --enable-v2 --heartbeat-interval\n');
+    expect(program.said()).toContain(
+      'Ignoring etcd flags that have no effect in Quorate: --enable-v2 --heartbeat-interval\n',
+    );
     expect(await program.end('SIGTERM')).toBe(0);
   } finally {
     await program.end('SIGKILL');

@@ -203,18 +203,18 @@ describe('a node does not start, says why in one line, and writes nothing', () =
   const inCluster = ['--name', 'a', '--initial-cluster', cluster];
 
   it.each([
-    ['--cert-file \\S+expired.pem is valid from', [...anyClientUrl, ...flags('--', 'expired')]],
-    ['--cert-file \\S+future.pem is valid from', [...anyClientUrl, ...flags('--', 'future')]],
+    ['--cert-file \\S+expired.pem has expired', [...anyClientUrl, ...flags('--', 'expired')]],
+    ['--cert-file \\S+future.pem is not valid yet', [...anyClientUrl, ...flags('--', 'future')]],
     ['--cert-file \\S+none.pem: ENOENT', [...anyClientUrl, ...flags('--', 'none')]],
     [
-      '--trusted-ca-file \\S+expired.pem is valid from',
+      '--trusted-ca-file \\S+expired.pem has expired',
       [...anyClientUrl, ...flags('--', 'server', 'expired')],
     ],
-    ['an https URL needs --cert-file and --key-file', anyClientUrl],
-    ['--cert-file and the flags that go with it need an https URL', flags('--')],
-    ['an https URL needs --peer-cert-file', inCluster],
+    ['An https URL requires --cert-file and --key-file', anyClientUrl],
+    ['--cert-file and the related TLS flags require an https URL', flags('--')],
+    ['An https URL requires --peer-cert-file', inCluster],
     [
-      '--peer-cert-file \\S+expired.pem is valid from',
+      '--peer-cert-file \\S+expired.pem has expired',
       [...inCluster, ...flags('--peer-', 'expired')],
     ],
     [
@@ -222,7 +222,7 @@ describe('a node does not start, says why in one line, and writes nothing', () =
       [...inCluster, ...flags('--peer-', 'mallory')],
     ],
     [
-      '--peer-key-file \\S+ is not the key of --peer-cert-file',
+      '--peer-key-file \\S+ does not match --peer-cert-file',
       [...inCluster, ...flags('--peer-'), '--peer-key-file', fileOf('alice.key')],
     ],
   ])('%s', { tags: 'long' }, async (message, args) => {
@@ -246,8 +246,12 @@ it('nodes with certificates of other authorities hear why they found no cluster;
   const founder = start(a);
   const chain = readFileSync(fileOf('mallory.pem'), 'utf8');
   const key = readFileSync(fileOf('mallory.key'), 'utf8');
-  await expect(start(b, { chain, key })).rejects.toThrow(/a at \S+ refuses: certificate: UNABLE/);
-  await expect(start(b, { authorities: [chain] })).rejects.toThrow(/no TLS with a at \S+ self-sig/);
+  await expect(start(b, { chain, key })).rejects.toThrow(
+    /a at \S+ rejected this node: certificate: UNABLE/,
+  );
+  await expect(start(b, { authorities: [chain] })).rejects.toThrow(
+    /TLS handshake with a at \S+ failed: self-sig/,
+  );
   expect(existsSync(join(directory, 'b'))).toBe(false);
   const founded = await Promise.all([founder, start(b), start(c)]);
   expect(new Set(founded.map(({ secret }) => secret)).size).toBe(1);

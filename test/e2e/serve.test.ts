@@ -191,7 +191,7 @@ it('is refused on a data directory that another one is using', { tags: 'long' },
   const { code, stdout, stderr } = await serve().ended;
   expect(code).toBe(1);
   expect(stdout).toBe('');
-  expect(stderr).toContain('another Quorate is using the data directory');
+  expect(stderr).toContain('Another Quorate process is using the data directory');
   await put(url, 'still here');
 });
 
@@ -234,7 +234,7 @@ it('ends with another status than 0 when workerd ends by itself', { tags: 'long'
   process.kill(pid, 'SIGKILL');
   const { code, stderr } = await program.ended;
   expect(code).toBe(1);
-  expect(stderr).toContain('workerd ended (SIGKILL)');
+  expect(stderr).toContain('workerd exited unexpectedly (SIGKILL)');
 });
 
 it('is closed to strangers when API_TOKEN is set', async () => {
@@ -290,7 +290,7 @@ it('says in one line that its port is in use', async () => {
   const { code, stderr } = await serve({ PORT: String(port) }).ended;
   other.close();
   expect(code).toBe(1);
-  expect(stderr).toMatch(/^listen EADDRINUSE: .*; set PORT to one that is free\n$/);
+  expect(stderr).toMatch(/^listen EADDRINUSE: .*; set PORT to a free port\n$/);
 });
 
 it('names the flag for another client URL when that one is in use', { tags: 'long' }, async () => {
@@ -301,5 +301,5 @@ it('names the flag for another client URL when that one is in use', { tags: 'lon
   const { code, stderr } = await serve({ PORT: '0' }, flag).ended;
   other.close();
   expect(code).toBe(1);
-  expect(stderr).toMatch(/EADDRINUSE.*; name another address with --listen-client-urls\n$/);
+  expect(stderr).toMatch(/EADDRINUSE.*; choose another address with --listen-client-urls\n$/);
 });

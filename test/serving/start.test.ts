@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import koffi, { type LibraryHandle } from 'koffi';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { settingsFromEnvironment } from '../../src/cli/settings.ts';
-import { keyIn } from '../../src/serving/certificates.ts';
+import { isOn, keyIn } from '../../src/serving/certificates.ts';
 import { lockData } from '../../src/serving/data-lock.ts';
 import { refuseForeign } from '../../src/serving/foreign-data.ts';
 import { makePrivate } from '../../src/serving/private-folder.ts';
@@ -36,11 +36,11 @@ describe('API_TOKEN', () => {
   });
 
   it('of white space alone opens nothing', () => {
-    expect(() => tokenOf('\n')).toThrow('API_TOKEN has nothing but white space');
+    expect(() => tokenOf('\n')).toThrow('API_TOKEN contains only whitespace');
   });
 
   it('with a line end in it is refused, because no client could send it', () => {
-    expect(() => tokenOf('one\ntwo')).toThrow('API_TOKEN has more than one line');
+    expect(() => tokenOf('one\ntwo')).toThrow('API_TOKEN contains a line break');
   });
 });
 
@@ -51,7 +51,13 @@ it.each(['pkcs8', 'pkcs1'] as const)('an encrypted key is called so: %s', (type)
     privateKeyEncoding: { type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'x' },
   });
   const read = () => keyIn('--key-file', 'a.key', Buffer.from(privateKey));
-  expect(read).toThrow('--key-file a.key is encrypted; without its password: openssl pkey');
+  expect(read).toThrow('--key-file a.key is encrypted; decrypt it with: openssl pkey');
+});
+
+it('--client-cert-auth takes the spellings that etcd takes, and is never silently off', () => {
+  expect([true, 'true', 'True', '1'].filter((flag) => !isOn(flag))).toEqual([]);
+  expect([undefined, 'false', 'F', '0'].filter((flag) => isOn(flag))).toEqual([]);
+  expect(() => isOn('yes')).toThrow('Invalid --client-cert-auth yes: expected true or false');
 });
 
 describe('a data directory', () => {
@@ -71,10 +77,10 @@ describe('a data directory', () => {
 
   it('of etcd is refused, and so is a snapshot', () => {
     mkdirSync(join(folder, 'member', 'snap'), { recursive: true });
-    expect(() => refuseForeign(folder)).toThrow('has the data of an etcd');
+    expect(() => refuseForeign(folder)).toThrow('contains etcd data');
     expect(() => refuseForeign(join(folder, 'member'))).not.toThrow();
     writeFileSync(join(folder, 'member', 'snap', 'db'), '');
-    expect(() => refuseForeign(join(folder, 'member'))).toThrow('has the data of an etcd');
+    expect(() => refuseForeign(join(folder, 'member'))).toThrow('contains etcd data');
     expect(() => refuseForeign(join(folder, 'member', 'snap', 'db'))).toThrow('is a file');
   });
 
