@@ -8,6 +8,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, parse } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { build, type Metafile } from 'esbuild';
+import { readDocsPages } from './docs-pages.ts';
 
 const root = join(import.meta.dirname, '..');
 const source = join(root, 'src', 'console');
@@ -26,19 +27,7 @@ const types: Readonly<Record<string, string>> = {
   '.json': 'application/json',
 };
 
-/** The pages of docs/, in the order in which README.md names them. */
-function readBook(): object[] {
-  const readme = readFileSync(join(root, 'README.md'), 'utf8');
-  const [, list = ''] = readme.split('\n## Pages\n');
-  const names = new Set([...list.matchAll(/\]\(docs\/([\w-]+)\.md/g)].map(([, name]) => name));
-  if (names.size === 0) throw new Error('README.md: its part "Pages" links to no page of docs/');
-  return [...names].map((name) => {
-    const text = readFileSync(join(root, 'docs', `${name}.md`), 'utf8');
-    return { name, title: /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', ''), text };
-  });
-}
-
-/** Tells what the pages are made of. */
+/** Returns esbuild's list of the bundled files. */
 export async function buildConsole(): Promise<Metafile> {
   const { outputFiles, metafile } = await build({
     absWorkingDir: root,
@@ -57,7 +46,7 @@ export async function buildConsole(): Promise<Metafile> {
     jsxImportSource: 'preact',
     logLevel: 'warning',
   });
-  const book = fileOf('book.json', Buffer.from(JSON.stringify(readBook())));
+  const book = fileOf('book.json', Buffer.from(JSON.stringify(readDocsPages())));
   const icon = fileOf('icon.svg', readFileSync(join(source, 'icon.svg')));
   const built = Object.entries(pages).map(([name, { html }]) => {
     const own = outputFiles.filter(({ path }) => parse(path).name === name);

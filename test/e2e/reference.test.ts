@@ -20,7 +20,8 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     const operations = Object.values(paths).flatMap((one) => Object.values(one));
     await withPage(browser, `${server.url}/docs`, async (page) => {
       const links = page.getByRole('navigation', { name: 'Contents' }).getByRole('link');
-      await links.first().waitFor();
+      await page.getByRole('link', { name: 'API', exact: true }).click();
+      await page.getByRole('heading', { name: 'Quorate API' }).waitFor();
       expect(await links.count()).toBe(operations.length);
       expect(await obstaclesIn(page)).toEqual([]);
       await page.keyboard.press('/');
@@ -50,12 +51,15 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     tags: 'long',
   }, async () => {
     const answer = await fetch(`${server.url}/docs/book.json`);
-    const chapters = (await answer.json()) as { title: string }[];
+    const chapters = (await answer.json()) as { title: string; group: string }[];
     const [first, last] = [chapters[0]?.title ?? '', chapters.at(-1)?.title ?? ''];
     await withPage(browser, `${server.url}/docs/`, async (page) => {
       const titled = (name: string) => page.getByRole('heading', { level: 1, name }).waitFor();
-      await page.getByRole('link', { name: 'Guide' }).click();
       await titled(first);
+      const groups = page.getByRole('navigation', { name: 'Contents' }).getByRole('heading');
+      expect(await groups.allTextContents()).toEqual([
+        ...new Set(chapters.map(({ group }) => group)),
+      ]);
       expect(await obstaclesIn(page)).toEqual([]);
       const link = page.getByRole('main').locator('a[href^="#"]').first();
       const target = (await link.getAttribute('href')) ?? '';
@@ -79,6 +83,7 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
         await page.getByRole('button', { name: 'Sign in' }).click();
         await page.getByLabel('Token').fill(env.API_TOKEN);
         await page.keyboard.press('Enter');
+        await page.getByRole('link', { name: 'API', exact: true }).click();
         await page.getByRole('link', { name: 'Watch keys' }).click();
         await page.getByLabel('from').fill('');
         await page.getByLabel('progress').selectOption('true');

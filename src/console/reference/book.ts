@@ -6,6 +6,8 @@ export interface Chapter {
   /** In links between pages, without `.md`. */
   readonly name: string;
   readonly title: string;
+  /** Its group in the README's list of pages. */
+  readonly group: string;
   readonly tokens: TokensList;
   readonly sections: readonly Section[];
 }
@@ -22,10 +24,11 @@ export interface Section {
 
 export async function readBook(signal: AbortSignal): Promise<readonly Chapter[]> {
   const url = `${root}/docs/book.json`;
-  const chapters = await call<{ name: string; title: string; text: string }[]>(url, { signal });
-  return chapters.map(({ name, title, text }) => {
+  type Page = Pick<Chapter, 'name' | 'title' | 'group'> & { readonly text: string };
+  const chapters = await call<Page[]>(url, { signal });
+  return chapters.map(({ name, title, group, text }) => {
     const tokens = lexer(text);
-    return { name, title, tokens, sections: sectionsOf(title, tokens) };
+    return { name, title, group, tokens, sections: sectionsOf(title, tokens) };
   });
 }
 

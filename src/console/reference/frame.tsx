@@ -12,20 +12,29 @@ import { readBook } from './book.ts';
 import { CallPage } from './call.tsx';
 import { ChapterPage } from './chapter.tsx';
 import { readDescription } from './document.ts';
+import { redirectOf } from './moved-pages.ts';
 import { placeOf, Side } from './side.tsx';
 import { Start } from './start.tsx';
 
 export function Reference(): JSX.Element {
   const { data, fault } = useAnswer(readDescription, []);
   const { data: chapters, fault: bookFault } = useAnswer(readBook, []);
-  const { tenant, page } = route.value;
+  const redirect = redirectOf(route.value);
+  const { tenant, page } = { ...route.value, ...redirect };
+  useEffect(() => {
+    if (redirect) go(redirect, 'replace');
+  });
   const call = data?.groups.flatMap(({ calls }) => calls).find((one) => one.operationId === page);
-  const chapter = chapters?.find(({ name }) => name === page || page === 'guide');
+  // A URL that names no known page opens the first page of the guide.
+  const isApi = call !== undefined || page === 'start';
+  const chapter = isApi
+    ? undefined
+    : (chapters?.find(({ name }) => name === page) ?? chapters?.[0]);
   const title = call?.summary ?? chapter?.title;
   // Until the guide is here, nobody knows whether the URL means one of its pages.
   const isKnown = call ?? chapters ?? bookFault;
   // A phone has room for one of them: the contents, or what was chosen there.
-  const isChosen = (call?.operationId ?? chapter?.name) === page;
+  const isChosen = page !== 'start' && page !== 'guide';
   useShortcuts([{ key: '?', what: 'This list', run: () => (isHelpOpen.value = true) }]);
   useEffect(() => {
     document.title = [title, 'Quorate'].filter(Boolean).join(' · ');
@@ -33,19 +42,15 @@ export function Reference(): JSX.Element {
   return (
     <div class="frame">
       <header class="top">
-        <a class="brand" href={hrefOf(placeOf('start'))} aria-label="Quorate">
+        <a class="brand" href={hrefOf(placeOf('guide'))} aria-label="Quorate">
           <Mark />
         </a>
-        <nav aria-label="Parts">
-          <a class="tab" href={hrefOf(placeOf('start'))} aria-current={!chapter && 'page'}>
-            API
-          </a>
-          <a
-            class="tab"
-            href={hrefOf(placeOf('guide'))}
-            aria-current={chapter !== undefined && 'page'}
-          >
+        <nav aria-label="Sections">
+          <a class="tab" href={hrefOf(placeOf('guide'))} aria-current={!isApi && 'page'}>
             Guide
+          </a>
+          <a class="tab" href={hrefOf(placeOf('start'))} aria-current={isApi && 'page'}>
+            API
           </a>
         </nav>
         <span class="gap" />

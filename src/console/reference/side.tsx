@@ -73,18 +73,20 @@ export function Side({ groups, chapters, call, chapter }: SideProps): JSX.Elemen
           ))}
         </Group>
       )}
-      {!isSearching && chapter && (
-        <Group name="Guide">
-          {chapters.flatMap((one) => [
-            <Item key={one.name} to={placeOf(one.name)} isHere={one === chapter}>
-              <span>{one.title}</span>
-            </Item>,
-            ...(one === chapter
-              ? one.sections.filter(({ depth }) => depth === 2).map(sectionIn(one))
-              : []),
-          ])}
-        </Group>
-      )}
+      {!isSearching &&
+        chapter &&
+        [...Map.groupBy(chapters, ({ group }) => group)].map(([name, pages]) => (
+          <Group key={name} name={name}>
+            {pages.flatMap((one) => [
+              <Item key={one.name} to={placeOf(one.name)} isHere={one === chapter}>
+                <span>{one.title}</span>
+              </Item>,
+              ...(one === chapter
+                ? one.sections.filter(({ depth }) => depth === 2).map(sectionIn(one))
+                : []),
+            ])}
+          </Group>
+        ))}
     </nav>
   );
 }

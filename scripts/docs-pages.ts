@@ -1,0 +1,37 @@
+/** The pages that `/docs` shows. The README's list of pages decides their order and their groups. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+const root = join(import.meta.dirname, '..');
+
+interface ListedPage {
+  /** The file in docs/, without `.md`. */
+  readonly name: string;
+  readonly group: string;
+}
+
+/**
+ * Reads the section "Documentation" or "Pages". A group starts at a `###` heading, or at a list item
+ * or table row that begins with bold text. Links to `docs/NAME.md` are its pages.
+ */
+export function listedPages(readme: string): ListedPage[] {
+  const [, rest = ''] = readme.split(/^## (?:Documentation|Pages)\r?$/m);
+  const [section = ''] = rest.split(/^## /m);
+  const parts = /^### (.+)|^[-*|] +\*\*(.+?):?\*\*|\]\(docs\/([\w-]+)\.md/gm;
+  const pages = new Map<string, ListedPage>();
+  let group: string | undefined;
+  for (const [, heading, label, name] of section.matchAll(parts)) {
+    group = heading ?? label ?? group;
+    if (name && group && !pages.has(name)) pages.set(name, { name, group });
+  }
+  if (pages.size === 0)
+    throw new Error('README.md needs a "Documentation" section with groups of links to docs/');
+  return [...pages.values()];
+}
+
+export function readDocsPages(): (ListedPage & { title: string; text: string })[] {
+  return listedPages(readFileSync(join(root, 'README.md'), 'utf8')).map((page) => {
+    const text = readFileSync(join(root, 'docs', `${page.name}.md`), 'utf8');
+    return { ...page, title: /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', '') ?? page.name, text };
+  });
+}

@@ -1,0 +1,42 @@
+/** The pages of `/docs`: their groups, and links to pages that have moved. */
+import { expect, test } from 'vitest';
+import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
+import { movedPages, redirectOf } from '../../src/console/reference/moved-pages.ts';
+
+/** The pages of 0.1.0. Never remove a name: add it to `movedPages` instead. */
+const released = `running console client recipes cli customers tenants own-worker operations backups
+  upgrades from-etcd clients kubernetes compatibility own-machines rest limits benchmarks metrics
+  tracing wide-area testing architecture consensus-rules`.split(/\s+/);
+
+const names = readDocsPages().map(({ name }) => name);
+
+test('every released page name still leads to a page', () => {
+  const isBroken = (page: string) => !names.includes(redirectOf({ page, path: '' })?.page ?? page);
+  expect([...released, ...Object.keys(movedPages)].filter(isBroken)).toEqual([]);
+});
+
+test('no redirect hides a current page', () => {
+  expect(names.filter((name) => Object.hasOwn(movedPages, name))).toEqual([]);
+});
+
+test.each([
+  ['old', 'part', { page: 'new', path: 'part' }],
+  ['merged', 'part', { page: 'new', path: 'section' }],
+  ['new', '', null],
+  ['constructor', '', null],
+])('a link to %s#%s redirects to %j', (page, path, target) => {
+  expect(redirectOf({ page, path }, { old: 'new', merged: 'new#section' })).toEqual(target);
+});
+
+test.each([
+  '- **Start:** [a](docs/a.md), [the\n  b](docs/b.md#x)\n- **More**: [c](docs/c.md), [a](docs/a.md)',
+  '| Topic | Pages |\n|---|---|\n| **Start** | [a](docs/a.md), [b](docs/b.md) |\n| **More** | [c](docs/c.md) |',
+  '### Start\n- [a](docs/a.md)\n- [b](docs/b.md)\n### More\n- [c](docs/c.md), [core](src/README.md)',
+])('pages are grouped as the README lists them: %j', (list) => {
+  const readme = `[x](docs/x.md)\n## Documentation\n\n${list}\n## License\n[y](docs/y.md)`;
+  expect(listedPages(readme)).toEqual([
+    { name: 'a', group: 'Start' },
+    { name: 'b', group: 'Start' },
+    { name: 'c', group: 'More' },
+  ]);
+});
