@@ -13,3 +13,11 @@ it('logs cost less than the requests that they tell of', () => {
   expect(rate).toBeGreaterThan(0);
   expect(rate * entriesPerRead * prices.logEntries).toBeLessThan(prices.reads / 2);
 });
+
+it.each(['wrangler.toml', 'docs/own-worker.md'])(
+  '%s lets the service reach webhooks and identity providers in its own zone',
+  (path) => {
+    const text = readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
+    expect(text).toMatch(/^compatibility_flags = .*"global_fetch_strictly_public"/m);
+  },
+);
