@@ -26,6 +26,8 @@ const wordsAboutJson = /^(?:invalid character |json: |unexpected EOF$)/;
 export function failureOf(httpStatus: number, body: Uint8Array): CallFailed {
   const said = parse(new TextDecoder().decode(body));
   if (said !== null && !wordsAboutJson.test(said.message)) return said;
+  // The service returns 504 only for this error, and Cloudflare's edge replaces the body of a 504.
+  if (httpStatus === 504) return late();
   // The answer comes from a proxy that is overloaded or cannot reach the service.
   if (httpStatus >= 500 || httpStatus === 429)
     return new CallFailed(GrpcCode.Unavailable, `target answered with status ${httpStatus}`);

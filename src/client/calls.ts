@@ -256,11 +256,15 @@ export class Calls {
       const message = `${code}: ${detail}${advice[code] ?? ''}${hint}`;
       return { failure: { code, message, status, retryable, outcome, details }, retryAfterMs };
     }
+    // Cloudflare's edge replaces the body of a 504, which would have said whether a write was applied.
+    if (status === 504) return { failure: gatewayTimeout(base, isWrite), retryAfterMs };
     // A proxy has answered. With 429 or a redirect it says that it handed nothing on.
     const isKnown = status > 300 && status < 500 && status !== 303;
+    const ifDown = isWrite ? '; the write may have taken effect' : '';
+    const more = hint || (status >= 500 ? ifDown : '; is the URL right?');
     const failure: Failure = {
       code: 'not-quorate',
-      message: `${base} answered ${status} without Quorate's JSON${hint || '; is the URL right?'}`,
+      message: `${base} answered ${status} without Quorate's JSON${more}`,
       status,
       retryable: status === 429 || status >= 500,
       outcome: outcomeOf(isWrite && !isKnown),
@@ -296,6 +300,13 @@ interface Refusal {
 }
 
 type Answer = { readonly value: unknown } | Refusal;
+
+function gatewayTimeout(base: string, isWrite: boolean): Failure {
+  const code = isWrite ? 'commit-timeout' : 'request-timeout';
+  const more = isWrite ? `, so the write may have taken effect${advice[code]}` : '';
+  const message = `${code}: ${base} returned 504${more}`;
+  return { code, message, status: 504, retryable: !isWrite, outcome: outcomeOf(isWrite) };
+}
 
 /** Whether a failure counts against the service. */
 function isOutage({ status = 0, code }: Failure): boolean {
