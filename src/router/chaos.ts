@@ -25,7 +25,7 @@ export async function serveChaos(
   const tenant = (query.get('tenant') ?? defaultTenant) as TenantId;
   const place = Number(query.get('place') ?? 'x');
   if (!tenantPattern.test(tenant) || !Number.isInteger(place) || place < 1 || place > placeMax) {
-    return plainText('tenant or place is not well formed\n', 400);
+    return plainText('invalid tenant or place\n', 400);
   }
   const stub = memberStub(env, tenant, place);
   try {

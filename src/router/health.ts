@@ -72,7 +72,7 @@ const readyzChecks: Readonly<Record<string, Check>> = {
   // As in etcd, a node that was added is ready when it votes.
   non_learner: async ({ env }) => {
     const isLearner = (await joiningNodes(env)).has(Number(env.NODE));
-    return isLearner ? 'some tenants have no vote at this node yet' : null;
+    return isLearner ? 'some tenants do not have a voting member on this node yet' : null;
   },
 };
 

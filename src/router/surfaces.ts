@@ -48,10 +48,10 @@ export const etcdSurface: Surface = {
   },
   noSuchTenant: (tenant) =>
     tenantPattern.test(tenant)
-      ? gatewayError(GrpcCode.NotFound, `quorate: no tenant "${tenant}"`)
+      ? gatewayError(GrpcCode.NotFound, `quorate: tenant "${tenant}" not found`)
       : gatewayError(
           GrpcCode.InvalidArgument,
-          `quorate: the tenant's name "${tenant}" is malformed: ${tenantRule}`,
+          `quorate: invalid tenant name "${tenant}": ${tenantRule}`,
         ),
   undecided: ({ message }) => gatewayError(GrpcCode.Unavailable, `quorate: ${message}`),
 };
@@ -65,14 +65,14 @@ const restSurface: Surface = {
     return problem(
       'unauthenticated',
       API_TOKEN
-        ? 'send Authorization: Bearer with a valid token'
-        : 'this deployment has no token yet: set the secret API_TOKEN and send it as Authorization: Bearer, or set OPEN_DEFAULT="true" to let everybody in',
+        ? 'send a valid token in the header Authorization: Bearer'
+        : 'this deployment has no token yet: set the secret API_TOKEN and send it as Authorization: Bearer, or set OPEN_DEFAULT="true" to allow anonymous access',
     );
   },
   noSuchTenant: (tenant) =>
     tenantPattern.test(tenant)
-      ? problem('tenant-not-found', `there is no tenant ${tenant}`)
-      : problem('bad-request', `the tenant's name "${tenant}" is malformed: ${tenantRule}`),
+      ? problem('tenant-not-found', `tenant ${tenant} does not exist`)
+      : problem('bad-request', `invalid tenant name "${tenant}": ${tenantRule}`),
   undecided: ({ message }) => problem('not-ready', message),
 };
 
@@ -123,6 +123,6 @@ export async function orSuccessor(
     if (error instanceof RegistryError) return response;
     throw error;
   }
-  const detail = `${name} was deleted, and is a tenant again; send the request again`;
+  const detail = `tenant ${name} was deleted and created again; retry the request`;
   return surface.undecided(new RegistryError(refused('NoLeader', false, detail)));
 }

@@ -18,92 +18,92 @@ type Of<T> = readonly [name: string, help: string, value: keyof T | ((of: T) => 
 const is = (condition: boolean) => (condition ? 1 : 0);
 
 const gauges: readonly Of<MemberStatus>[] = [
-  ['etcd_server_is_leader', '1 on the leader.', ({ role }) => is(role === 'leader')],
-  ['etcd_server_is_learner', '1 on a learner.', ({ role }) => is(role === 'learner')],
-  ['etcd_server_proposals_committed_total', 'Last committed entry.', 'commitIndex'],
-  ['etcd_server_proposals_applied_total', 'Last applied entry.', 'appliedIndex'],
-  ['etcd_mvcc_db_total_size_in_bytes', 'Size of the database, log included.', 'databaseBytes'],
-  ['etcd_debugging_mvcc_current_revision', 'Revision of the store.', 'revision'],
-  ['etcd_debugging_mvcc_compact_revision', 'Compacted up to here.', 'compactRevision'],
+  ['etcd_server_is_leader', '1 if the member is the leader.', ({ role }) => is(role === 'leader')],
+  ['etcd_server_is_learner', '1 if the member is a learner.', ({ role }) => is(role === 'learner')],
+  ['etcd_server_proposals_committed_total', 'Index of the last committed entry.', 'commitIndex'],
+  ['etcd_server_proposals_applied_total', 'Index of the last applied entry.', 'appliedIndex'],
+  ['etcd_mvcc_db_total_size_in_bytes', 'Size of the database, including the Raft log.', 'databaseBytes'],
+  ['etcd_debugging_mvcc_current_revision', 'Current revision of the store.', 'revision'],
+  ['etcd_debugging_mvcc_compact_revision', 'Revision of the last compaction.', 'compactRevision'],
   [
     'etcd_debugging_mvcc_watch_stream_total',
-    'Open streams of watches.',
+    'Number of open watch streams.',
     (of) => of.watches.sockets,
   ],
-  ['etcd_debugging_mvcc_watcher_total', 'Open watches.', (of) => of.watches.watches],
-  ['quorate_member_term', 'Current term.', 'term'],
-  ['quorate_member_last_index', 'Last entry in the log.', 'lastIndex'],
-  ['quorate_member_first_index', 'First entry in the log.', 'firstIndex'],
-  ['quorate_member_at_rest', '1 when the member waits for nothing.', 'atRest'],
+  ['etcd_debugging_mvcc_watcher_total', 'Number of open watches.', (of) => of.watches.watches],
+  ['quorate_member_term', 'Current Raft term.', 'term'],
+  ['quorate_member_last_index', 'Index of the last entry in the log.', 'lastIndex'],
+  ['quorate_member_first_index', 'Index of the first entry in the log.', 'firstIndex'],
+  ['quorate_member_at_rest', '1 if the member is idle, with no pending work.', 'atRest'],
 ];
 
 const ownGauges: readonly Of<MemberMetrics>[] = [
-  ['etcd_server_has_leader', '1 if the leader of its term is known and not doubted.', 'hasLeader'],
-  ['etcd_server_proposals_pending', 'Commands whose fate is open.', 'pendingProposals'],
+  ['etcd_server_has_leader', '1 if the member knows a leader and does not suspect that it has failed.', 'hasLeader'],
+  ['etcd_server_proposals_pending', 'Number of pending proposals.', 'pendingProposals'],
   [
     'etcd_server_snapshot_apply_in_progress_total',
-    '1 while a snapshot is received.',
+    '1 while the member is receiving a snapshot.',
     'isReceivingSnapshot',
   ],
   [
     'etcd_mvcc_db_total_size_in_use_in_bytes',
-    'Size of the database without the log: what the quota counts.',
+    'Size of the database without the Raft log. The quota applies to this size.',
     'stateBytes',
   ],
-  ['etcd_server_quota_backend_bytes', 'The quota of the tenant.', 'quotaBytes'],
-  ['quorate_member_packed_rows', '1 once its keys are in packed rows.', 'hasPackedRows'],
-  ['etcd_debugging_auth_revision', 'Revision of users and roles.', 'authRevision'],
-  ['etcd_debugging_mvcc_slow_watcher_total', 'Watches that still read history.', 'watchesBehind'],
+  ['etcd_server_quota_backend_bytes', 'Storage quota of the tenant.', 'quotaBytes'],
+  ['quorate_member_packed_rows', '1 if the member stores its keys in packed rows.', 'hasPackedRows'],
+  ['etcd_debugging_auth_revision', 'Current revision of users and roles.', 'authRevision'],
+  ['etcd_debugging_mvcc_slow_watcher_total', 'Number of watches that are catching up on history.', 'watchesBehind'],
 ];
 
 const etcdTotals: readonly Of<MemberTotals>[] = [
-  ['etcd_server_leader_changes_seen_total', 'Changes of the leader.', 'leaderChanges'],
+  ['etcd_server_leader_changes_seen_total', 'Leader changes seen.', 'leaderChanges'],
   [
     'etcd_server_proposals_failed_total',
-    'Commands that timed out, or whose outcome is unknown.',
+    'Proposals that timed out, or whose outcome is unknown.',
     'failedProposals',
   ],
-  ['etcd_server_read_indexes_failed_total', 'Read points that timed out.', 'failedReads'],
-  ['etcd_mvcc_range_total', 'Ranges served here.', 'ranges'],
-  ['etcd_mvcc_put_total', 'Puts applied here.', 'puts'],
-  ['etcd_mvcc_delete_total', 'Deletes applied here.', 'deletes'],
-  ['etcd_mvcc_txn_total', 'Transactions of several operations.', 'txns'],
+  ['etcd_server_read_indexes_failed_total', 'Read index requests that timed out.', 'failedReads'],
+  ['etcd_mvcc_range_total', 'Range requests served by this member.', 'ranges'],
+  ['etcd_mvcc_put_total', 'Puts applied by this member.', 'puts'],
+  ['etcd_mvcc_delete_total', 'Deletes applied by this member.', 'deletes'],
+  ['etcd_mvcc_txn_total', 'Transactions with more than one operation.', 'txns'],
   ['etcd_debugging_mvcc_events_total', 'Events sent to watches.', 'watchEvents'],
   ['etcd_debugging_lease_granted_total', 'Leases granted.', 'leasesGranted'],
   ['etcd_debugging_lease_revoked_total', 'Leases that were revoked or expired.', 'leasesEnded'],
-  ['etcd_debugging_lease_renewed_total', 'Keep-alives answered by the leader.', 'leasesRenewed'],
+  ['etcd_debugging_lease_renewed_total', 'Lease keep-alives served by the leader.', 'leasesRenewed'],
   [
     'etcd_debugging_server_lease_expired_total',
-    'Leases that expired, at the leader.',
+    'Leases that expired, counted on the leader.',
     'leasesExpired',
   ],
   [
     'etcd_network_client_grpc_received_bytes_total',
-    'Bytes of the requests of clients, as protobuf.',
+    'Bytes received from clients, measured as protobuf.',
     'clientBytesReceived',
   ],
   [
     'etcd_network_client_grpc_sent_bytes_total',
-    'Bytes of the answers to clients, as protobuf.',
+    'Bytes sent to clients, measured as protobuf.',
     'clientBytesSent',
   ],
 ];
 
 const ownTotals: readonly Of<MemberCounters>[] = [
-  ['quorate_member_rows_read_total', 'Rows read.', 'rowsRead'],
-  ['quorate_member_rows_written_total', 'Rows written.', 'rowsWritten'],
-  ['quorate_member_commits_total', 'Transactions that wrote something.', 'commits'],
+  ['quorate_member_rows_read_total', 'SQLite rows read.', 'rowsRead'],
+  ['quorate_member_rows_written_total', 'SQLite rows written.', 'rowsWritten'],
+  ['quorate_member_commits_total', 'SQLite write transactions.', 'commits'],
   ['quorate_member_alarms_total', 'Alarms.', 'alarms'],
-  ['quorate_member_elections_total', 'Elections begun.', 'elections'],
-  ['quorate_member_proposals_total', 'Commands taken.', 'proposals'],
-  ['quorate_member_reads_total', 'Linearizable reads begun.', 'reads'],
+  ['quorate_member_elections_total', 'Elections started.', 'elections'],
+  ['quorate_member_proposals_total', 'Proposals accepted.', 'proposals'],
+  ['quorate_member_reads_total', 'Linearizable reads started.', 'reads'],
 ];
 
 const network = 'etcd_network_peer';
 const peerCounts = [
   ['sent_bytes_total', 'Bytes sent to a peer.', 'To', 'bytesSent'],
-  ['received_bytes_total', 'Bytes of a peer.', 'From', 'bytesReceived'],
-  ['sent_failures_total', 'Calls that a peer did not answer.', 'To', 'failures'],
+  ['received_bytes_total', 'Bytes received from a peer.', 'From', 'bytesReceived'],
+  ['sent_failures_total', 'Requests to a peer that received no response.', 'To', 'failures'],
 ] as const;
 
 const requestKinds = ['client', 'peer', 'birth', 'status', 'watch'] as const;
@@ -144,8 +144,8 @@ function identities(members: readonly MemberStatus[], labelsOf: (of: MemberStatu
   );
   const versions = members.map((of): Sample => [{ ...labelsOf(of), server_version }, 1]);
   return (
-    family('etcd_server_id', 'gauge', 'The id of the member.', ids) +
-    family('etcd_server_version', 'gauge', 'The version that /version tells.', versions)
+    family('etcd_server_id', 'gauge', 'ID of the member.', ids) +
+    family('etcd_server_version', 'gauge', 'The version that /version reports.', versions)
   );
 }
 
@@ -153,7 +153,7 @@ function requests(members: readonly MemberStatus[], labelsOf: (of: MemberStatus)
   const samples = members.flatMap((of) =>
     requestKinds.map((kind): Sample => [{ ...labelsOf(of), kind }, of.counters.requestsIn[kind]]),
   );
-  const help = 'Requests that came to this object: what is billed.';
+  const help = 'Billable requests received by this Durable Object.';
   return family('quorate_member_requests_total', 'counter', help, samples);
 }
 
@@ -178,7 +178,7 @@ function peerMetrics(members: readonly MemberStatus[], labelsOf: (of: MemberStat
     ...counted,
     histogram(
       `${network}_round_trip_time_seconds`,
-      'How long a peer took to answer a call, what it wrote for it included.',
+      "Round-trip time to a peer, including the peer's storage writes.",
       roundTripBoundsMs.map((bound) => bound / 1_000),
       roundTrips,
     ),

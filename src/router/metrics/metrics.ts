@@ -30,7 +30,7 @@ export async function serveMetrics(
   if (place === 'none') return page(request, routerMetrics(tenant));
   if (place === 'tenants' && tenant === defaultTenant) {
     const text = await tenantMetrics(env).catch(unanswered);
-    return text === null ? plainText('the registry does not answer\n', 503) : page(request, text);
+    return text === null ? plainText('the tenant registry is unavailable\n', 503) : page(request, text);
   }
   if (place === null) {
     const ofAll = tenant === defaultTenant ? tenantMetrics(env).catch(unanswered) : null;
@@ -38,10 +38,10 @@ export async function serveMetrics(
     return page(request, routerMetrics(tenant) + ofGroup + ((await ofAll) ?? ''));
   }
   if (!placePattern.test(place))
-    return plainText('place is a number of a member, none or tenants\n', 400);
+    return plainText('place must be a member ID, none or tenants\n', 400);
   const status = await memberStatus(env, tenant, Number(place), withMetricsHeader);
-  if (!('born' in status)) return plainText(`no answer: ${status.error}\n`, 503);
-  if (!status.born) return plainText('no member of a group\n', 503);
+  if (!('born' in status)) return plainText(`the member is unreachable: ${status.error}\n`, 503);
+  if (!status.born) return plainText('no member has this ID\n', 503);
   return page(
     request,
     memberMetrics([status], () => ({ tenant })),
@@ -60,7 +60,7 @@ async function groupMetrics(env: RouterEnv, tenant: TenantId): Promise<string> {
     (member): Sample => [{ tenant, place: member.place }, 'born' in member ? 1 : 0],
   );
   return (
-    family('quorate_member_up', 'gauge', '1 if the member has answered this scrape.', up) +
+    family('quorate_member_up', 'gauge', '1 if the member responded to this scrape.', up) +
     memberMetrics(born, ({ place }) => ({ tenant, place }))
   );
 }

@@ -23,12 +23,12 @@ export function routerMetrics(tenant: TenantId): string {
 }
 
 const totals = [
-  ['attempts', 'Calls to members.', () => counters.attempts],
-  ['redirects', 'Answers that named another member.', () => counters.redirects],
-  ['faults', 'Calls to members that got no answer.', () => counters.faults],
-  ['unknown_outcomes', 'Writes with unknown outcome.', () => counters.unknownOutcomes],
-  ['spans_sent', 'Spans that the collector has taken.', () => spanCounts.sent],
-  ['spans_dropped', 'Spans that were lost.', () => spanCounts.dropped],
+  ['attempts', 'Requests sent to members.', () => counters.attempts],
+  ['redirects', 'Responses that redirected to another member.', () => counters.redirects],
+  ['faults', 'Requests to members that received no response.', () => counters.faults],
+  ['unknown_outcomes', 'Writes whose outcome is unknown.', () => counters.unknownOutcomes],
+  ['spans_sent', 'Spans accepted by the collector.', () => spanCounts.sent],
+  ['spans_dropped', 'Spans that could not be exported.', () => spanCounts.dropped],
 ] as const;
 
 function ofIsolate(labels: Labels): string {
@@ -38,10 +38,10 @@ function ofIsolate(labels: Labels): string {
   });
   const version = etcdVersions.etcdcluster.split('.').slice(0, 2).join('.');
   return [
-    family('etcd_cluster_version', 'gauge', 'Version of the API that is spoken on /v3.', [
+    family('etcd_cluster_version', 'gauge', 'Version of the etcd API served on /v3.', [
       [{ cluster_version: version }, 1],
     ]),
-    family('quorate_router_requests_total', 'counter', 'Requests of all tenants.', requests),
+    family('quorate_router_requests_total', 'counter', 'Requests received, across all tenants.', requests),
     ...totals.map(([name, help, read]) =>
       family(`quorate_router_${name}_total`, 'counter', help, [[labels, read()]]),
     ),
@@ -71,18 +71,18 @@ function ofTenant(tenant: TenantId, labels: Labels): string {
       }),
     );
   return [
-    family('grpc_server_started_total', 'counter', 'RPCs of /v3 that have begun.', started),
-    family('grpc_server_handled_total', 'counter', 'RPCs of /v3 that have ended.', handled),
+    family('grpc_server_started_total', 'counter', 'RPCs started on /v3.', started),
+    family('grpc_server_handled_total', 'counter', 'RPCs completed on /v3.', handled),
     histogram(
       'grpc_server_handling_seconds',
-      'How long unary RPCs of /v3 took.',
+      'Duration of unary RPCs on /v3.',
       durationBounds,
       durations,
     ),
-    family('etcd_server_health_success', 'counter', 'Checks of /health that passed.', [
+    family('etcd_server_health_success', 'counter', 'Successful /health checks.', [
       [labels, health.success],
     ]),
-    family('etcd_server_health_failures', 'counter', 'Checks of /health that failed.', [
+    family('etcd_server_health_failures', 'counter', 'Failed /health checks.', [
       [labels, health.failure],
     ]),
   ].join('');

@@ -28,7 +28,7 @@ export async function tenantMetrics(env: RouterEnv): Promise<string> {
   for await (const { tenants } of lookAt(asker, { label: null, state: null }))
     for (const reason of tenants.flatMap(({ attention = [] }) => attention))
       counts.set(reason, (counts.get(reason) ?? 0) + 1);
-  const help = 'Tenants that need somebody.';
+  const help = 'Number of tenants that need attention.';
   const samples = [...counts].map(([reason, count]): Sample => [{ reason }, count]);
   const text = family('quorate_tenants_unwell', 'gauge', help, samples);
   kept = { text, until: now + keptMs };

@@ -44,7 +44,7 @@ ${chapters.map(({ name, title }) => `- [${title}](${root}/docs/${name}.md)`).joi
 
 ## Operations
 
-[openapi.json](${root}/openapi.json) has their parameters, fields, examples and errors.
+[openapi.json](${root}/openapi.json) describes the parameters, fields, examples and errors of each operation.
 
 ${operations.join('\n')}
 `;

@@ -59,7 +59,7 @@ export function describeRoutes(routes: readonly Route[]): OpenApi {
       title: 'Quorate',
       version: '1',
       description:
-        'A strongly consistent key-value store. Each path also exists below `/t/{tenant}`. Errors are problem documents (RFC 9457).',
+        'A strongly consistent key-value store. Each path is also available under `/t/{tenant}`. Errors are returned as problem details (RFC 9457).',
     },
     // Beside this document, wherever the service is mounted and whichever tenant's path was asked.
     servers: [{ url: '.' }],
@@ -84,7 +84,7 @@ const problemSchema = {
     code: { type: 'string', enum: Object.keys(problems) },
     detail: { type: 'string' },
     instance: { type: 'string' },
-    retryable: { type: 'boolean', description: 'The same request may succeed a little later' },
+    retryable: { type: 'boolean', description: 'Whether the same request may succeed if you retry it' },
     outcome: { type: 'string', enum: ['not-applied', 'unknown'] },
   },
 } as const;
@@ -133,7 +133,7 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: Described): P
     });
   for (const { path, query, headers = [], when } of rows) {
     const [, plus, name] = /\{(\+?)(\w+)\}/.exec(path) ?? [];
-    const description = plus ? 'Slashes may stand as they are' : '';
+    const description = plus ? 'May contain slashes. Encode them as `%2F` if a proxy normalizes paths' : '';
     if (name !== undefined)
       found.set('path', {
         ...{ name, in: 'path', required: true, description },
@@ -194,20 +194,20 @@ function responsesOf(rows: readonly [Route, ...Route[]], example: Described): Re
       },
     ]);
     const more = content.length === 0 ? {} : { content: Object.fromEntries(content) };
-    return [status, { description: statusTexts[status] ?? 'Done', ...more }];
+    return [status, { description: statusTexts[status] ?? 'Success', ...more }];
   });
   const problem = { schema: { $ref: '#/components/schemas/Problem' } };
   return {
     ...Object.fromEntries(answers),
-    default: { description: 'A problem', content: { 'application/problem+json': problem } },
+    default: { description: 'Error', content: { 'application/problem+json': problem } },
   };
 }
 
 const statusTexts: Readonly<Record<string, string>> = {
   101: 'The WebSocket is open',
   201: 'Created',
-  202: 'Under way',
-  204: 'Nothing is left of it',
+  202: 'Accepted, and still in progress',
+  204: 'No content',
   304: 'Not modified',
 };
 

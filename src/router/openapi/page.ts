@@ -28,7 +28,7 @@ export function pageOf({ info, paths }: OpenApi): string {
 <meta name="viewport" content="width=device-width"><title>${escaped(info.title)} API</title>
 <style>${style}</style>
 <h1>${escaped(info.title)} API</h1>
-<p>${marked(info.description)} The same for programs: <a href="openapi.json">openapi.json</a>.</p>
+<p>${marked(info.description)} Also available as <a href="openapi.json">openapi.json</a>.</p>
 <p>${links.join(' · ')}</p>
 ${parts.join('\n')}</html>`;
 }
@@ -49,7 +49,7 @@ function sectionOf({ method, path, operation }: Shown): string {
   return `<details><summary><b>${method.toUpperCase()}</b> <code>${escaped(path)}</code> ${escaped(summary)}</summary>
 <p>${marked(description)}</p>${samples.join('')}${parameters.length > 0 ? tableOf(parameters) : ''}
 ${requestBody ? `<h4>Body</h4>${contentOf(requestBody.content)}` : ''}
-<h4>Answers</h4>${answers.join('')}</details>`;
+<h4>Responses</h4>${answers.join('')}</details>`;
 }
 
 function tableOf(parameters: readonly Parameter[]): string {
@@ -58,7 +58,7 @@ function tableOf(parameters: readonly Parameter[]): string {
     const kind = values?.join(', ') ?? type;
     return `<tr><td><code>${escaped(name)}</code><td>${place}<td>${escaped(kind)}<td>${marked(description)}`;
   });
-  return `<table><tr><th>Name<th>In<th>Value<th>${rows.join('')}</table>`;
+  return `<table><tr><th>Name<th>In<th>Value<th>Description${rows.join('')}</table>`;
 }
 
 function contentOf(content: unknown): string {

@@ -24,7 +24,7 @@ export function parseJson<Output>(text: string, schema: v.GenericSchema<unknown,
 
 function validate<Output>(json: unknown, schema: v.GenericSchema<unknown, Output>): Output {
   // To valibot a list is an object, too: one without fields, which an object of options may be.
-  if (Array.isArray(json)) throw new Refusal('bad-request', 'the body is a list, not an object');
+  if (Array.isArray(json)) throw new Refusal('bad-request', 'the body must be a JSON object, not an array');
   const result = v.safeParse(schema, json, { abortEarly: true });
   if (result.success) return result.output;
   const [issue] = result.issues;
@@ -34,17 +34,17 @@ function validate<Output>(json: unknown, schema: v.GenericSchema<unknown, Output
 
 /** valibot names a field that is unknown or missing in its own terms, "Expected never". */
 function faultOf({ expected, received, message }: v.BaseIssue<unknown>): string {
-  if (expected === 'never') return 'there is no such field';
+  if (expected === 'never') return 'unknown field';
   return expected?.startsWith('"') && received === 'undefined' ? 'is missing' : message;
 }
 
 function parse(text: string): unknown {
   if (hasTooManyValues(text))
-    throw new Refusal('txn-too-large', `more than ${valuesMax} values of JSON`);
+    throw new Refusal('txn-too-large', `the body contains more than ${valuesMax} JSON values`);
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw new Refusal('bad-request', `the body is not JSON: ${(error as Error).message}`);
+    throw new Refusal('bad-request', `the body is not valid JSON: ${(error as Error).message}`);
   }
 }
 
@@ -52,14 +52,14 @@ export async function readText(call: Call): Promise<string> {
   const body = await readBody(call.request, bodyBytesMax, call.deadline);
   switch (body.kind) {
     case 'tooLarge':
-      throw new Refusal('txn-too-large', `${body.size} bytes of JSON`);
+      throw new Refusal('txn-too-large', `the JSON body is too large (${body.size} bytes)`);
     case 'late':
-      throw new Refusal('request-timeout', 'the body did not come before the deadline');
+      throw new Refusal('request-timeout', 'timed out while reading the request body');
     case 'broken':
-      throw new Refusal('bad-request', 'the body ended too early');
+      throw new Refusal('bad-request', 'the request body is incomplete');
     case 'bytes': {
       const text = decodeText(body.bytes);
-      if (text === null) throw new Refusal('bad-request', 'the body is not UTF-8');
+      if (text === null) throw new Refusal('bad-request', 'the body is not valid UTF-8');
       return text;
     }
     default:

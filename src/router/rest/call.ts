@@ -94,7 +94,7 @@ export async function askAndRead<M extends Headed>(
     const headers = isAsked ? answerHeaders(call, consistency, answer.servedBy, null) : {};
     const { error, outcomeUnknown, detail, compactRevision } = answer;
     if (compactRevision === undefined) throw storeRefusal(error, outcomeUnknown, detail, headers);
-    const begins = `history begins at ${compactRevision}`;
+    const begins = `the oldest available revision is ${compactRevision}`;
     const extras = { compact_revision: compactRevision };
     throw storeRefusal(error, outcomeUnknown, begins, headers, extras);
   }
@@ -166,7 +166,7 @@ function round(ms: number): number {
 /** Revisions are JSON numbers on /v1. No tenant makes 2^53 of them. */
 export function safeNumber(value: bigint): number {
   const number = Number(value);
-  if (!Number.isSafeInteger(number)) throw new Error(`${value} is no safe integer`);
+  if (!Number.isSafeInteger(number)) throw new Error(`${value} is not a safe integer`);
   return number;
 }
 

@@ -82,7 +82,7 @@ function readCursor(bytes: Uint8Array): SentCursor {
   const match = form.exec(utf8Text(bytes) ?? '');
   const [, kind, revision, count, key, modRevision, hash] = match ?? [];
   if (kind === undefined || revision === undefined || key === undefined) {
-    throw new Refusal('bad-request', 'cursor is none that this service gave out');
+    throw new Refusal('bad-request', 'invalid cursor; pass next_cursor from the previous page');
   }
   const beginning = bytesOf(key);
   return {
@@ -112,7 +112,7 @@ export async function findMarked(
   const more = { withoutCount: true, options };
   const data = await ask(call, planRange(request), RangeResponseSchema, more);
   for (const { key } of data.message.kvs) if (equalBytes(await hashOf(key), hash)) return key;
-  throw new Refusal('bad-request', 'the cursor belongs to another list');
+  throw new Refusal('bad-request', 'the cursor belongs to a different query');
 }
 
 function hexOf(bytes: Uint8Array): string {

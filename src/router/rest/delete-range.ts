@@ -28,14 +28,14 @@ export async function deleteRange(
   const interval = intervalOf(asked);
   const { headers } = call.request;
   if (headers.has('if-match') || headers.has('if-none-match')) {
-    throw new Refusal('bad-request', 'a condition goes with one key; POST /v1/txn compares ranges');
+    throw new Refusal('bad-request', 'conditional headers apply to a single key; use POST /v1/txn to compare a range');
   }
   if (asked.dry_run) {
     if (headers.has('idempotency-key')) {
-      throw new Refusal('bad-request', 'a dry run has no effect, so it takes no Idempotency-Key');
+      throw new Refusal('bad-request', 'Idempotency-Key cannot be used with dry_run');
     }
     if (headers.has('kv-fence')) {
-      throw new Refusal('bad-request', 'a dry run has no effect, so it takes no KV-Fence');
+      throw new Refusal('bad-request', 'KV-Fence cannot be used with dry_run');
     }
     const range = create(RangeRequestSchema, { ...interval, countOnly: true });
     const data = await ask(call, planRange(range), RangeResponseSchema);

@@ -44,9 +44,9 @@ export async function listWithDelimiter(
   query: ListQuery,
   delimiter: Uint8Array,
 ): Promise<Response> {
-  if (delimiter.length === 0) throw new Refusal('bad-request', 'delimiter is empty');
+  if (delimiter.length === 0) throw new Refusal('bad-request', 'delimiter must not be empty');
   if (query.sort !== 'key' || query.descending) {
-    throw new Refusal('bad-request', 'a delimiter goes with ascending keys only');
+    throw new Refusal('bad-request', 'delimiter requires ascending key order');
   }
   const { cursor, interval } = query;
   const level: Level = {
@@ -75,7 +75,7 @@ export async function listWithDelimiter(
     };
     takeUp(level, query, delimiter, data.message.items, data.message.more);
   }
-  if (pinned === null || first === null) throw new Error('a list reads at least once');
+  if (pinned === null || first === null) throw new Error('a list finished without reading a page');
   const more = !level.done;
   const prefixes = await foldersOf(call, query, level.prefixes, pinned.revision);
   const { last } = level;

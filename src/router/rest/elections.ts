@@ -22,7 +22,7 @@ export async function proclaim(
 ): Promise<Response> {
   const { kv, headers } = await heldBy(call, name);
   const header = await replaceValue(callerOf(call, 0), kv, encoder.encode(value)).catch(refuse);
-  if (header === null) throw lost('it has just ended', headers);
+  if (header === null) throw lost('the leadership has just expired or been released', headers);
   const revision = safeNumber(header.revision);
   return json({ revision }, { ...headers, 'kv-revision': String(revision) });
 }

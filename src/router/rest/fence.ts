@@ -47,7 +47,7 @@ export function fenceOf({ headers }: Request): Fence | null {
   const name = percentDecode(percentEncoded(lock), false);
   if (name !== null && name.length > 0)
     return { text, prefix: prefixOf(name), token: BigInt(token) };
-  const detail = 'KV-Fence is {lock}={token}: the name as in a path, the token as it was given';
+  const detail = 'KV-Fence must be {lock}={token}: the percent-encoded lock name and its fencing token';
   throw new Refusal('bad-request', detail);
 }
 
@@ -107,6 +107,6 @@ function operationOf(op: WriteOp): RequestOp {
 }
 
 function fencedOut({ text, token }: Fence, headers: Readonly<Record<string, string>>): Refusal {
-  const detail = `${text.slice(0, 200)} does not hold that lock any more, or never did`;
+  const detail = `${text.slice(0, 200)}: this token does not hold the lock`;
   return new Refusal('fenced-out', detail, { headers, extras: { token: Number(token) } });
 }

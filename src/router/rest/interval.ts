@@ -22,19 +22,19 @@ const zero = new Uint8Array(1);
 export function intervalOf({ prefix, start, end }: NamedRange): Interval {
   if (prefix !== null) {
     if (start !== null || end !== null) {
-      throw new Refusal('bad-request', 'give prefix, or start and end, not both');
+      throw new Refusal('bad-request', 'specify either prefix, or start and end, not both');
     }
     return withPrefix(prefix);
   }
   if (start === null && end === null) {
-    throw new Refusal('range-required', 'give prefix (empty: every key), or start and end');
+    throw new Refusal('range-required', 'specify prefix, or start and end; an empty prefix selects every key');
   }
   return between(start, end);
 }
 
 /** From `start` to before `end`; null leaves that side open. */
 export function between(start: Uint8Array | null, end: Uint8Array | null): Interval {
-  if (end !== null && end.length === 0) throw new Refusal('bad-request', 'end is empty');
+  if (end !== null && end.length === 0) throw new Refusal('bad-request', 'end must not be empty');
   return {
     key: start === null || start.length === 0 ? zero : start,
     rangeEnd: end ?? zero,
@@ -45,7 +45,7 @@ export function between(start: Uint8Array | null, end: Uint8Array | null): Inter
 export function notEmpty(interval: Interval): Interval {
   const { key, rangeEnd } = interval;
   if (rangeEnd.length > 0 && !isOpen(rangeEnd) && compareBytes(key, rangeEnd) >= 0)
-    throw new Refusal('bad-request', 'end comes after start');
+    throw new Refusal('bad-request', 'end must sort after start');
   return interval;
 }
 

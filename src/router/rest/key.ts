@@ -12,7 +12,7 @@ export function keyFromPath(named: string): Uint8Array {
   if (key === null) {
     throw new Refusal(
       'bad-key-encoding',
-      'a % in a key is written %25, and is otherwise followed by two hex digits',
+      'invalid percent-encoding in the key; write a literal % as %25',
     );
   }
   return nonEmpty(key);
@@ -20,11 +20,11 @@ export function keyFromPath(named: string): Uint8Array {
 
 export function keyFromQuery({ key64 }: { readonly key64: Uint8Array | null }): Uint8Array {
   if (key64 === null)
-    throw new Refusal('range-required', 'name one key: in the path, or by key64=');
+    throw new Refusal('range-required', 'specify one key, either in the path or as key64');
   return nonEmpty(key64);
 }
 
 function nonEmpty(key: Uint8Array): Uint8Array {
-  if (key.length === 0) throw new Refusal('bad-request', 'a key has at least one byte');
+  if (key.length === 0) throw new Refusal('bad-request', 'the key must not be empty');
   return key;
 }

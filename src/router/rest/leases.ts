@@ -35,7 +35,7 @@ const limitMax = 1_000;
 export const ttlField = v.pipe(
   v.union([v.number(), v.string()]),
   v.transform((ttl) => (typeof ttl === 'number' ? ttl : parseDuration(ttl) / 1_000)),
-  v.check(isTtl, 'must be whole seconds, or like "30s"'),
+  v.check(isTtl, 'must be a whole number of seconds, or a duration such as "30s"'),
 );
 
 export const grantBody = v.strictObject({
@@ -47,12 +47,12 @@ function isTtl(seconds: number): boolean {
   return Number.isInteger(seconds) && seconds >= 1 && seconds <= ttlMaxSeconds;
 }
 
-const leaseId = 'a whole number of 64 bits, and not 0';
+const leaseId = 'a nonzero 64-bit integer';
 
 /** Throws Refusal. */
 export function leaseIdOf(text: string): bigint {
   const id = parseLeaseId(text);
-  if (id === null) throw new Refusal('bad-request', `a lease id is ${leaseId}`);
+  if (id === null) throw new Refusal('bad-request', `a lease ID must be ${leaseId}`);
   return id;
 }
 
@@ -74,7 +74,7 @@ export const ttlParam = param(
     const seconds = parseDuration(text) / 1_000;
     return isTtl(seconds) ? seconds : null;
   },
-  'whole seconds, like 30 or 30s',
+  'a whole number of seconds, such as 30 or 30s',
 );
 
 /** `text`: the body as it came. */
@@ -143,7 +143,7 @@ export async function revokeLease(call: Call, id: bigint): Promise<Response> {
 }
 
 function noLease(id: bigint, { headers }: Data<unknown>): Refusal {
-  return new Refusal('lease-not-found', `there is no lease ${id}`, { headers });
+  return new Refusal('lease-not-found', `lease ${id} does not exist or has expired`, { headers });
 }
 
 /**

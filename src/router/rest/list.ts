@@ -32,7 +32,7 @@ export const listQuery = {
   contains: param(
     { type: 'string', minLength: 1 },
     (given) => given || null,
-    'text, and not empty',
+    'a non-empty string',
   ),
   count_only: flag,
   counts: flag,
@@ -91,7 +91,7 @@ function answerList(
   if (asked.contains !== null) return search(call, asked, query, asked.contains);
   if (asked.count_only) return countOnly(call, query);
   if (asked.delimiter !== null) return listWithDelimiter(call, query, asked.delimiter);
-  if (asked.counts) throw new Refusal('bad-request', 'counts goes with a delimiter only');
+  if (asked.counts) throw new Refusal('bad-request', 'counts requires delimiter');
   return listKeys(call, query);
 }
 
@@ -123,7 +123,7 @@ async function search(
   if (asked.count_only || asked.delimiter !== null || sort !== 'key' || descending)
     throw new Refusal(
       'bad-request',
-      'contains goes with ascending keys only, and no delimiter or count',
+      'contains requires ascending key order, and cannot be combined with delimiter or count_only',
     );
   const value = {
     ...{ key: cursor ? keyAfter(cursor.key) : interval.key, rangeEnd: interval.rangeEnd },
@@ -258,13 +258,13 @@ async function readQuery(call: Call, asked: QueryOf<typeof listQuery>): Promise<
   const cursor = asked.cursor && (await placed(call, asked, asked.cursor, interval, options));
   if (cursor !== null) {
     if (revision !== null && revision !== cursor.revision) {
-      throw new Refusal('bad-request', 'the cursor belongs to another revision');
+      throw new Refusal('bad-request', 'the cursor belongs to a different revision');
     }
-    if (sort !== 'key') throw new Refusal('bad-request', 'a cursor goes with sort=key only');
+    if (sort !== 'key') throw new Refusal('bad-request', 'cursor requires sort=key');
     const ofKeys = asked.contains === null ? 'key' : 'search';
     const kind = asked.delimiter === null ? ofKeys : 'level';
     if (cursor.kind !== kind || !contains(interval, cursor.key)) {
-      throw new Refusal('bad-request', 'the cursor belongs to another list');
+      throw new Refusal('bad-request', 'the cursor belongs to a different query');
     }
   }
   return {

@@ -33,7 +33,7 @@ export async function listLocks(
 }
 
 function placeOf({ kv, sinceMs, ttl }: LockPlace) {
-  if (!kv) throw new Error('a place has its key');
+  if (!kv) throw new Error('a queue entry is missing its key');
   return {
     token: safeNumber(kv.createRevision),
     // The group sends the beginning of a long text.

@@ -35,7 +35,7 @@ const waitField = v.pipe(
   v.transform((wait) => (typeof wait === 'number' ? wait : parseDuration(wait) / 1_000)),
   v.check(
     (seconds) => seconds >= 0 && seconds <= waitMaxSeconds,
-    `must be seconds, or like "30s", at most ${waitMaxSeconds}`,
+    `must be a number of seconds up to ${waitMaxSeconds}, or a duration such as "30s"`,
   ),
 );
 export const valueField = v.pipe(v.string(), v.maxLength(valueMax));
@@ -55,8 +55,8 @@ interface Wanted {
 /** Throws Refusal. `text`: from a raw path. */
 export function lockName(text: string): Uint8Array {
   const name = percentDecode(text, false);
-  if (name === null) throw new Refusal('bad-key-encoding', 'a % in a name is written %25');
-  if (name.length === 0) throw new Refusal('not-found', 'name a lock or an election');
+  if (name === null) throw new Refusal('bad-key-encoding', 'invalid percent-encoding in the name; write a literal % as %25');
+  if (name.length === 0) throw new Refusal('not-found', 'specify the name of a lock or election');
   return name;
 }
 
@@ -111,8 +111,8 @@ export function refuse(error: unknown): never {
     throw storeRefusal(error.error, error.outcomeUnknown, error.message);
   if (!(error instanceof WaitOver)) throw error;
   // The group did not answer, so the lock may still be held.
-  if (error.why !== 'lost') throw storeRefusal('Timeout', false, 'nobody could be asked in time');
-  throw lost('the lease ended while it waited', {});
+  if (error.why !== 'lost') throw storeRefusal('Timeout', false, 'no member responded in time');
+  throw lost('the lease expired while the request was waiting', {});
 }
 
 /** Gives the lease its whole time again; 412 `lock-lost` if the caller does not hold the lock. */
@@ -120,7 +120,7 @@ export async function renew(call: Call, name: Uint8Array): Promise<Response> {
   const { kv, headers } = await heldBy(call, name);
   const caller = { ...callerOf(call, 0), untilMs: call.deadline.atMs };
   const seconds = await keepAlive(caller, kv.lease).catch(refuse);
-  if (seconds === 0) throw lost('its lease has ended', headers);
+  if (seconds === 0) throw lost('the lease has expired or been revoked', headers);
   const token = safeNumber(kv.createRevision);
   return json({ token, lease: String(kv.lease), expires_in: seconds }, headers);
 }
@@ -128,7 +128,7 @@ export async function renew(call: Call, name: Uint8Array): Promise<Response> {
 export async function release(call: Call, name: Uint8Array): Promise<Response> {
   const { kv, headers } = await heldBy(call, name);
   const left = await leave(callerOf(call, 0), kv).catch(refuse);
-  if (!left.wasThere) throw lost('it has just ended', headers);
+  if (!left.wasThere) throw lost('it has just expired or been released', headers);
   const revision = safeNumber(left.header.revision);
   return json({ revision }, { ...headers, 'kv-revision': String(revision) });
 }
@@ -157,11 +157,11 @@ export async function heldBy(
 ): Promise<Holder & { readonly kv: KeyValue }> {
   const tokens = readCondition(call.request, 'if-match');
   if (tokens === null || tokens === '*') {
-    throw new Refusal('bad-request', 'If-Match names the token in quotes, like "42"');
+    throw new Refusal('bad-request', 'If-Match must contain the token in quotes, such as "42"');
   }
   const { kv, headers } = await readHolder(call, name);
   if (kv === null || !matches(tokens, kv.createRevision)) {
-    throw lost('somebody else holds it, or nobody', headers);
+    throw lost('the token in If-Match does not belong to the current holder', headers);
   }
   return { kv, headers };
 }
@@ -178,7 +178,7 @@ async function heldRefusal(
   const holding = kv === null ? null : await describe(call, kv, called);
   const left = holding?.expires_in ?? 1;
   const retryAfter = String(Math.min(retryMaxSeconds, Math.max(1, left)));
-  return new Refusal('lock-held', 'somebody holds it', {
+  return new Refusal('lock-held', 'another client holds it; retry later, or set wait', {
     headers: { ...headers, 'retry-after': retryAfter },
     extras: { holder: holding },
   });

@@ -78,9 +78,9 @@ export async function recoverGroup(
       }
       if (reply.status !== 200) {
         const lives = successor
-          ? `or place ${successor} of no other`
-          : 'or a quorum of it or of its successor answers';
-        const detail = `place ${place} is no member of group ${group}, ${lives}`;
+          ? `or member ${successor} does not belong to a recovered group`
+          : 'or that group or its successor still has a quorum';
+        const detail = `cannot recover: either member ${place} does not belong to group ${group}, ${lives}`;
         return problem('precondition-failed', detail);
       }
       return json({ place, group: await reply.text() }, { 'cache-control': 'no-store' });

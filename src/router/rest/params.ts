@@ -38,7 +38,7 @@ export function param<T>(
     absent: null,
     read(bytes, name) {
       const text = utf8Text(bytes);
-      if (text === null) throw new Refusal('bad-request', `${name} is not UTF-8`);
+      if (text === null) throw new Refusal('bad-request', `${name} is not valid UTF-8`);
       const value = read(text);
       if (value === null) throw new Refusal('bad-request', `${name} must be ${expected}`);
       return value;
@@ -61,7 +61,7 @@ export const base64: Param<Uint8Array | null> = {
   absent: null,
   read(value, name) {
     const decoded = decodeBase64(utf8Text(value) ?? '!');
-    if (decoded === null) throw new Refusal('bad-key-encoding', `${name} is not base64url`);
+    if (decoded === null) throw new Refusal('bad-key-encoding', `${name} is not valid base64url`);
     return decoded;
   },
 };
@@ -101,7 +101,7 @@ export function duration(maximumMs: number): Param<number | null> {
     return ms >= 1 && ms <= maximumMs ? ms : null;
   };
   const schema = { type: 'string', pattern: '^\\d{1,9}(ms|s|m)?$' };
-  return param(schema, read, `like 5s or 500ms, at most ${maximumMs / 1_000}s`);
+  return param(schema, read, `a duration such as 5s or 500ms, up to ${maximumMs / 1_000}s`);
 }
 
 export const timeout = duration(maxRequestTimeoutMs);
@@ -127,7 +127,7 @@ export function eventId(text: string | null, name: string): number | null {
   if (text === null || text === '') return null;
   const revision = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
   if (!Number.isSafeInteger(revision))
-    throw new Refusal('bad-request', `${name} is a revision, like 42`);
+    throw new Refusal('bad-request', `${name} must be a revision, such as 42`);
   return revision;
 }
 
@@ -169,14 +169,14 @@ export function readQuery(query: string, spec: QuerySpec): Readonly<Record<strin
     const known = Object.hasOwn(spec, name) ? spec[name] : undefined;
     if (known === undefined) {
       const shown = JSON.stringify(name.slice(0, 64));
-      throw new Refusal('bad-request', `${shown} is not a parameter of this`);
+      throw new Refusal('bad-request', `unknown query parameter ${shown}`);
     }
     const isSecond = seen.has(name);
-    if (isSecond && !known.merge) throw new Refusal('bad-request', `${name} is given twice`);
+    if (isSecond && !known.merge) throw new Refusal('bad-request', `${name} is specified more than once`);
     seen.add(name);
     // In a query a plus means a space, as forms and most clients encode it; in a path it does not.
     const value = percentDecode(equals < 0 ? '' : pair.slice(equals + 1), true);
-    if (value === null) throw new Refusal('bad-key-encoding', `${name} has a stray %`);
+    if (value === null) throw new Refusal('bad-key-encoding', `${name} has invalid percent-encoding; write a literal % as %25`);
     const one = known.read(value, name);
     values[name] = isSecond ? known.merge?.(values[name], one) : one;
   }

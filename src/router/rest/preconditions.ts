@@ -21,13 +21,13 @@ export function readCondition(request: Request, header: 'if-match' | 'if-none-ma
   if (text.trim() === '*') return '*';
   const tags = [...text.matchAll(tag)].map(([, inner = '']) => inner);
   if (tags.length > tagsMax) {
-    throw new Refusal('bad-request', `${header} holds more than ${tagsMax} tags`);
+    throw new Refusal('bad-request', `${header} contains more than ${tagsMax} entity tags`);
   }
   // "*" means any version. Taken as a tag, it would let If-None-Match overwrite a key.
   if (tags.length === 0 || tags.includes('*') || /[^\s,]/.test(text.replace(tag, ''))) {
     throw new Refusal(
       'bad-request',
-      `${header} holds tags in quotes, like "42", or * without them`,
+      `${header} must contain quoted revisions, such as "42", or an unquoted *`,
     );
   }
   return tags.filter((one) => ourTag.test(one)).map(BigInt);

@@ -28,7 +28,7 @@ export function readOptions(request: Request, asked: QueryOf<typeof readOptionQu
   const serializable = agreed('consistency', asked.consistency, byHeader) === 'serializable';
   const maxStalenessMs = asked.max_staleness;
   if (maxStalenessMs !== null && !serializable) {
-    throw new Refusal('bad-request', 'max_staleness goes with consistency=serializable');
+    throw new Refusal('bad-request', 'max_staleness requires consistency=serializable');
   }
   return {
     serializable,
@@ -46,7 +46,7 @@ export function notBefore(options: ReadOptions, revision: number | null): ReadOp
 
 function agreed<T>(name: string, byQuery: T | null, byHeader: T | null): T | null {
   if (byQuery !== null && byHeader !== null && byQuery !== byHeader) {
-    throw new Refusal('bad-request', `${name} is given twice, and not the same`);
+    throw new Refusal('bad-request', `${name} has different values in the query and the header`);
   }
   return byQuery ?? byHeader;
 }
@@ -56,7 +56,7 @@ function headerConsistency(request: Request): (typeof consistencies)[number] | n
   if (text === null) return null;
   const found = consistencies.find((one) => one === text);
   if (found === undefined) {
-    throw new Refusal('bad-request', 'KV-Consistency is linearizable or serializable');
+    throw new Refusal('bad-request', 'KV-Consistency must be linearizable or serializable');
   }
   return found;
 }
@@ -66,7 +66,7 @@ function headerMinRevision(request: Request): number | null {
   if (text === null) return null;
   const revision = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
   if (!(revision >= 1 && revision <= Number.MAX_SAFE_INTEGER)) {
-    throw new Refusal('bad-request', 'KV-Min-Revision is a revision, like 42');
+    throw new Refusal('bad-request', 'KV-Min-Revision must be a revision, such as 42');
   }
   return revision;
 }

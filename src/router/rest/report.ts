@@ -87,7 +87,7 @@ async function reportOf(call: Call): Promise<Report> {
   const { tenant, leader, members } = report;
   if (answered.length > 0 && (leader !== null || !report.born)) return report;
   const detail =
-    answered.length === 0 ? 'no member could be reached' : 'no member says that it leads';
+    answered.length === 0 ? 'no member could be reached' : 'no reachable member is the leader';
   throw new Refusal('no-leader', detail, { extras: { tenant, leader, members } });
 }
 

@@ -55,7 +55,7 @@ export async function issueTicket(
 ): Promise<Response> {
   if (call.credentials.apiToken) return issueForToken(call, call.credentials.apiToken, scope, ttl);
   if (!call.credentials.operator) {
-    if (call.env.API_TOKEN) return problem('unauthenticated', 'a ticket needs API_TOKEN');
+    if (call.env.API_TOKEN) return problem('unauthenticated', 'tickets require API_TOKEN to be set');
     await checkCaller(call);
   }
   const expiry = String(Math.floor(dateMs() / 1_000) + ttl);
@@ -95,7 +95,7 @@ export async function useTokenTicket(
   { tenant, tokenId, secret, nonce, scope: given, identity }: Claims,
   scope: TicketScope,
 ): Promise<Response | null> {
-  if ((given || 'watch') !== scope) return refusedTicket('is not good for this');
+  if ((given || 'watch') !== scope) return refusedTicket('is not valid for this request');
   const refused = await useOnce(env, tenant, base64Encode(nonce, 'url'));
   // The request asks with the token that has made the ticket.
   const shown = identity ? asIdentity(identity) : { apiToken: { id: tokenId, hash: secret } };
@@ -115,9 +115,9 @@ const refusedTicket = (why: string) => problem('unauthenticated', `the ticket ${
 export async function openTicket(env: RouterEnv, text: string): Promise<Ticket | Response> {
   const [, expiry = '', nonce = '', mac = ''] = form.exec(text) ?? [];
   const [given, bytes] = [decodeBase64(mac), decodeBase64(nonce)];
-  if (given === null || bytes?.length !== nonceBytes) return refusedTicket('is none');
+  if (given === null || bytes?.length !== nonceBytes) return refusedTicket('is malformed');
   const expected = await nonceOf(await keyOf(env), expiry, bytes.subarray(0, randomBytes));
-  if (!equalBytes(bytes, expected)) return refusedTicket('is not good for this');
+  if (!equalBytes(bytes, expected)) return refusedTicket('is not valid for this request');
   if (dateMs() >= Number(expiry) * 1_000) return refusedTicket('has expired');
   return { expiry, nonce, mac: given as Uint8Array<ArrayBuffer> };
 }
@@ -131,7 +131,7 @@ export async function useTicket(
 ): Promise<Response | null> {
   const signed = encoder.encode(`${tenant}\n${scope}\n${expiry}\n${nonce}`);
   const isOurs = await crypto.subtle.verify('HMAC', await keyOf(env), mac, signed);
-  return isOurs ? useOnce(env, tenant, nonce) : refusedTicket('is not good for this');
+  return isOurs ? useOnce(env, tenant, nonce) : refusedTicket('is not valid for this request');
 }
 
 /**
@@ -157,7 +157,7 @@ async function useOnce(env: RouterEnv, tenant: TenantId, nonce: string): Promise
   const answer = await askPlan({ env, tenant, credentials: operator, deadline }, plan);
   if (answer.ok) return null;
   if (answer.error === 'IdempotencyMismatch')
-    return problem('unauthenticated', 'the ticket has been used');
+    return problem('unauthenticated', 'the ticket has already been used');
   return storeRefusal(answer.error, answer.outcomeUnknown, answer.detail).answer();
 }
 

@@ -51,11 +51,11 @@ const encoder = new TextEncoder();
 function bytesOf(text: string, encoding: Encoding): Uint8Array {
   if (encoding === 'base64') {
     const bytes = decodeBase64(text);
-    if (bytes === null) throw new Refusal('bad-key-encoding', `not base64: ${text.slice(0, 64)}`);
+    if (bytes === null) throw new Refusal('bad-key-encoding', `invalid base64: ${text.slice(0, 64)}`);
     return bytes;
   }
   // UTF-8 has no bytes for half a surrogate pair; the encoder would replace it.
-  if (!text.isWellFormed()) throw new Refusal('bad-key-encoding', 'text with half a character');
+  if (!text.isWellFormed()) throw new Refusal('bad-key-encoding', 'the string contains an unpaired surrogate');
   return encoder.encode(text);
 }
 
@@ -87,7 +87,7 @@ function conditionOf(compare: TxnCompare): Compare {
 
 function leaseOf(text: string): bigint {
   const id = BigInt(text);
-  if (BigInt.asIntN(64, id) !== id) throw new Refusal('bad-request', 'a lease id has 64 bits');
+  if (BigInt.asIntN(64, id) !== id) throw new Refusal('bad-request', 'a lease ID must be a 64-bit integer');
   return id;
 }
 
@@ -136,7 +136,7 @@ export function keysOf({ key, ...range }: NamedInterval & { readonly key?: strin
   if ((key === undefined) === ((range.prefix ?? range.start ?? range.end) === undefined))
     throw new Refusal(
       'range-required',
-      'name a key, a prefix (empty: every key), or start and end',
+      'specify key, prefix, or start and end; an empty prefix selects every key',
     );
   return key === undefined ? intervalIn(range) : { key: bytesOf(key, range.encoding) };
 }
@@ -170,6 +170,6 @@ function resultOf(operation: TxnOperation, op: ResponseOp | undefined, revision:
       return { type: 'delete', deleted: safeNumber(deleted), ...(wanted ? { prev } : {}) };
     }
     default:
-      throw new Error('every operation of a transaction has a result of its kind');
+      throw new Error('a transaction result does not match its operation');
   }
 }

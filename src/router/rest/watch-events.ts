@@ -46,7 +46,7 @@ export function membersOf(object: object): string {
 const textOf = textOncePerEvent((event) => JSON.stringify(eventOf(event)));
 
 export function eventOf({ type, kv, prevKv }: Event, keysOnly = false): object {
-  if (!kv) throw new Error('an event has its key');
+  if (!kv) throw new Error('an event is missing its key');
   const previous = prevKv ? { previous: itemOf(prevKv) } : {};
   if (type === Event_EventType.DELETE) {
     const revision = safeNumber(kv.modRevision);
@@ -78,8 +78,8 @@ export function namedKeys(
   const key = asked.key ?? key64;
   if (key === null) return notEmpty(intervalOf(asked));
   if ([asked.key, key64, prefix, start, end].filter((given) => given !== null).length > 1)
-    throw new Refusal('bad-request', 'give key or key64, or prefix, or start and end: one of them');
-  if (key.length === 0) throw new Refusal('bad-request', 'a key has at least one byte');
+    throw new Refusal('bad-request', 'specify exactly one of key, key64, prefix, or start and end');
+  if (key.length === 0) throw new Refusal('bad-request', 'the key must not be empty');
   return { key, rangeEnd: new Uint8Array() };
 }
 

@@ -62,7 +62,7 @@ export function serveWatchSocket(
 ): Response {
   const offered = request.headers.get('sec-websocket-protocol');
   const isOurs = offered?.split(',').some((one) => one.trim() === protocol) ?? true;
-  if (!isOurs) throw new Refusal('bad-request', `the subprotocol here is ${protocol}`);
+  if (!isOurs) throw new Refusal('bad-request', `the WebSocket subprotocol must be ${protocol}`);
   const [client, server] = Object.values(new WebSocketPair()) as [WebSocket, WebSocket];
   const session = new WatchSession({ env, tenant, credentials, endOnOverflow: true });
   new SocketWatches(server, session, abort);
@@ -94,7 +94,7 @@ class SocketWatches {
         this.crowdedOut();
         return;
       }
-    this.client.close(closeCodes.tryAgainLater, 'no member serves watches');
+    this.client.close(closeCodes.tryAgainLater, 'no member is available to serve watches');
   }
 
   /** False: the client has disconnected, or has not shown that it reads. */
@@ -106,7 +106,7 @@ class SocketWatches {
 
   crowdedOut(): void {
     this.client.bounded.sendAnyway(JSON.stringify({ op: 'overflow' }));
-    this.client.close(closeCodes.tryAgainLater, 'read faster, or return receipts');
+    this.client.close(closeCodes.tryAgainLater, 'the client is too slow; read faster, or send receipts');
   }
 
   *hear(data: string | ArrayBuffer): Generator<void, void> {
@@ -114,7 +114,7 @@ class SocketWatches {
     let id: Id | undefined;
     try {
       if (typeof data !== 'string' || data.length > messageCharsMax)
-        throw new Refusal('bad-request', `a message is text of at most ${messageCharsMax}`);
+        throw new Refusal('bad-request', `a message must be a text frame of at most ${messageCharsMax} characters`);
       const asked = parseJson(data, clientMessage);
       if ('id' in asked) id = asked.id;
       if (asked.op === 'watch') this.watch(asked);
@@ -136,15 +136,15 @@ class SocketWatches {
   private complain({ code, message }: Refusal, id: Id | undefined): void {
     this.errors += 1;
     this.client.bounded.sendAnyway(JSON.stringify({ op: 'error', id, code, detail: message }));
-    if (this.errors >= errorsMax) this.client.close(closeCodes.misunderstood, 'not understood');
+    if (this.errors >= errorsMax) this.client.close(closeCodes.misunderstood, 'too many invalid messages');
   }
 
   private watch(asked: v.InferOutput<typeof watchMessage>): void {
     if (this.slots.has(asked.id))
-      throw new Refusal('bad-request', `id ${JSON.stringify(asked.id)} is taken`);
+      throw new Refusal('bad-request', `id ${JSON.stringify(asked.id)} is already in use`);
     const interval = intervalIn(asked);
     if (!this.session.hasRoomFor(interval))
-      throw new Refusal('bad-request', 'too many watches on one socket, or too long keys');
+      throw new Refusal('bad-request', 'this WebSocket has too many watches, or their keys are too long');
     const slot = this.nextSlot++;
     this.slots.set(asked.id, slot);
     this.ids.set(slot, asked.id);
@@ -158,7 +158,7 @@ class SocketWatches {
 
   private cancel(id: Id): void {
     const slot = this.slots.get(id);
-    if (slot === undefined) throw new Refusal('bad-request', 'there is no such watch');
+    if (slot === undefined) throw new Refusal('bad-request', 'no watch has this id');
     this.slots.delete(id);
     this.session.cancel(slot);
   }
@@ -204,6 +204,6 @@ class SocketWatches {
 }
 
 function intervalIn({ encoding = 'utf8', ...asked }: v.InferOutput<typeof watchMessage>): Interval {
-  if (asked.key === '') throw new Refusal('bad-request', 'a key has at least one byte');
+  if (asked.key === '') throw new Refusal('bad-request', 'the key must not be empty');
   return notEmpty({ rangeEnd: new Uint8Array(), ...keysOf({ ...asked, encoding }) });
 }

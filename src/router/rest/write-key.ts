@@ -64,13 +64,13 @@ async function bodyOf(call: Call, timer: RequestTimer): Promise<Uint8Array> {
   const body = await readBody(call.request, maxRequestBytes, call.deadline, timer);
   switch (body.kind) {
     case 'tooLarge': {
-      const detail = `${body.size} bytes; at most ${maxRequestBytes} are taken, key included`;
+      const detail = `the value has ${body.size} bytes; the limit is ${maxRequestBytes}, including the key`;
       throw new Refusal('value-too-large', detail);
     }
     case 'late':
-      throw new Refusal('request-timeout', 'the body did not come before the deadline');
+      throw new Refusal('request-timeout', 'timed out while reading the request body');
     case 'broken':
-      throw new Refusal('bad-request', 'the body ended too early');
+      throw new Refusal('bad-request', 'the request body is incomplete');
     case 'bytes':
       return body.bytes;
     default:
@@ -145,7 +145,7 @@ async function leaseOf(
   once: OnceMark | null,
 ): Promise<Tie | null> {
   if (lease !== null && ttl !== null) {
-    throw new Refusal('bad-request', 'give lease, or ttl for a lease of its own, not both');
+    throw new Refusal('bad-request', 'specify either lease or ttl, not both');
   }
   if (lease !== null) return { id: lease, isOwn: false };
   if (ttl === null) return null;
@@ -179,7 +179,7 @@ export async function deleteKey(
   }
   const data = await change(call, { key, ...conditions, ops: [deleteOp({ key, prevKv })], once });
   const response = data.message.responses[0]?.response;
-  if (response?.case !== 'responseDeleteRange') throw new Error('a delete answers as a delete');
+  if (response?.case !== 'responseDeleteRange') throw new Error('unexpected response to a delete');
   return deleted(data, response.value, prevKv);
 }
 
@@ -209,7 +209,7 @@ function readConditions(request: Request): Pick<Change, 'ifMatch' | 'ifNoneMatch
  */
 function refuseListed({ headers }: Request, { ifMatch }: Pick<Change, 'ifMatch'>): void {
   if (!Array.isArray(ifMatch) || ifMatch.length < 2 || !headers.has('idempotency-key')) return;
-  const detail = 'with an Idempotency-Key, If-Match names one revision; POST /v1/txn takes more';
+  const detail = 'with Idempotency-Key, If-Match must name a single revision; use POST /v1/txn for more conditions';
   throw new Refusal('bad-request', detail);
 }
 
