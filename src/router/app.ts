@@ -73,10 +73,7 @@ export function createRouter(prefix = ''): RouterApp {
       case 'none':
         return notFound();
       case 'malformed':
-        return gatewayError(
-          GrpcCode.InvalidArgument,
-          'a % in the path is not followed by two digits',
-        );
+        return gatewayError(GrpcCode.InvalidArgument, 'invalid percent-encoding in the path');
       case 'elsewhere':
         return elsewhere(straight.path, rawQuery(request.url));
       case 'decoded': {
@@ -97,7 +94,9 @@ export function createRouter(prefix = ''): RouterApp {
     // Expected outcomes are returned, so only a bug gets here.
     console.error(error);
     return rest
-      ? problem('internal-error', 'see the log', { outcome: 'unknown' })
+      ? problem('internal-error', 'an unexpected error occurred; see the service log', {
+          outcome: 'unknown',
+        })
       : gatewayError(GrpcCode.Internal, 'quorate: internal error');
   });
   const { fetch } = app;
@@ -111,7 +110,7 @@ export function createRouter(prefix = ''): RouterApp {
 function noHost({ url, headers }: Request): Response {
   countRequest('open', 400);
   const path = url.slice(url.indexOf('://') + 3 + (headers.get('host')?.length ?? 0));
-  const detail = 'the header Host must be a host, with or without a port';
+  const detail = 'the Host header must be a host name with an optional port';
   return path.includes('/v1/')
     ? problem('bad-request', detail)
     : gatewayError(GrpcCode.InvalidArgument, detail);

@@ -74,7 +74,7 @@ describe('a watch', () => {
     await compact(4);
     await expect(db.watch({ key: 'a', from: 2 }).next()).rejects.toMatchObject({
       code: 'compacted',
-      message: expect.stringContaining('list the keys anew, then watch'),
+      message: expect.stringContaining('list the keys again, then watch'),
       details: { compact_revision: 4 },
     });
   });

@@ -110,9 +110,9 @@ describe('PATCH /admin/tenants/{name}', () => {
     [{ requests_per_second: 1.5 }, 'requests_per_second: must be'],
     [{ labels: { 'a b': '' } }, 'a label has'],
     [{ labels: Object.fromEntries([...Array(33)].map((_, at) => [`l${at}`, ''])) }, 'labels: 33'],
-    [{ regions: ['weur'] }, 'regions: there is no such field'],
-    [{ name: 'other' }, 'name: there is no such field'],
-    [[], 'a list'],
+    [{ regions: ['weur'] }, 'regions: unknown field'],
+    [{ name: 'other' }, 'name: unknown field'],
+    [[], 'not an array'],
   ])('refuses %j, says why, and changes nothing', async (patch, why) => {
     const before = await ask('PUT', path);
     const { status, json } = await ask('PATCH', path, patch);

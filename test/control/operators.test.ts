@@ -53,7 +53,7 @@ test('it opens no data, neither of a tenant nor of the registry', async () => {
   for (const at of ['/v1/kv/a', '/t/acme/v1/kv/a', '/t/acme/v1/tokens', '/t/_system/v1/kv/a'])
     expect([at, await statusOf('GET', at, authorization)]).toEqual([at, 401]);
   const { json } = await ask('GET', '/t/acme/v1/kv/a', undefined, { authorization });
-  expect(json.detail).toContain("opens no tenant's data");
+  expect(json.detail).toContain("no access to a tenant's data");
 });
 
 test('a revoked one is refused by the next request', async () => {

@@ -85,7 +85,7 @@ test('a deployment without a token says so, and what to set', async () => {
   const { text } = await ask(closed, '/v1/kv/a');
   expect(JSON.parse(text).detail).toContain('set the secret API_TOKEN');
   const { text: withToken } = await ask({ ...closed, API_TOKEN: 's3cret' }, '/v1/kv/a');
-  expect(JSON.parse(withToken).detail).toContain('send Authorization: Bearer');
+  expect(JSON.parse(withToken).detail).toContain('send a valid token');
 });
 
 describe('a deployment with a token', () => {

@@ -22,7 +22,11 @@ const gauges: readonly Of<MemberStatus>[] = [
   ['etcd_server_is_learner', '1 if the member is a learner.', ({ role }) => is(role === 'learner')],
   ['etcd_server_proposals_committed_total', 'Index of the last committed entry.', 'commitIndex'],
   ['etcd_server_proposals_applied_total', 'Index of the last applied entry.', 'appliedIndex'],
-  ['etcd_mvcc_db_total_size_in_bytes', 'Size of the database, including the Raft log.', 'databaseBytes'],
+  [
+    'etcd_mvcc_db_total_size_in_bytes',
+    'Size of the database, including the Raft log.',
+    'databaseBytes',
+  ],
   ['etcd_debugging_mvcc_current_revision', 'Current revision of the store.', 'revision'],
   ['etcd_debugging_mvcc_compact_revision', 'Revision of the last compaction.', 'compactRevision'],
   [
@@ -38,7 +42,11 @@ const gauges: readonly Of<MemberStatus>[] = [
 ];
 
 const ownGauges: readonly Of<MemberMetrics>[] = [
-  ['etcd_server_has_leader', '1 if the member knows a leader and does not suspect that it has failed.', 'hasLeader'],
+  [
+    'etcd_server_has_leader',
+    '1 if the member knows a leader and does not suspect that it has failed.',
+    'hasLeader',
+  ],
   ['etcd_server_proposals_pending', 'Number of pending proposals.', 'pendingProposals'],
   [
     'etcd_server_snapshot_apply_in_progress_total',
@@ -51,9 +59,17 @@ const ownGauges: readonly Of<MemberMetrics>[] = [
     'stateBytes',
   ],
   ['etcd_server_quota_backend_bytes', 'Storage quota of the tenant.', 'quotaBytes'],
-  ['quorate_member_packed_rows', '1 if the member stores its keys in packed rows.', 'hasPackedRows'],
+  [
+    'quorate_member_packed_rows',
+    '1 if the member stores its keys in packed rows.',
+    'hasPackedRows',
+  ],
   ['etcd_debugging_auth_revision', 'Current revision of users and roles.', 'authRevision'],
-  ['etcd_debugging_mvcc_slow_watcher_total', 'Number of watches that are catching up on history.', 'watchesBehind'],
+  [
+    'etcd_debugging_mvcc_slow_watcher_total',
+    'Number of watches that are catching up on history.',
+    'watchesBehind',
+  ],
 ];
 
 const etcdTotals: readonly Of<MemberTotals>[] = [
@@ -71,7 +87,11 @@ const etcdTotals: readonly Of<MemberTotals>[] = [
   ['etcd_debugging_mvcc_events_total', 'Events sent to watches.', 'watchEvents'],
   ['etcd_debugging_lease_granted_total', 'Leases granted.', 'leasesGranted'],
   ['etcd_debugging_lease_revoked_total', 'Leases that were revoked or expired.', 'leasesEnded'],
-  ['etcd_debugging_lease_renewed_total', 'Lease keep-alives served by the leader.', 'leasesRenewed'],
+  [
+    'etcd_debugging_lease_renewed_total',
+    'Lease keep-alives served by the leader.',
+    'leasesRenewed',
+  ],
   [
     'etcd_debugging_server_lease_expired_total',
     'Leases that expired, counted on the leader.',

@@ -30,7 +30,9 @@ export async function serveMetrics(
   if (place === 'none') return page(request, routerMetrics(tenant));
   if (place === 'tenants' && tenant === defaultTenant) {
     const text = await tenantMetrics(env).catch(unanswered);
-    return text === null ? plainText('the tenant registry is unavailable\n', 503) : page(request, text);
+    return text === null
+      ? plainText('the tenant registry is unavailable\n', 503)
+      : page(request, text);
   }
   if (place === null) {
     const ofAll = tenant === defaultTenant ? tenantMetrics(env).catch(unanswered) : null;

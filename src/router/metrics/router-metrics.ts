@@ -41,7 +41,12 @@ function ofIsolate(labels: Labels): string {
     family('etcd_cluster_version', 'gauge', 'Version of the etcd API served on /v3.', [
       [{ cluster_version: version }, 1],
     ]),
-    family('quorate_router_requests_total', 'counter', 'Requests received, across all tenants.', requests),
+    family(
+      'quorate_router_requests_total',
+      'counter',
+      'Requests received, across all tenants.',
+      requests,
+    ),
     ...totals.map(([name, help, read]) =>
       family(`quorate_router_${name}_total`, 'counter', help, [[labels, read()]]),
     ),

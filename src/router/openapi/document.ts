@@ -84,7 +84,10 @@ const problemSchema = {
     code: { type: 'string', enum: Object.keys(problems) },
     detail: { type: 'string' },
     instance: { type: 'string' },
-    retryable: { type: 'boolean', description: 'Whether the same request may succeed if you retry it' },
+    retryable: {
+      type: 'boolean',
+      description: 'Whether the same request may succeed if you retry it',
+    },
     outcome: { type: 'string', enum: ['not-applied', 'unknown'] },
   },
 } as const;
@@ -133,7 +136,9 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: Described): P
     });
   for (const { path, query, headers = [], when } of rows) {
     const [, plus, name] = /\{(\+?)(\w+)\}/.exec(path) ?? [];
-    const description = plus ? 'May contain slashes. Encode them as `%2F` if a proxy normalizes paths' : '';
+    const description = plus
+      ? 'May contain slashes. Encode them as `%2F` if a proxy normalizes paths'
+      : '';
     if (name !== undefined)
       found.set('path', {
         ...{ name, in: 'path', required: true, description },

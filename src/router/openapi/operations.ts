@@ -70,7 +70,7 @@ const ofLeader = { headers: { 'if-match': '"8"' } };
 /** By method and path, as the tables of routes have them. */
 const all: Readonly<Record<string, Partial<Described> & Pick<Described, 'text'>>> = {
   'PUT /v1/kv/{+key}': {
-    text: 'Write a key. The body is its value.',
+    text: 'Write a key. The request body is the value.',
     problems: ['space-quota', 'bad-key-encoding', 'lease-not-found', 'value-too-large'],
     client: `await db.put('greeting', 'hello');`,
     ...{ path: '/v1/kv/greeting', body: 'hello' },
@@ -85,7 +85,7 @@ console.log(item?.text());`,
     answer: 'hello',
   },
   'GET /v1/kv': {
-    text: 'List keys. With `key64` the answer is the value of that one key.',
+    text: 'List keys. With `key64`, returns the value of that single key instead.',
     problems: ['key-not-found', 'range-required', 'reply-too-large'],
     client: `const { items } = await db.list({ prefix: 'greet' });
 for (const { key, revision } of items) console.log(key, revision);`,
@@ -96,7 +96,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
     },
   },
   'GET /v1/changes': {
-    text: 'List past changes. Each has its revision, its time and who made it.',
+    text: 'List past changes. Each change has a revision, a timestamp and an author.',
     problems: ['future-revision', 'time-unknown'],
     client: `for await (const change of db.changes({ prefix: 'greet', from: '2h' }))
   console.log(change.time, change.who, change.events);`,
@@ -107,7 +107,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
     },
   },
   'GET /v1/watch': {
-    text: 'Watch keys. Streams each change once and in order: as server-sent events, lines of JSON, or over a WebSocket.',
+    text: 'Watch keys. Streams each change exactly once and in order, as server-sent events, as JSON lines or over a WebSocket.',
     problems: ['range-required', 'compacted'],
     client: `for await (const change of db.watch({ prefix: 'greet', from: 2 }))
   console.log(change.revision, change.events);`,
@@ -116,7 +116,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
     answer: eventOf('change', { revision: 2, events: [put] }),
   },
   'POST /v1/txn': {
-    text: 'Run a transaction. It compares, then reads and writes in one revision.',
+    text: 'Run a transaction. Evaluates the conditions, then runs the reads and writes atomically.',
     problems: [
       ...['bad-key-encoding', 'range-required', 'future-revision', 'compacted'],
       ...['key-not-found', 'lease-not-found', 'value-too-large', 'reply-too-large', 'space-quota'],
@@ -140,7 +140,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
     answer: { deleted: 1, revision: 4 },
   },
   'POST /v1/revert': {
-    text: 'Put keys back as they were. All of them change in one revision, which can be reverted too.',
+    text: 'Revert keys to an earlier state. All keys change in a single revision, which you can also revert.',
     problems: [
       ...['bad-key-encoding', 'range-required', 'future-revision', 'compacted', 'time-unknown'],
       ...['precondition-failed', 'space-quota'],
@@ -153,13 +153,13 @@ for (const { key, revision } of items) console.log(key, revision);`,
     },
   },
   'PUT /v1/kv': {
-    text: 'Write a key that no path can hold. `key64` names it, and the body is its value.',
+    text: 'Write a binary key. Use `key64` for a key that cannot appear in a URL path. The request body is the value.',
     problems: ['space-quota', 'range-required', 'lease-not-found', 'value-too-large'],
     ...{ path: '/v1/kv?key64=Li4', body: 'the value of the key ..' },
     ...{ status: 201, answer: { revision: 5, created: true } },
   },
   'DELETE /v1/kv': {
-    text: 'Delete a range of keys. With `key64` only that one key is deleted.',
+    text: 'Delete a range of keys. With `key64`, deletes only that key.',
     problems: ['range-required', 'reply-too-large'],
     client: `await db.delete({ prefix: 'old/' });`,
     path: '/v1/kv?prefix=old/&dry_run=true',
@@ -179,24 +179,24 @@ await db.put('session', 'me', { lease });`,
     answer: { leases: [lease], next_cursor: null, revision: 5 },
   },
   'GET /v1/leases/{id}': {
-    text: 'Read a lease. The answer has the remaining time.',
+    text: 'Read a lease. The response includes the remaining time to live.',
     problems: ['lease-not-found'],
     path: '/v1/leases/7?keys=true',
     answer: lease,
   },
   'POST /v1/leases/{id}/keepalive': {
-    text: 'Keep a lease alive. It has its whole time again.',
+    text: 'Keep a lease alive. Resets its time to live.',
     problems: ['lease-not-found'],
     ...{ path: '/v1/leases/7/keepalive', answer: { id: '7', ttl: 30 } },
   },
   'DELETE /v1/leases/{id}': {
-    text: 'End a lease. Its keys are deleted.',
+    text: 'Revoke a lease. Deletes the keys that are attached to it.',
     problems: ['lease-not-found'],
     path: '/v1/leases/7',
     answer: { revision: 5 },
   },
   'POST /v1/locks/{+name}': {
-    text: 'Take a lock. With `wait` the answer comes as soon as you hold it.',
+    text: 'Acquire a lock. With `wait`, the request blocks until you hold the lock or that time has passed.',
     problems: ['space-quota', 'lock-held'],
     client: `await db.withLock('job', async (lock) => {
   await lock.put('report', 'done');
@@ -204,7 +204,7 @@ await db.put('session', 'me', { lease });`,
     ...{ path: '/v1/locks/job', body: { ttl: '60s', owner: 'me' }, answer: held },
   },
   'GET /v1/locks': {
-    text: 'List locks and elections. The answer says who holds them, and who waits.',
+    text: 'List locks and elections. The response includes the holders and the waiting clients.',
     client: `const locks = await db.locks();`,
     answer: {
       locks: [{ name: 'job', ...held, owner: 'me', since: created_at, waiting: 0, queue: [] }],
@@ -212,11 +212,11 @@ await db.put('session', 'me', { lease });`,
     },
   },
   'GET /v1/locks/{+name}': {
-    text: 'See who holds a lock',
+    text: 'Get the holder of a lock',
     ...{ path: '/v1/locks/job', answer: { held: true, ...held, owner: 'me' } },
   },
   'POST /v1/locks/{+name}/renew': {
-    text: 'Renew a lock. It has its whole time again.',
+    text: 'Renew a lock. Resets its time to live.',
     path: '/v1/locks/job/renew',
     ...ofHolder,
     answer: held,
@@ -228,18 +228,18 @@ await db.put('session', 'me', { lease });`,
     answer: { revision: 7 },
   },
   'POST /v1/elections/{+name}/campaign': {
-    text: 'Campaign. With `wait` the answer comes as soon as you lead.',
+    text: 'Campaign in an election. With `wait`, the request blocks until you are the leader or that time has passed.',
     problems: ['space-quota', 'lock-held'],
     client: `for await (const term of db.elect('boss', 'a'))
   console.log('leads until this turn ends');`,
     ...{ path: '/v1/elections/boss/campaign', body: { ttl: '60s', value: 'a' }, answer: holding },
   },
   'GET /v1/elections/{+name}': {
-    text: 'See who leads',
+    text: 'Get the leader of an election',
     ...{ path: '/v1/elections/boss', answer: { held: true, ...holding, value: 'a' } },
   },
   'POST /v1/elections/{+name}/renew': {
-    text: 'Stay the leader. The leadership has its whole time again.',
+    text: 'Renew leadership. Resets its time to live.',
     ...{ path: '/v1/elections/boss/renew', ...ofLeader, answer: holding },
   },
   'PUT /v1/elections/{+name}': {
@@ -248,7 +248,7 @@ await db.put('session', 'me', { lease });`,
     ...{ path: '/v1/elections/boss', ...ofLeader, body: { value: 'b' }, answer: { revision: 9 } },
   },
   'GET /v1/elections/{+name}/observe': {
-    text: 'Observe an election. Streams the leader, then each change of it.',
+    text: 'Observe an election. Streams the current leader, then every change.',
     path: '/v1/elections/boss/observe',
     answer: eventOf('leader', { revision: 9, token: 8, value: 'b', lease: held.lease }),
   },
@@ -257,7 +257,7 @@ await db.put('session', 'me', { lease });`,
     ...{ path: '/v1/elections/boss', ...ofLeader, answer: { revision: 10 } },
   },
   'GET /v1/me': {
-    text: 'See who you are. The answer names your tenant and the keys that you may read and write.',
+    text: 'Get your identity. Returns your tenant and the keys that you can read and write.',
     client: `const { who, scope } = await db.me();`,
     answer: {
       ...{ tenant: 'default', who: 'token:shop', scope: 'write' },
@@ -265,13 +265,13 @@ await db.put('session', 'me', { lease });`,
     },
   },
   'POST /v1/compact': {
-    text: 'Compact the history. Everything below a revision is deleted; current values stay.',
+    text: 'Compact the history. Deletes all history before a revision. Current values are kept.',
     problems: ['compacted', 'future-revision'],
     body: { revision: 5 },
     answer: { compact_revision: 5, revision: 10 },
   },
   'GET /v1/members': {
-    text: 'See the members. Each has its role and its lag.',
+    text: 'List members. Returns the role and replication lag of each member.',
     answer: {
       ...{ tenant: 'default', leader: 1, voters: members, learners: [] },
       members: members.map((place) => ({
@@ -280,7 +280,7 @@ await db.put('session', 'me', { lease });`,
     },
   },
   'GET /v1/nodes': {
-    text: 'See your own machines. The answer says whether any one of them may be lost now.',
+    text: 'List self-hosted nodes. The response shows whether any single node can be stopped safely.',
     answer: {
       ...{ redundant: true, risk: null },
       nodes: [{ name: 'a', url: 'http://10.0.0.1:2380', state: 'ready' }],
@@ -292,18 +292,18 @@ await db.put('session', 'me', { lease });`,
     answer: { voters: members, learners: [] },
   },
   'POST /v1/leader': {
-    text: 'Move the leadership. Another member leads.',
+    text: 'Transfer leadership to another member',
     body: { to: 2 },
     answer: { leader: 2 },
   },
   'POST /v1/recover': {
-    text: 'Recover a lost group. One survivor goes on alone.',
+    text: 'Recover from a lost quorum. One surviving member continues as a single-member group.',
     problems: ['precondition-failed'],
     body: { place: 2, group },
     answer: { place: 2, group },
   },
   'GET /v1/status': {
-    text: 'See the status of each member',
+    text: 'Get the status of each member',
     answer: {
       ...{ tenant: 'default', leader: 2 },
       members: members.map((place) => ({
@@ -315,17 +315,17 @@ await db.put('session', 'me', { lease });`,
     },
   },
   'GET /v1/usage': {
-    text: 'See the space in use',
+    text: 'Get storage usage',
     answer: {
       ...{ tenant: 'default', revision: 10, compact_revision: 5, ...disk },
       members: members.map((place) => ({ place, ...disk, applied_index: 15 })),
     },
   },
   'GET /v1/snapshot': {
-    text: 'Download a snapshot. It is the whole tenant as one file.',
+    text: 'Download a snapshot. The file contains the whole tenant.',
   },
   'POST /v1/restore': {
-    text: 'Restore a snapshot. A new tenant begins with its keys.',
+    text: 'Restore a snapshot. Creates a new tenant from the uploaded file.',
     problems: ['bad-snapshot', 'tenant-exists', 'precondition-failed'],
     ...{ path: '/t/copy/v1/restore', status: 201 },
     answer: { group, revision: 10, voters: members },
@@ -337,7 +337,7 @@ await db.put('session', 'me', { lease });`,
     ...{ status: 201, answer: { ...token, token: 'quorate_…' } },
   },
   'GET /v1/tokens': {
-    text: 'List API tokens. Their texts are not shown again.',
+    text: 'List API tokens. The secrets are not included.',
     answer: { tokens: [token] },
   },
   'DELETE /v1/tokens/{id}': {
@@ -347,17 +347,17 @@ await db.put('session', 'me', { lease });`,
     answer: token,
   },
   'GET /v1/audit': {
-    text: 'Read the audit log. It has changes of users, roles, tokens and members, and reverts.',
+    text: 'Read the audit log. It records reverts, and changes to users, roles, tokens and members.',
     path: '/v1/audit?limit=1',
     answer: { entries: [{ ...revoked, subject: token.id }], before: 3 },
   },
   'POST /v1/sign-in': {
-    text: 'Sign in with a link. It gives its token once.',
+    text: 'Sign in with a link. Exchanges a single-use link for an API token.',
     body: { link: 'link_ChBh…' },
     ...{ status: 201, answer: { ...token, token: 'quorate_ChBh…' } },
   },
   'POST /v1/tickets': {
-    text: 'Create a ticket. With it a browser can watch keys, or download a snapshot, without a token.',
+    text: 'Create a ticket. A ticket lets a browser watch keys or download a snapshot without a token.',
     ...{ body: { scope: 'watch', ttl: 30 }, status: 201 },
     answer: { ticket: '1797963984.n41E…', scope: 'watch', expires_in: 30 },
   },
@@ -378,12 +378,12 @@ await db.put('session', 'me', { lease });`,
     answer: { items: [listed], next_cursor: null },
   },
   'PATCH /admin/tenants/{name}': {
-    text: 'Change a tenant',
+    text: 'Update a tenant',
     ...{ path: '/admin/tenants/acme', body: { labels: { plan: 'silver' } } },
     answer: changed,
   },
   'POST /admin/tenants/{name}/clone': {
-    text: 'Clone a tenant. The new tenant has the keys that this one has, or had at a moment.',
+    text: 'Clone a tenant. Creates a tenant with a copy of the keys, either current or from an earlier time.',
     problems: ['tenant-exists', 'future-revision', 'compacted', 'time-unknown', 'space-quota'],
     ...{ path: '/admin/tenants/acme/clone', body: { as: 'acme-yesterday', at: '2h' }, status: 201 },
     answer: { ...acme, name: 'acme-yesterday', id: 'acme-yesterday', labels: {} },
@@ -397,13 +397,13 @@ await db.put('session', 'me', { lease });`,
     },
   },
   'POST /admin/tenants/{name}/undelete': {
-    text: 'Bring back a deleted tenant',
+    text: 'Undelete a tenant',
     problems: ['tenant-exists'],
     ...{ path: '/admin/tenants/acme/undelete', body: { id: 'acme' } },
     answer: { ...changed, revision: 4 },
   },
   'GET /admin/usage': {
-    text: 'See what each tenant has used by the day, for bills. Days are in UTC.',
+    text: 'Get daily usage. Returns the billable usage of each tenant for each day in UTC.',
     path: '/admin/usage?from=2026-12-21&to=2026-12-21',
     answer: {
       items: [
@@ -416,13 +416,13 @@ await db.put('session', 'me', { lease });`,
     },
   },
   'POST /admin/tenants/{name}/restore': {
-    text: 'Restore a backup as a new tenant, or in place of an empty one',
+    text: 'Restore a backup. Creates a new tenant from the backup, or replaces an empty one.',
     problems: ['backup-not-found', 'bad-snapshot', 'tenant-exists'],
     ...{ path: '/admin/tenants/acme-restored/restore', body: { backup }, status: 201 },
     answer: { group, revision: 181, voters: members },
   },
   'GET /admin/backups': {
-    text: 'List the newest backup of each tenant, or all of one. `check` reads them back.',
+    text: 'List backups. Returns the latest backup of each tenant, or all backups of one tenant. With `check`, also verifies them.',
     path: '/admin/backups?tenant=acme&check=1',
     answer: {
       items: [
@@ -440,17 +440,17 @@ await db.put('session', 'me', { lease });`,
     answer: { items: [], next_cursor: null },
   },
   'GET /admin/me': {
-    text: 'See your rights as an operator',
+    text: 'Get your operator permissions',
     answer: { scope: 'operator' },
   },
   'POST /admin/tokens': {
-    text: 'Create an operator token. It has fewer rights than `API_TOKEN`.',
+    text: 'Create an operator token. It has fewer permissions than `API_TOKEN`.',
     problems: ['too-many-tokens'],
     body: { name: 'billing', scope: 'tenants:read', ttl: '30d' },
     ...{ status: 201, answer: { ...operatorToken, token: 'operator_…' } },
   },
   'GET /admin/tokens': {
-    text: 'List operator tokens. Their texts are not shown again.',
+    text: 'List operator tokens. The secrets are not included.',
     answer: { tokens: [operatorToken] },
   },
   'DELETE /admin/tokens/{id}': {
@@ -459,21 +459,21 @@ await db.put('session', 'me', { lease });`,
     ...{ path: `/admin/tokens/${operatorToken.id}`, answer: operatorToken },
   },
   'GET /admin/audit': {
-    text: 'Read the audit log of operators',
+    text: 'Read the operator audit log',
     path: '/admin/audit?limit=1',
     answer: { entries: [{ ...revoked, subject: operatorToken.id }], before: 3 },
   },
   'POST /admin/token-keys': {
-    text: 'Add a signing key. It signs all new tokens.',
+    text: 'Add a signing key. The new key signs all tokens from now on.',
     status: 201,
     answer: { keys: [1, 2], signs: 2 },
   },
   'GET /admin/token-keys': {
-    text: 'List signing keys. The answer has their numbers, not the keys.',
+    text: 'List signing keys. Returns their IDs, not their secrets.',
     answer: { keys: [1, 2], signs: 2 },
   },
   'DELETE /admin/token-keys/{id}': {
-    text: 'Drop a signing key. All tokens that it has signed end.',
+    text: 'Delete a signing key. All tokens that it has signed become invalid.',
     problems: ['token-not-found'],
     ...{ path: '/admin/token-keys/1', answer: { keys: [2], signs: 2 } },
   },

@@ -27,6 +27,7 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   delimiter: 'List one level of a hierarchy. Deeper keys are grouped into prefixes',
   dry_run: 'Count the keys without deleting them',
   end: 'The end of the key range, exclusive',
+  failing: 'Return only jobs whose last attempt failed',
   from: 'The first revision. `/v1/changes` also accepts a time, and `/admin/usage` takes a day. By default, a watch starts now',
   id: 'Select the tenant with this ID. IDs are never reused',
   key: 'A single key',
@@ -59,8 +60,10 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   via: 'The member that serves the read',
   tenant: 'List all backups of this tenant',
   'idempotency-key': 'A write is applied only once, no matter how often it is sent with this key',
-  'if-match': 'Proceed only if the key has this revision, in quotes, or with `*` if it exists. For a lock, pass its token',
-  'if-none-match': 'Proceed only if the key does not have this revision, in quotes, or with `*` if it does not exist',
+  'if-match':
+    'Proceed only if the key has this revision, in quotes, or with `*` if it exists. For a lock, pass its token',
+  'if-none-match':
+    'Proceed only if the key does not have this revision, in quotes, or with `*` if it does not exist',
   'kv-consistency': 'Same as the `consistency` parameter',
   'kv-fence': '`{lock}={token}`: reject the write unless this token still holds the lock',
   'kv-min-revision': 'Same as the `min_revision` parameter',
@@ -74,6 +77,7 @@ export const whoTexts: Readonly<Record<Who, string>> = {
   root: 'If auth is enabled, this requires the root role or an API token with the scope `admin`.',
   group: 'Requires the root role or `API_TOKEN`. API tokens cannot manage members.',
   operator: "Requires the deployment's `API_TOKEN`.",
-  'tenants:read': 'Requires `API_TOKEN`, or an operator token with the scope `tenants:read` or `tenants:write`.',
+  'tenants:read':
+    'Requires `API_TOKEN`, or an operator token with the scope `tenants:read` or `tenants:write`.',
   'tenants:write': 'Requires `API_TOKEN`, or an operator token with the scope `tenants:write`.',
 };

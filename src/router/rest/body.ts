@@ -24,7 +24,8 @@ export function parseJson<Output>(text: string, schema: v.GenericSchema<unknown,
 
 function validate<Output>(json: unknown, schema: v.GenericSchema<unknown, Output>): Output {
   // To valibot a list is an object, too: one without fields, which an object of options may be.
-  if (Array.isArray(json)) throw new Refusal('bad-request', 'the body must be a JSON object, not an array');
+  if (Array.isArray(json))
+    throw new Refusal('bad-request', 'the body must be a JSON object, not an array');
   const result = v.safeParse(schema, json, { abortEarly: true });
   if (result.success) return result.output;
   const [issue] = result.issues;

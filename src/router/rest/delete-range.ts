@@ -28,7 +28,10 @@ export async function deleteRange(
   const interval = intervalOf(asked);
   const { headers } = call.request;
   if (headers.has('if-match') || headers.has('if-none-match')) {
-    throw new Refusal('bad-request', 'conditional headers apply to a single key; use POST /v1/txn to compare a range');
+    throw new Refusal(
+      'bad-request',
+      'conditional headers apply to a single key; use POST /v1/txn to compare a range',
+    );
   }
   if (asked.dry_run) {
     if (headers.has('idempotency-key')) {

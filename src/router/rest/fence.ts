@@ -47,7 +47,8 @@ export function fenceOf({ headers }: Request): Fence | null {
   const name = percentDecode(percentEncoded(lock), false);
   if (name !== null && name.length > 0)
     return { text, prefix: prefixOf(name), token: BigInt(token) };
-  const detail = 'KV-Fence must be {lock}={token}: the percent-encoded lock name and its fencing token';
+  const detail =
+    'KV-Fence must be {lock}={token}: the percent-encoded lock name and its fencing token';
   throw new Refusal('bad-request', detail);
 }
 

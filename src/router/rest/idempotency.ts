@@ -30,7 +30,10 @@ export async function onceMark(
   const [, quoted, bare] = form.exec(text) ?? [];
   const key = quoted ?? bare;
   if (key === undefined) {
-    throw new Refusal('bad-request', 'Idempotency-Key must be 1 to 255 printable characters, in quotes');
+    throw new Refusal(
+      'bad-request',
+      'Idempotency-Key must be 1 to 255 printable characters, in quotes',
+    );
   }
   const bytes = typeof body === 'string' ? encoder.encode(body) : body;
   const user = claimedUser(credentials);

@@ -27,7 +27,10 @@ export function intervalOf({ prefix, start, end }: NamedRange): Interval {
     return withPrefix(prefix);
   }
   if (start === null && end === null) {
-    throw new Refusal('range-required', 'specify prefix, or start and end; an empty prefix selects every key');
+    throw new Refusal(
+      'range-required',
+      'specify prefix, or start and end; an empty prefix selects every key',
+    );
   }
   return between(start, end);
 }

@@ -29,11 +29,7 @@ const limitMax = 1_000;
 const valueBytesMax = 65_536;
 
 export const listQuery = {
-  contains: param(
-    { type: 'string', minLength: 1 },
-    (given) => given || null,
-    'a non-empty string',
-  ),
+  contains: param({ type: 'string', minLength: 1 }, (given) => given || null, 'a non-empty string'),
   count_only: flag,
   counts: flag,
   cursor,

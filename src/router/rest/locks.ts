@@ -55,7 +55,11 @@ interface Wanted {
 /** Throws Refusal. `text`: from a raw path. */
 export function lockName(text: string): Uint8Array {
   const name = percentDecode(text, false);
-  if (name === null) throw new Refusal('bad-key-encoding', 'invalid percent-encoding in the name; write a literal % as %25');
+  if (name === null)
+    throw new Refusal(
+      'bad-key-encoding',
+      'invalid percent-encoding in the name; write a literal % as %25',
+    );
   if (name.length === 0) throw new Refusal('not-found', 'specify the name of a lock or election');
   return name;
 }

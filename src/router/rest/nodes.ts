@@ -7,7 +7,8 @@ import { problem } from './problems.ts';
 const headers = { 'cache-control': 'no-store, no-transform' };
 
 export async function nodes({ env }: Call): Promise<Response> {
-  if (nodeList(env) === null) return problem('not-found', 'this deployment is not a multi-node cluster');
+  if (nodeList(env) === null)
+    return problem('not-found', 'this deployment is not a multi-node cluster');
   const { risk, nodes } = await standingOf(env);
   return json({ redundant: risk === null, risk, nodes }, headers);
 }

@@ -172,11 +172,16 @@ export function readQuery(query: string, spec: QuerySpec): Readonly<Record<strin
       throw new Refusal('bad-request', `unknown query parameter ${shown}`);
     }
     const isSecond = seen.has(name);
-    if (isSecond && !known.merge) throw new Refusal('bad-request', `${name} is specified more than once`);
+    if (isSecond && !known.merge)
+      throw new Refusal('bad-request', `${name} is specified more than once`);
     seen.add(name);
     // In a query a plus means a space, as forms and most clients encode it; in a path it does not.
     const value = percentDecode(equals < 0 ? '' : pair.slice(equals + 1), true);
-    if (value === null) throw new Refusal('bad-key-encoding', `${name} has invalid percent-encoding; write a literal % as %25`);
+    if (value === null)
+      throw new Refusal(
+        'bad-key-encoding',
+        `${name} has invalid percent-encoding; write a literal % as %25`,
+      );
     const one = known.read(value, name);
     values[name] = isSecond ? known.merge?.(values[name], one) : one;
   }

@@ -150,7 +150,9 @@ export function preconditionFailed(
 ): Refusal {
   const extras = { current_revision: current === null ? null : safeNumber(current) };
   const detail =
-    current === null ? 'the key does not exist' : `the key was last modified at revision ${current}`;
+    current === null
+      ? 'the key does not exist'
+      : `the key was last modified at revision ${current}`;
   const tagged = current === null ? headers : { ...headers, etag: etag(current) };
   return new Refusal('precondition-failed', detail, { headers: tagged, extras });
 }

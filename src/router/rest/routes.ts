@@ -51,7 +51,7 @@ export async function serveTable(
   const found = find(request, site.path);
   switch (found.kind) {
     case 'nothing':
-      return problem('not-found', `nothing is at ${site.path.slice(0, 200)}`);
+      return problem('not-found', `no route matches ${site.path.slice(0, 200)}`);
     case 'otherMethods':
       return methodNotAllowed(request, found.allow);
     case 'route':
@@ -113,11 +113,11 @@ export function ticketOf(request: Request, { path, query }: Site): ShownTicket |
 function refuseHeaders({ headers }: Request, route: Route): void {
   for (const name of meaningfulHeaders) {
     if (!route.headers?.includes(name) && headers.has(name))
-      throw new Refusal('bad-request', `the header ${name} is not taken here`);
+      throw new Refusal('bad-request', `this route does not support the ${name} header`);
   }
   // An upload that continues another one would replace the whole value by its tail.
   if (headers.has('content-range'))
-    throw new Refusal('bad-request', 'the header content-range is not taken here');
+    throw new Refusal('bad-request', 'this route does not support the content-range header');
 }
 
 /**
@@ -136,10 +136,16 @@ function encodingRefused(): Response {
 
 function refuseCustomers({ credentials }: Call): void {
   if (isCustomer(credentials))
-    throw new Refusal('permission-denied', 'no token of a tenant may do this; the operator may');
+    throw new Refusal(
+      'permission-denied',
+      "this requires API_TOKEN; a tenant's token is not sufficient",
+    );
 }
 
 function refuseUsers({ credentials: { token, user } }: Call): void {
   if (token !== '' || user !== '')
-    throw new Refusal('permission-denied', "this takes the deployment's token, not a user's");
+    throw new Refusal(
+      'permission-denied',
+      "this requires API_TOKEN; a user's token is not sufficient",
+    );
 }

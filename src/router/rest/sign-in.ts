@@ -18,7 +18,10 @@ export async function signIn(
   call: Call,
   { link }: v.InferOutput<typeof signInBody>,
 ): Promise<Response> {
-  const refused = new Refusal('unauthenticated', 'the sign-in link has expired or has already been used');
+  const refused = new Refusal(
+    'unauthenticated',
+    'the sign-in link has expired or has already been used',
+  );
   const claims = await openSealed(call, 'link', link);
   if (claims === null || claims.tenant !== call.tenant) throw refused;
   const own = { ...call, credentials: operator };

@@ -55,7 +55,8 @@ export async function issueTicket(
 ): Promise<Response> {
   if (call.credentials.apiToken) return issueForToken(call, call.credentials.apiToken, scope, ttl);
   if (!call.credentials.operator) {
-    if (call.env.API_TOKEN) return problem('unauthenticated', 'tickets require API_TOKEN to be set');
+    if (call.env.API_TOKEN)
+      return problem('unauthenticated', 'tickets require API_TOKEN to be set');
     await checkCaller(call);
   }
   const expiry = String(Math.floor(dateMs() / 1_000) + ttl);

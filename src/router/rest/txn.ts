@@ -51,11 +51,13 @@ const encoder = new TextEncoder();
 function bytesOf(text: string, encoding: Encoding): Uint8Array {
   if (encoding === 'base64') {
     const bytes = decodeBase64(text);
-    if (bytes === null) throw new Refusal('bad-key-encoding', `invalid base64: ${text.slice(0, 64)}`);
+    if (bytes === null)
+      throw new Refusal('bad-key-encoding', `invalid base64: ${text.slice(0, 64)}`);
     return bytes;
   }
   // UTF-8 has no bytes for half a surrogate pair; the encoder would replace it.
-  if (!text.isWellFormed()) throw new Refusal('bad-key-encoding', 'the string contains an unpaired surrogate');
+  if (!text.isWellFormed())
+    throw new Refusal('bad-key-encoding', 'the string contains an unpaired surrogate');
   return encoder.encode(text);
 }
 
@@ -87,7 +89,8 @@ function conditionOf(compare: TxnCompare): Compare {
 
 function leaseOf(text: string): bigint {
   const id = BigInt(text);
-  if (BigInt.asIntN(64, id) !== id) throw new Refusal('bad-request', 'a lease ID must be a 64-bit integer');
+  if (BigInt.asIntN(64, id) !== id)
+    throw new Refusal('bad-request', 'a lease ID must be a 64-bit integer');
   return id;
 }
 

@@ -106,7 +106,10 @@ class SocketWatches {
 
   crowdedOut(): void {
     this.client.bounded.sendAnyway(JSON.stringify({ op: 'overflow' }));
-    this.client.close(closeCodes.tryAgainLater, 'the client is too slow; read faster, or send receipts');
+    this.client.close(
+      closeCodes.tryAgainLater,
+      'the client is too slow; read faster, or send receipts',
+    );
   }
 
   *hear(data: string | ArrayBuffer): Generator<void, void> {
@@ -114,7 +117,10 @@ class SocketWatches {
     let id: Id | undefined;
     try {
       if (typeof data !== 'string' || data.length > messageCharsMax)
-        throw new Refusal('bad-request', `a message must be a text frame of at most ${messageCharsMax} characters`);
+        throw new Refusal(
+          'bad-request',
+          `a message must be a text frame of at most ${messageCharsMax} characters`,
+        );
       const asked = parseJson(data, clientMessage);
       if ('id' in asked) id = asked.id;
       if (asked.op === 'watch') this.watch(asked);
@@ -136,7 +142,8 @@ class SocketWatches {
   private complain({ code, message }: Refusal, id: Id | undefined): void {
     this.errors += 1;
     this.client.bounded.sendAnyway(JSON.stringify({ op: 'error', id, code, detail: message }));
-    if (this.errors >= errorsMax) this.client.close(closeCodes.misunderstood, 'too many invalid messages');
+    if (this.errors >= errorsMax)
+      this.client.close(closeCodes.misunderstood, 'too many invalid messages');
   }
 
   private watch(asked: v.InferOutput<typeof watchMessage>): void {
@@ -144,7 +151,10 @@ class SocketWatches {
       throw new Refusal('bad-request', `id ${JSON.stringify(asked.id)} is already in use`);
     const interval = intervalIn(asked);
     if (!this.session.hasRoomFor(interval))
-      throw new Refusal('bad-request', 'this WebSocket has too many watches, or their keys are too long');
+      throw new Refusal(
+        'bad-request',
+        'this WebSocket has too many watches, or their keys are too long',
+      );
     const slot = this.nextSlot++;
     this.slots.set(asked.id, slot);
     this.ids.set(slot, asked.id);

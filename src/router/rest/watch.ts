@@ -47,8 +47,7 @@ async function begin(
   // `located` comes after any refusal of the watch.
   for (;;) {
     const message = await session.next();
-    if (message === null)
-      return problem('not-ready', 'no member of the group takes watches at the moment');
+    if (message === null) return problem('not-ready', 'no member is available to serve watches');
     if (message.type === 'located') break;
     if (message.type === 'compacted') {
       clearTimeout(timer);
@@ -70,7 +69,7 @@ async function begin(
 
 function compactedProblem(compactRevision: bigint): Response {
   const revision = safeNumber(compactRevision);
-  const detail = `history begins at ${revision}: list the keys anew, then watch from that list on`;
+  const detail = `the oldest available revision is ${revision}; list the keys again, then watch from the revision of that list`;
   return problem('compacted', detail, { extras: { compact_revision: revision } });
 }
 

@@ -209,7 +209,8 @@ function readConditions(request: Request): Pick<Change, 'ifMatch' | 'ifNoneMatch
  */
 function refuseListed({ headers }: Request, { ifMatch }: Pick<Change, 'ifMatch'>): void {
   if (!Array.isArray(ifMatch) || ifMatch.length < 2 || !headers.has('idempotency-key')) return;
-  const detail = 'with Idempotency-Key, If-Match must name a single revision; use POST /v1/txn for more conditions';
+  const detail =
+    'with Idempotency-Key, If-Match must name a single revision; use POST /v1/txn for more conditions';
   throw new Refusal('bad-request', detail);
 }
 

@@ -115,7 +115,7 @@ describe('changes', () => {
     ['to=2026-02-30', 'bad-request', 'to must be'],
     ['from=99', 'future-revision', 'future revision'],
     ['cursor=YQ', 'bad-request', 'cursor is none'],
-    ['prefix=a&key=b', 'bad-request', 'one of them'],
+    ['prefix=a&key=b', 'bad-request', 'exactly one of'],
   ])('?%s is refused: %s', async (query, code, detail) => {
     const { json } = await get(`/v1/changes?${query}`);
     expect(json).toMatchObject({ code, detail: expect.stringContaining(detail) });
