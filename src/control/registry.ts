@@ -25,6 +25,7 @@ import { type Refused, refused } from '../group/answer.ts';
 import { askPlan } from '../group/ask-plan.ts';
 import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
+import { perIsolate } from '../group/isolate.ts';
 import { type Plan, planRange, planWrite } from '../group/plan.ts';
 import { groupStatus } from '../group/status.ts';
 import type { ControlEnv } from './env.ts';
@@ -79,32 +80,27 @@ const decoder = new TextDecoder();
 const markBytes = 16;
 const detailLengthMax = 4_096;
 
-/** This isolate has seen that the registry exists, and a registry never ends. */
-let isKnownToExist = false;
+const cache = perIsolate(() => ({
+  /** This isolate has seen that the registry exists, and a registry never ends. */
+  isKnownToExist: false,
+  /** Keys that were not there a moment ago, each with the time until which that counts. */
+  missing: new RecentMap<string, number>(missingMax),
+  /** Rises when this isolate has changed something. */
+  changes: 0,
+}));
 
 /** How long a key counts as missing, and how many such keys are remembered. */
 const missingMs = 2_000;
 const missingMax = 10_000;
 
-/** Keys that were not there a moment ago, each with the time until which that counts. */
-const missing = new RecentMap<string, number>(missingMax);
-/** Rises when this isolate has changed something. */
-let changes = 0;
-
-/** For tests: an isolate that has just started. */
-export function forgetRegistry(): void {
-  isKnownToExist = false;
-  missing.clear();
-}
-
 /** Throws RegistryError, like all functions here. */
 export async function exists({ env }: ControlContext): Promise<boolean> {
-  if (isKnownToExist) return true;
+  if (cache().isKnownToExist) return true;
   const { members } = await groupStatus(env, systemTenant);
-  isKnownToExist = members.some((member) => 'born' in member && member.born);
-  if (!isKnownToExist && members.some((member) => 'error' in member))
+  cache().isKnownToExist = members.some((member) => 'born' in member && member.born);
+  if (!cache().isKnownToExist && members.some((member) => 'error' in member))
     throw new RegistryError(refused('NoLeader', false, 'a member could not be reached'));
-  return isKnownToExist;
+  return cache().isKnownToExist;
 }
 
 export async function readRow(context: ControlContext, key: string): Promise<Row | null> {
@@ -116,13 +112,13 @@ export async function readRow(context: ControlContext, key: string): Promise<Row
  * clients that keep naming what does not exist cost few reads.
  */
 export async function glance(context: ControlContext, key: string): Promise<Row | null> {
-  if (steadyMs() < (missing.get(key) ?? 0)) return null;
-  const before = changes;
+  if (steadyMs() < (cache().missing.get(key) ?? 0)) return null;
+  const before = cache().changes;
   const row = await readRow(context, key);
-  missing.delete(key);
+  cache().missing.delete(key);
   // What was written here meanwhile may be that key.
-  if (row !== null || changes !== before) return row;
-  missing.set(key, steadyMs() + missingMs);
+  if (row !== null || cache().changes !== before) return row;
+  cache().missing.set(key, steadyMs() + missingMs);
   return null;
 }
 
@@ -215,11 +211,11 @@ export async function commit(
     audit && auditOf(context, audit),
   );
   const written = await ask(context, plan).finally(() => {
-    changes += 1;
-    for (const [key] of put) missing.delete(key);
+    cache().changes += 1;
+    for (const [key] of put) cache().missing.delete(key);
   });
   const { succeeded, header } = fromBinary(TxnResponseSchema, written);
-  isKnownToExist = true;
+  cache().isKnownToExist = true;
   if (!succeeded) throw new Conflict();
   return header?.revision ?? 0n;
 }

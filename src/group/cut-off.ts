@@ -11,20 +11,18 @@ import { joined, nodeList, nodeOf, placesHere } from '../api/node-list.ts';
 import { greetWithinMs, makeSureOf, otherNode } from '../api/nodes.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf, suspectAll } from './group.ts';
+import { perIsolate } from './isolate.ts';
 import { memberStatus } from './status.ts';
 
 /** Nodes that restart refuse connections at once, and are back a moment later. */
 const greetAgainMs = 200;
 
-let wasAlone = false;
+const cache = perIsolate(() => ({
+  wasAlone: false,
+}));
 
 /** No other node answered when a request last greeted them. */
-export const wasCutOff = (): boolean => wasAlone;
-
-/** For tests: an isolate that has just started. */
-export function forgetCutOff(): void {
-  wasAlone = false;
-}
+export const wasCutOff = (): boolean => cache().wasAlone;
 
 /**
  * True comes after a second, false with the first answer, or at once if there are no other nodes. It
@@ -43,7 +41,7 @@ async function isAlone(
   others: readonly number[],
 ): Promise<boolean> {
   // Tenants that need no other node do not wait for one.
-  if (wasAlone && (await mayElectHere(env, tenant))) return false;
+  if (cache().wasAlone && (await mayElectHere(env, tenant))) return false;
   const untilMs = steadyMs() + greetWithinMs;
   do {
     const greeted = others.map(async (number) => makeSureOf(otherNode(env, number)));
@@ -52,13 +50,13 @@ async function isAlone(
       () => false,
     );
     if (isHeard) {
-      wasAlone = false;
+      cache().wasAlone = false;
       return false;
     }
     await new Promise((resolve) => setTimeout(resolve, greetAgainMs));
   } while (steadyMs() < untilMs);
-  if (!wasAlone) suspectAll();
-  wasAlone = true;
+  if (!cache().wasAlone) suspectAll();
+  cache().wasAlone = true;
   return !(await mayElectHere(env, tenant));
 }
 

@@ -7,6 +7,7 @@ import type { Counted } from '../api/counted.ts';
 import type { Server } from '../api/gen/member_pb.js';
 import type { TenantId } from '../api/member.ts';
 import { RecentMap } from '../api/recent-map.ts';
+import { perIsolate } from './isolate.ts';
 
 export interface Group {
   /** Where the next request begins; null: nothing is known. A hint is replaced, never changed. */
@@ -52,11 +53,13 @@ export const patienceMs = 1_000;
 const avoidedMs = 10_000;
 const groupsMax = 10_000;
 
-const groups = new RecentMap<string, Group>(groupsMax);
+const cache = perIsolate(() => ({
+  groups: new RecentMap<string, Group>(groupsMax),
+}));
 
 /** The record of a tenant. If there are too many, the one that was made first is dropped. */
 export function groupOf(tenant: TenantId): Group {
-  const known = groups.get(tenant);
+  const known = cache().groups.get(tenant);
   if (known !== undefined) return known;
   const group: Group = {
     hint: null,
@@ -67,7 +70,7 @@ export function groupOf(tenant: TenantId): Group {
     isDeleted: false,
     fullUntilMs: { requests: 0, renewals: 0 },
   };
-  groups.set(tenant, group);
+  cache().groups.set(tenant, group);
   return group;
 }
 
@@ -120,15 +123,10 @@ export function learnMembers(group: Group, { place, term, places }: Server): voi
 
 /** Until a leader answers again, each request looks first whether there can be one. */
 export function suspectAll(): void {
-  for (const group of groups.values())
+  for (const group of cache().groups.values())
     if (group.hint) group.hint = { ...group.hint, suspect: true };
 }
 
 export function isDeleted(tenant: TenantId): boolean {
-  return groups.get(tenant)?.isDeleted ?? false;
-}
-
-/** For tests: an isolate that has just started. */
-export function forgetGroups(): void {
-  groups.clear();
+  return cache().groups.get(tenant)?.isDeleted ?? false;
 }

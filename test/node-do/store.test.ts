@@ -3,7 +3,6 @@ import { env } from 'cloudflare:workers';
 import type * as v from 'valibot';
 import { beforeEach, expect, expectTypeOf, it } from 'vitest';
 import { connect } from '../../src/client/index.ts';
-import { forgetNames } from '../../src/control/tenants/names.ts';
 import type { answers } from '../../src/router/rest/answers.ts';
 import type { txnSchema } from '../../src/router/rest/txn-schema.ts';
 import service, {
@@ -17,6 +16,7 @@ import service, {
   type Txn,
   type TxnAnswer,
 } from '../../src/worker.ts';
+import { beginIsolate } from '../support/isolate.ts';
 
 type Answer<Name extends keyof typeof answers> = v.InferOutput<(typeof answers)[Name]>;
 
@@ -99,7 +99,7 @@ it('makes a tenant of a new name, which HTTP finds too', async () => {
 
 it('keeps what it wrote before the registry knew the tenant', async () => {
   await openStore(env, 'earlier').put('key', 'value');
-  forgetNames();
+  beginIsolate();
   expect(await openStore(closed, 'earlier').get('key')).toMatchObject({ value: 'value' });
   expect(await (await ask('GET', '/t/earlier/v1/kv/key')).text()).toBe('value');
 });

@@ -1,37 +1,12 @@
-/**
- * The router in a test, as in an isolate that has just started: nothing is left of earlier requests, even of those that
- * still wait. What the router keeps for all requests has to be forgotten here too.
- */
+/** The router in a test, as in an isolate that has just started. */
+
 import { steadyMs } from '../../src/api/clock.ts';
 import type { TenantId } from '../../src/api/member.ts';
-import { forgetSchedule } from '../../src/control/backups/round.ts';
-import { forgetRegistry } from '../../src/control/registry.ts';
-import { forgetNames } from '../../src/control/tenants/names.ts';
-import { forgetCutOff } from '../../src/group/cut-off.ts';
-import {
-  forgetGroups,
-  groupOf,
-  type Hint,
-  noteSilence,
-  patienceMs,
-} from '../../src/group/group.ts';
-import { forgetPasswords } from '../../src/router/auth/known-passwords.ts';
-import { forgetAttempts } from '../../src/router/auth/login-limits.ts';
-import { forgetPersons } from '../../src/router/auth/persons.ts';
-import { forgetTokenKeys } from '../../src/router/auth/token-keys.ts';
-import { forgetUnwell } from '../../src/router/metrics/tenant-metrics.ts';
+import { groupOf, type Hint, noteSilence, patienceMs } from '../../src/group/group.ts';
+import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 
 export function beginIsolate(): void {
-  forgetAttempts();
-  forgetPasswords();
-  forgetPersons();
-  forgetGroups();
-  forgetCutOff();
-  forgetNames();
-  forgetSchedule();
-  forgetRegistry();
-  forgetTokenKeys();
-  forgetUnwell();
+  enterIsolate(new Isolate());
 }
 
 /** What the isolate believes about the leader of a tenant. */

@@ -11,6 +11,7 @@ import { dayMs } from '../../api/usage.ts';
 import { isSame } from '../../backup/rule.ts';
 import { backupsIn, chainOf, folderOf, removable } from '../../backup/saved.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import { groupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import {
@@ -63,17 +64,14 @@ interface Round {
   readonly pauseMs: number;
 }
 
-let isScheduled = false;
-
-/** For tests: an isolate that has just started. */
-export function forgetSchedule(): void {
-  isScheduled = false;
-}
+const cache = perIsolate(() => ({
+  isScheduled: false,
+}));
 
 /** Called when a member's life begins (src/member-node.ts). The first round begins at once. */
 export async function scheduleBackups(env: ControlEnv): Promise<void> {
-  if (isScheduled || !env.BACKUP_EVERY) return;
-  isScheduled = true;
+  if (cache().isScheduled || !env.BACKUP_EVERY) return;
+  cache().isScheduled = true;
   try {
     const schedule = scheduleOf(env);
     if (schedule === null) return;
@@ -88,7 +86,7 @@ export async function scheduleBackups(env: ControlEnv): Promise<void> {
     else if (timeOf(known) > now + schedule.everyMs)
       await write(context, row, newRound(now + schedule.everyMs));
   } catch (error) {
-    isScheduled = false;
+    cache().isScheduled = false;
     console.error('BACKUP_EVERY:', error);
   }
 }

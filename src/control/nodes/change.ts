@@ -15,6 +15,7 @@ import {
 import { greetAll } from '../../api/nodes.ts';
 import { refused } from '../../group/answer.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import {
@@ -122,7 +123,10 @@ export function without(number: number): (list: NodeList) => Omit<NodeList, 'ver
 
 /** Tenants that become known within this time are looked at together. */
 const periodMs = 10_000;
-let askedFor = 0;
+const cache = perIsolate(() => ({
+  askedFor: 0,
+  isStored: false,
+}));
 
 /**
  * This node has got to know a tenant. Nobody may have known it when the nodes changed, or it was born just
@@ -131,8 +135,8 @@ let askedFor = 0;
 export async function requestRebalance(env: ControlEnv): Promise<void> {
   const now = dateMs();
   const at = Math.ceil((now + rebalanceAfterMs) / periodMs) * periodMs;
-  if (!hasChanged(env) || at === askedFor) return;
-  askedFor = at;
+  if (!hasChanged(env) || at === cache().askedFor) return;
+  cache().askedFor = at;
   try {
     const put = [[dueKey(at, jobIds.rebalance), '']] as const;
     await commit(
@@ -141,11 +145,9 @@ export async function requestRebalance(env: ControlEnv): Promise<void> {
     );
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
-    askedFor = 0;
+    cache().askedFor = 0;
   }
 }
-
-let isStored = false;
 
 /**
  * The registry has to exist before a node is lost, because a tenant is born only while all founding places
@@ -154,14 +156,14 @@ let isStored = false;
  */
 export async function storeNodeList(env: ControlEnv): Promise<void> {
   const list = nodeList(env);
-  if (isStored || list === null || joined(list).length < 2) return;
-  isStored = true;
+  if (cache().isStored || list === null || joined(list).length < 2) return;
+  cache().isStored = true;
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   try {
     if ((await readRow(context, nodesKey)) !== null) return;
     await writeNodes(context, list, 0n);
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
-    isStored = false;
+    cache().isStored = false;
   }
 }

@@ -10,6 +10,7 @@ import { joined, type NodeList, nodeList, placeOfJoined } from '../../api/node-l
 import { urlOfPlace } from '../../api/peer-urls.ts';
 import { operator } from '../../group/credentials.ts';
 import { type Deadline, isOver, startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import { type GroupStatus, groupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import type { Outcome, Reconciler } from '../jobs/job.ts';
@@ -25,7 +26,9 @@ const changeWithinMs = 15_000;
 
 /** A pass whose object was evicted never ends. This is longer than any other pass takes. */
 const passMaxMs = 60_000;
-let running: { readonly sinceMs: number; readonly pass: Promise<Outcome> } | null = null;
+const cache = perIsolate(() => ({
+  running: null as { readonly sinceMs: number; readonly pass: Promise<Outcome> } | null,
+}));
 
 /**
  * It is not exclusive, because the node that is removed may be the one that runs it. The next leader of
@@ -35,13 +38,14 @@ export const rebalanceReconciler: Reconciler = {
   // Two changes of the nodes share one pass.
   reconcile(context) {
     const now = steadyMs();
-    if (running === null || now - running.sinceMs > passMaxMs) {
+    const shared = cache();
+    if (shared.running === null || now - shared.running.sinceMs > passMaxMs) {
       const pass = rebalanceAll(context).finally(() => {
-        running = null;
+        shared.running = null;
       });
-      running = { sinceMs: now, pass };
+      shared.running = { sinceMs: now, pass };
     }
-    return running.pass;
+    return shared.running.pass;
   },
 };
 

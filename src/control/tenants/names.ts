@@ -12,17 +12,15 @@ import { RecentMap } from '../../api/recent-map.ts';
 import { refused } from '../../group/answer.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import type { ControlEnv } from '../env.ts';
 import { glance, RegistryError, type Row, tenantKey } from '../registry.ts';
 import { parseRecord } from './record.ts';
 
 const namesMax = 10_000;
-const ids = new RecentMap<string, TenantId>(namesMax);
-
-/** For tests: an isolate that has just started. */
-export function forgetNames(): void {
-  ids.clear();
-}
+const cache = perIsolate(() => ({
+  ids: new RecentMap<string, TenantId>(namesMax),
+}));
 
 /**
  * Null: there is no such tenant. A name that this isolate has not met costs a request, so a caller
@@ -42,7 +40,7 @@ export function idOf(
 export function idAtHand(env: ControlEnv, name: string): TenantId | null {
   if (name === defaultTenant) return defaultTenant;
   if (!tenantPattern.test(name)) return null;
-  const id = ids.get(name) ?? (env.OPEN_TENANTS === 'true' ? firstIdOf(name) : null);
+  const id = cache().ids.get(name) ?? (env.OPEN_TENANTS === 'true' ? firstIdOf(name) : null);
   return id === null || isDeleted(id) ? null : id;
 }
 
@@ -68,13 +66,13 @@ function tooManyNames(): RegistryError {
 
 /** The tenant that the name stood for here was deleted. Another one may have the name by now. */
 export function wasDeleted(name: string): boolean {
-  return isDeleted(ids.get(name) ?? firstIdOf(name));
+  return isDeleted(cache().ids.get(name) ?? firstIdOf(name));
 }
 
 async function lookUp(env: ControlEnv, name: string): Promise<TenantId | null> {
   const row = await glance({ env, deadline: startDeadline(null, steadyMs()) }, tenantKey(name));
   if (row === null) {
-    ids.delete(name);
+    cache().ids.delete(name);
     return null;
   }
   // A request now would found the group where and as large as the deployment's variables say.
@@ -88,6 +86,6 @@ export function learnId(row: Row): TenantId {
   const { name, id } = parseRecord(row).tenant;
   // It may have been deleted and undeleted.
   groupOf(id).isDeleted = false;
-  ids.set(name, id);
+  cache().ids.set(name, id);
   return id;
 }

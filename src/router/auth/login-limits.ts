@@ -9,6 +9,7 @@ import { Attempts } from '../../api/attempts.ts';
 import { steadyMs } from '../../api/clock.ts';
 import { RecentMap } from '../../api/recent-map.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import { UnderWay } from '../../group/under-way.ts';
 
 /** A turn is over by then, since the runtime drops a request without a word when its client has gone. */
@@ -20,21 +21,16 @@ const waitMsMax = 200;
 const waitingMax = 1_000;
 const turnsMax = 10_000;
 
-/** By user and client: when the turn is over at the latest. */
-const turns = new RecentMap<string, number>(turnsMax);
-/** A wait that is overdue by so long belongs to a request that was dropped. */
-const waits = new UnderWay(waitMsMax + 1_000);
-
-/** Each tenant has its own counts, because the customers of one bridge share its address. */
-let passwords = new Attempts();
-/** Tenants that clients without API_TOKEN name. Each new name costs a look at the registry. */
-let names = new Attempts();
-
-/** For tests: an isolate that has just started. */
-export function forgetAttempts(): void {
-  passwords = new Attempts();
-  names = new Attempts();
-}
+const logins = perIsolate(() => ({
+  /** By user and client: when the turn is over at the latest. */
+  turns: new RecentMap<string, number>(turnsMax),
+  /** A wait that is overdue by so long belongs to a request that was dropped. */
+  waits: new UnderWay(waitMsMax + 1_000),
+  /** Each tenant has its own counts, because the customers of one bridge share its address. */
+  passwords: new Attempts(),
+  /** Tenants that clients without API_TOKEN name. Each new name costs a look at the registry. */
+  names: new Attempts(),
+}));
 
 export interface Attempt {
   readonly tenant: string;
@@ -44,27 +40,27 @@ export interface Attempt {
 
 /** Counts a password. False: there were too many. */
 export function mayTry({ tenant, name, client }: Attempt): boolean {
-  return passwords.take(name, JSON.stringify([tenant, client]), steadyMs());
+  return logins().passwords.take(name, JSON.stringify([tenant, client]), steadyMs());
 }
 
 /** The counted password was right, or nobody has compared it. */
 export function forgive({ tenant, name, client }: Attempt): void {
-  passwords.forget(name, JSON.stringify([tenant, client]));
+  logins().passwords.forget(name, JSON.stringify([tenant, client]));
 }
 
 export function mayName(tenant: string, client: string): boolean {
-  return names.take(tenant, client, steadyMs());
+  return logins().names.take(tenant, client, steadyMs());
 }
 
 /** Null: another login has its turn. What is returned ends the turn. */
 export function takeTurn(userAndClient: string, now = steadyMs()): (() => void) | null {
-  const overAt = turns.get(userAndClient) ?? now;
+  const overAt = logins().turns.get(userAndClient) ?? now;
   // A clock that was set back would make a turn long.
   if (overAt > now && overAt <= now + turnMsMax) return null;
   const own = now + turnMsMax;
-  turns.set(userAndClient, own);
+  logins().turns.set(userAndClient, own);
   return () => {
-    if (turns.get(userAndClient) === own) turns.delete(userAndClient);
+    if (logins().turns.get(userAndClient) === own) logins().turns.delete(userAndClient);
   };
 }
 
@@ -72,8 +68,8 @@ export function takeTurn(userAndClient: string, now = steadyMs()): (() => void) 
 export async function waitForTurn(times: number, deadline: Deadline): Promise<boolean> {
   const waitMs = Math.min(waitMsMax, waitFirstMs * 2 ** times) * (0.5 + Math.random() / 2);
   const now = steadyMs();
-  if (waits.count(now) >= waitingMax || remainingMs(deadline) <= waitMs) return false;
-  const end = waits.begin(now);
+  if (logins().waits.count(now) >= waitingMax || remainingMs(deadline) <= waitMs) return false;
+  const end = logins().waits.begin(now);
   await new Promise((resolve) => setTimeout(resolve, waitMs));
   end();
   return true;

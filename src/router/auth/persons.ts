@@ -13,9 +13,10 @@ import {
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { RecentMap } from '../../api/recent-map.ts';
 import { RegistryError } from '../../control/registry.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import type { RouterEnv } from '../env.ts';
 import { JwtRejected, type Person, personIn } from './jwt-claims.ts';
-import { forgetProviderKeys, providerKeys } from './provider-keys.ts';
+import { providerKeys } from './provider-keys.ts';
 import { hashOfToken, shownTexts } from './token-text.ts';
 
 /** A JSON header in base64url, then two more parts. An encrypted token has four more. */
@@ -31,17 +32,12 @@ const clockToleranceSeconds = 10;
 const otherTypes = /^(application\/)?(logout|secevent|dpop|token-introspection)\+jwt$/i;
 const logEveryMs = 60_000;
 
-const known = new RecentMap<string, Person>(personsMax);
-/** When each reason for a rejection was last logged. */
-const logged = new RecentMap<string, number>(100);
+const cache = perIsolate(() => ({
+  known: new RecentMap<string, Person>(personsMax),
+  /** When each reason for a rejection was last logged. */
+  logged: new RecentMap<string, number>(100),
+}));
 const assertions = new WeakMap<Request, string>();
-
-/** For tests: an isolate that has just started. */
-export function forgetPersons(): void {
-  known.clear();
-  logged.clear();
-  forgetProviderKeys();
-}
 
 const hasProvider = ({ JWT_KEYS, JWT_ISSUER, JWT_AUDIENCE }: RouterEnv) =>
   Boolean(JWT_KEYS && JWT_ISSUER && JWT_AUDIENCE);
@@ -83,7 +79,7 @@ const cacheKey = (jwt: string) =>
 
 /** Null unless `personOf` has accepted the token and it has not expired. */
 export function knownPerson(jwt: string): Person | null {
-  const person = known.get(cacheKey(jwt));
+  const person = cache().known.get(cacheKey(jwt));
   return person !== undefined && dateMs() < person.expiresMs ? person : null;
 }
 
@@ -105,8 +101,8 @@ export async function personOf(jwt: string, env: RouterEnv): Promise<Person | Re
 /** Also logs the reason, because etcd's protocol has no place for it. */
 export function reject(why: string): Rejected {
   const reason = `the JWT was rejected: ${why}`;
-  if (steadyMs() >= (logged.get(reason) ?? Number.NEGATIVE_INFINITY) + logEveryMs) {
-    logged.set(reason, steadyMs());
+  if (steadyMs() >= (cache().logged.get(reason) ?? Number.NEGATIVE_INFINITY) + logEveryMs) {
+    cache().logged.set(reason, steadyMs());
     console.warn(reason);
   }
   return { kind: 'rejected', reason };
@@ -136,7 +132,7 @@ async function verify(jwt: string, env: RouterEnv): Promise<Person> {
     throw new JwtRejected('it is bound to a key (cnf), and only bearer tokens are supported');
   const person = personIn(payload, env.JWT_CLAIM || 'quorate');
   if (dateMs() >= person.expiresMs) throw new JwtRejected(expiredAt(person.expiresMs));
-  known.set(cacheKey(jwt), person);
+  cache().known.set(cacheKey(jwt), person);
   return person;
 }
 

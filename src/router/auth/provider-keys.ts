@@ -9,6 +9,7 @@ import { steadyMs } from '../../api/clock.ts';
 import { commit, RegistryError, readRow } from '../../control/registry.ts';
 import { refused } from '../../group/answer.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import type { RouterEnv } from '../env.ts';
 
 const registryKey = 'identity-provider/keys';
@@ -135,15 +136,13 @@ async function fetchKeys(
   return typeof document?.jwks_uri === 'string' ? get(document.jwks_uri) : document;
 }
 
-let provider: ProviderKeys | null = null;
+const cache = perIsolate(() => ({
+  provider: null as ProviderKeys | null,
+}));
 
 /** Its methods throw RegistryError if the keys are unavailable. */
 export function providerKeys({ JWT_KEYS: source = '' }: RouterEnv): ProviderKeys {
-  if (provider?.source !== source) provider = new ProviderKeys(source);
-  return provider;
-}
-
-/** For tests: an isolate that has just started. */
-export function forgetProviderKeys(): void {
-  provider = null;
+  const known = cache();
+  if (known.provider?.source !== source) known.provider = new ProviderKeys(source);
+  return known.provider;
 }

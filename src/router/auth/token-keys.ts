@@ -5,7 +5,6 @@
  * An isolate reads the keys when it meets one that it does not know. Anybody can name such a key, so
  * reads have a distance. It reads them again from time to time, because a key may be dropped.
  */
-
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import type { SealedClaims } from '../../api/gen/tenant_pb.js';
@@ -18,6 +17,7 @@ import {
   readRows,
 } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import { type Sealed, unseal } from './token-text.ts';
 
 const prefix = 'token-keys/';
@@ -32,18 +32,14 @@ const refreshAgainMs = 60_000;
 const keysMax = 100;
 const secretBytes = 32;
 
-/** By their numbers, which rise. */
-const keys = new Map<number, CryptoKey>();
-/** When the last complete read had begun. */
-let readAt = Number.NEGATIVE_INFINITY;
-let mayReadAt = Number.NEGATIVE_INFINITY;
-let refreshAt = 0;
-
-/** For tests: an isolate that has just started. */
-export function forgetTokenKeys(): void {
-  keys.clear();
-  readAt = mayReadAt = Number.NEGATIVE_INFINITY;
-}
+const cache = perIsolate(() => ({
+  /** By their numbers, which rise. */
+  keys: new Map<number, CryptoKey>(),
+  /** When the last complete read had begun. */
+  readAt: Number.NEGATIVE_INFINITY,
+  mayReadAt: Number.NEGATIVE_INFINITY,
+  refreshAt: 0,
+}));
 
 /** For what lasts an hour at most, so that hardly any login or ticket reads the registry. */
 export const keyAgeMsMax = 60_000;
@@ -58,20 +54,20 @@ export interface SigningKey {
  * be. Throws RegistryError.
  */
 export async function signingKey(context: ControlContext, ageMsMax = 0): Promise<SigningKey> {
-  if (keys.size === 0 || steadyMs() - readAt >= ageMsMax) await readKeys(context);
+  if (cache().keys.size === 0 || steadyMs() - cache().readAt >= ageMsMax) await readKeys(context);
   return newest() ?? addKey(context);
 }
 
 /** New tokens are signed by a new key. Null: there are too many keys. Throws RegistryError. */
 export async function rotateKeys(context: ControlContext): Promise<number | null> {
   await readKeys(context);
-  return keys.size >= keysMax ? null : (await addKey(context, true)).id;
+  return cache().keys.size >= keysMax ? null : (await addKey(context, true)).id;
 }
 
 /** By their numbers; the last one signs. Throws RegistryError. */
 export async function keyNumbers(context: ControlContext): Promise<number[]> {
   await readKeys(context);
-  return [...keys.keys()].sort((a, b) => a - b);
+  return [...cache().keys.keys()].sort((a, b) => a - b);
 }
 
 /** No token of that key is good any more. Throws RegistryError. */
@@ -82,7 +78,7 @@ export async function dropKey(context: ControlContext, id: number): Promise<void
     drop: [`${prefix}${id}`],
     audit: ['token-key-drop', String(id), {}],
   });
-  keys.delete(id);
+  cache().keys.delete(id);
 }
 
 /** `isAsked`: by the operator, and not by the first token. */
@@ -102,9 +98,9 @@ async function addKey(context: ControlContext, isAsked = false): Promise<Signing
 }
 
 function newest(): SigningKey | null {
-  if (keys.size === 0) return null;
-  const id = Math.max(...keys.keys());
-  return { id, key: keys.get(id) as CryptoKey };
+  if (cache().keys.size === 0) return null;
+  const id = Math.max(...cache().keys.keys());
+  return { id, key: cache().keys.get(id) as CryptoKey };
 }
 
 /** The deployment signs only ids that it has looked up. */
@@ -129,13 +125,13 @@ function isSignedBy(key: CryptoKey, { mac, signed }: Sealed): Promise<boolean> {
 async function keyNumbered(context: ControlContext, id: number): Promise<CryptoKey | null> {
   const askedAt = steadyMs();
   for (;;) {
-    const key = keys.get(id);
-    if (key !== undefined) return steadyMs() < refreshAt ? key : refreshed(context, id);
-    if (readAt > askedAt) return null;
-    if (steadyMs() >= mayReadAt) {
-      mayReadAt = steadyMs() + distanceMs;
+    const key = cache().keys.get(id);
+    if (key !== undefined) return steadyMs() < cache().refreshAt ? key : refreshed(context, id);
+    if (cache().readAt > askedAt) return null;
+    if (steadyMs() >= cache().mayReadAt) {
+      cache().mayReadAt = steadyMs() + distanceMs;
       await readKeys(context);
-      return keys.get(id) ?? null;
+      return cache().keys.get(id) ?? null;
     }
     // Another request reads them, or has just done so.
     await new Promise((resolve) => setTimeout(resolve, lookAgainMs));
@@ -144,14 +140,14 @@ async function keyNumbered(context: ControlContext, id: number): Promise<CryptoK
 
 /** One request reads the keys. The others go on with those that are known. */
 async function refreshed({ env }: ControlContext, id: number): Promise<CryptoKey | null> {
-  refreshAt = steadyMs() + refreshAgainMs;
+  cache().refreshAt = steadyMs() + refreshAgainMs;
   try {
     await readKeys({ env, deadline: startDeadline(refreshWithinMs, steadyMs()) });
   } catch (error) {
     // The known keys are good until the registry can be read.
     if (!(error instanceof RegistryError)) throw error;
   }
-  return keys.get(id) ?? null;
+  return cache().keys.get(id) ?? null;
 }
 
 async function readKeys(context: ControlContext): Promise<void> {
@@ -168,8 +164,8 @@ async function readKeys(context: ControlContext): Promise<void> {
       return [Number(key.slice(prefix.length)), made] as const;
     }),
   );
-  keys.clear();
-  for (const [id, key] of found) keys.set(id, key);
-  readAt = beganAt;
-  refreshAt = beganAt + freshMs;
+  cache().keys.clear();
+  for (const [id, key] of found) cache().keys.set(id, key);
+  cache().readAt = beganAt;
+  cache().refreshAt = beganAt + freshMs;
 }

@@ -5,6 +5,7 @@
 import { steadyMs } from '../../api/clock.ts';
 import { attentionReasons } from '../../control/tenants/record.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
 import { lookAt } from '../admin/list.ts';
 import type { RouterEnv } from '../env.ts';
 import { family, type Sample } from './text.ts';
@@ -12,17 +13,12 @@ import { family, type Sample } from './text.ts';
 const keptMs = 300_000;
 const workMs = 10_000;
 
-let kept: { readonly text: string; readonly until: number } | null = null;
-
-/** For tests: an isolate that has just started. */
-export function forgetUnwell(): void {
-  kept = null;
-}
+const cache = perIsolate(() => ({ text: '', until: Number.NEGATIVE_INFINITY }));
 
 /** Throws RegistryError. */
 export async function tenantMetrics(env: RouterEnv): Promise<string> {
   const now = steadyMs();
-  if (kept !== null && now < kept.until) return kept.text;
+  if (now < cache().until) return cache().text;
   const counts = new Map(attentionReasons.map((reason) => [reason, 0]));
   const asker = { env, deadline: startDeadline(workMs, now) };
   for await (const { tenants } of lookAt(asker, { label: null, state: null }))
@@ -31,6 +27,6 @@ export async function tenantMetrics(env: RouterEnv): Promise<string> {
   const help = 'Number of tenants that need attention.';
   const samples = [...counts].map(([reason, count]): Sample => [{ reason }, count]);
   const text = family('quorate_tenants_unwell', 'gauge', help, samples);
-  kept = { text, until: now + keptMs };
+  Object.assign(cache(), { text, until: now + keptMs });
   return text;
 }
