@@ -1,6 +1,8 @@
 /** What a tenant's leader tells the registry, and when that is worth a write there. */
 
-export interface TenantUsage {
+import { type TokenReport, tokenState } from './expiring-tokens.ts';
+
+export interface TenantUsage extends TokenReport {
   readonly id: string;
   readonly name: string;
   /** Wall time of the leader. */
@@ -56,5 +58,13 @@ export function isNews(last: TenantUsage | null, next: TenantUsage): boolean {
 
 function stateOf(usage: TenantUsage): string {
   const { members, quotaBytes, alarms, silent, isLeaderless, isLimited } = usage;
-  return JSON.stringify([members, quotaBytes, alarms, silent, isLeaderless, isLimited]);
+  return JSON.stringify([
+    members,
+    quotaBytes,
+    alarms,
+    silent,
+    isLeaderless,
+    isLimited,
+    tokenState(usage),
+  ]);
 }

@@ -1,89 +1,138 @@
 /**
- * Tells the operator's webhook (ALERT_URL) when a tenant begins to need somebody, and when that is
- * over. The registry keeps a step for each message until the webhook has taken it, so a message may
- * come twice. Headers and signature are those of Standard Webhooks, for which most languages have a
- * library.
+ * Alerts the operator's webhook (ALERT_URL) when the reasons why a tenant needs attention change.
+ * Each alert is a job. Its first step stores the body, so that every attempt sends the same bytes.
  */
-import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
+import { base64Encode } from '@bufbuild/protobuf/wire';
+import { sha256 } from '@noble/hashes/sha2.js';
 import { dateMs } from '../api/clock.ts';
+import { defaultTenant } from '../api/member.ts';
+import { dayMs } from '../api/usage.ts';
 import type { ControlEnv } from './env.ts';
 import { dueKey, jobIds, type Outcome, type Reconciler } from './jobs/job.ts';
-import { tenantKey } from './registry.ts';
-import type { attentionTo } from './tenants/attention.ts';
-import type { Tenant, TenantRecord } from './tenants/record.ts';
+import { type ControlContext, readRow, tenantKey } from './registry.ts';
+import { attentionReasons, type Tenant } from './tenants/record.ts';
 import { readRecord } from './tenants/records.ts';
 import { withUsage } from './usage/reports.ts';
+import { deliver } from './webhook.ts';
 
-const takenWithinMs = 10_000;
+const retriedForMs = 3 * dayMs;
+/** After 410 Gone, nothing is sent to the same URL for this long. */
+const pausedForMs = dayMs;
+const pauseKey = 'alerts/paused';
 
-type Reasons = ReturnType<typeof attentionTo>;
+type Reason = (typeof attentionReasons)[number];
+type Subject = Pick<Tenant, 'id' | 'name' | 'attention' | 'expiring_tokens'>;
 
-/** What the step of a message says. */
-interface Step {
+const reasonTexts: Readonly<Record<Reason, string>> = {
+  unfinished: 'a change has not finished',
+  corrupt: 'its members hold different data',
+  full: 'its storage quota is exceeded, so writes are rejected',
+  'nearly-full': 'it uses over 90% of its storage quota',
+  'silent-member': 'a member is unreachable',
+  'no-leader': 'it has no leader',
+  limited: 'it exceeded its rate limit in the last hour',
+  unsaved: 'it is not being backed up',
+  members: 'it has the wrong number of members',
+  'token-expiring': 'an API token that is in use is about to expire',
+};
+
+/** The state of an alert's job. Jobs written by version 0.1.0 have none of the optional fields. */
+interface Alert {
   readonly name: string;
-  /** The same in each attempt. */
+  /** The `webhook-id`. */
   readonly message: string;
   /** Version 0.1.0 needs it to retry the job. */
   readonly pauseMs: number;
+  readonly atMs?: number;
+  readonly before?: readonly Reason[];
+  readonly after?: readonly Reason[];
+  readonly body?: string;
 }
 
-/** The steps to write with a change from some reasons to others. */
+/** The jobs to commit together with a change of reasons. Both lists may omit unchanged reasons. */
 export function alertsOf(
   { ALERT_URL: url }: ControlEnv,
-  { tenant: { id, name } }: TenantRecord,
-  before: Reasons,
-  after: Reasons,
+  { tenant: { id, name } }: { readonly tenant: Pick<Tenant, 'id' | 'name'> },
+  before: readonly Reason[],
+  after: readonly Reason[],
 ): [key: string, text: string][] {
   if (!url || before.join() === after.join()) return [];
-  const step: Step = { name, message: `msg_${crypto.randomUUID()}`, pauseMs: 0 };
-  return [[dueKey(dateMs(), jobIds.alert(id)), JSON.stringify(step)]];
+  const atMs = dateMs();
+  const message = `msg_${crypto.randomUUID()}`;
+  const alert: Alert = { name, message, pauseMs: 0, atMs, before, after };
+  return [[dueKey(atMs, jobIds.alert(id)), JSON.stringify(alert)]];
 }
 
 export const alertReconciler: Reconciler = {
   isExclusive: true,
   async reconcile(context, { subject: id, state }) {
-    const step = JSON.parse(state.text) as Step;
-    const record = await readRecord(context, tenantKey(step.name));
-    if (record?.tenant.id !== id) return { status: 'done' };
-    const [tenant] = await withUsage(context, [record]);
-    return deliverAlert(context.env, step.message, tenant as Tenant);
+    const alert = JSON.parse(state.text) as Alert;
+    const { env } = context;
+    const subject = env.ALERT_URL ? await subjectOf(context, id, alert.name) : null;
+    // Alerts were turned off, or the tenant was deleted.
+    if (subject === null) return { status: 'done' };
+    const { atMs = dateMs(), body } = alert;
+    if (body !== undefined) return send(context, alert.message, body, atMs);
+    const next: Alert = { ...alert, atMs, body: bodyOf(env, alert, atMs, subject) };
+    return { status: 'continue', atMs: dateMs(), state: JSON.stringify(next) };
   },
 };
 
-async function deliverAlert(env: ControlEnv, message: string, tenant: Tenant): Promise<Outcome> {
-  const { ALERT_URL: url, ALERT_SECRET: secret, ALERTS: network = globalThis } = env;
-  // The operator wants no alerts any more.
-  if (!url) return { status: 'done' };
-  const time = new Date(dateMs());
-  const seconds = String(Math.floor(time.getTime() / 1_000));
-  const data = { attention: [], ...tenant };
-  const body = JSON.stringify({ type: 'tenant.attention', timestamp: time.toISOString(), data });
-  const headers = new Headers({
-    'content-type': 'application/json',
-    'webhook-id': message,
-    'webhook-timestamp': seconds,
-  });
-  try {
-    if (secret)
-      headers.set('webhook-signature', await signatureOf(`${message}.${seconds}.${body}`, secret));
-    const signal = AbortSignal.timeout(takenWithinMs);
-    const init = { method: 'POST', headers, body, signal, redirect: 'manual' } as const;
-    const answer = await network.fetch(url, init);
-    await answer.body?.cancel();
-    if (answer.ok) return { status: 'done' };
-    return { status: 'retry', error: `ALERT_URL returned status ${answer.status}` };
-  } catch (error) {
-    return { status: 'retry', error: `ALERT_URL: ${error}` };
-  }
+async function subjectOf(context: ControlContext, id: string, name: string) {
+  if (id === defaultTenant) return { id: defaultTenant, name };
+  const record = await readRecord(context, tenantKey(name));
+  return record?.tenant.id === id ? ((await withUsage(context, [record]))[0] ?? null) : null;
 }
 
-/** `secret`: base64, behind `whsec_`. */
-async function signatureOf(text: string, secret: string): Promise<string> {
-  const bytes = base64Decode(secret.trim().replace(/^whsec_/, ''));
-  const algorithm = { name: 'HMAC', hash: 'SHA-256' };
-  const key = await crypto.subtle.importKey('raw', bytes as BufferSource, algorithm, false, [
-    'sign',
-  ]);
-  const signature = await crypto.subtle.sign('HMAC', key, new TextEncoder().encode(text));
-  return `v1,${base64Encode(new Uint8Array(signature))}`;
+function bodyOf(env: ControlEnv, alert: Alert, atMs: number, subject: Subject): string {
+  const { before = [], after = [] } = alert;
+  // The tenant may have changed again since the event.
+  const attention = attentionReasons.filter(
+    (reason) =>
+      after.includes(reason) || (subject.attention?.includes(reason) && !before.includes(reason)),
+  );
+  const timestamp = new Date(atMs).toISOString();
+  const text = `${summaryOf({ ...subject, attention })} (${timestamp})`;
+  if (env.ALERT_FORMAT?.trim() === 'text') return JSON.stringify({ text });
+  const data = { ...subject, attention };
+  return JSON.stringify({ type: 'tenant.attention', timestamp, text, data });
+}
+
+/** Leaves out names of tokens: customers choose them, and chat services interpret markup. */
+function summaryOf({ name, attention = [], expiring_tokens: tokens = [] }: Subject): string {
+  if (attention.length === 0) return `Quorate: tenant ${name} no longer needs attention`;
+  const expiries = tokens.map(({ id, expires_at }) => `${id} on ${expires_at.slice(0, 10)}`);
+  const reasons = attention.map((reason) =>
+    reason === 'token-expiring' && expiries.length > 0
+      ? `${reasonTexts[reason]}: ${expiries.join(', ')}`
+      : reasonTexts[reason],
+  );
+  return `Quorate: tenant ${name} needs attention: ${reasons.join('; ')}`;
+}
+
+async function send(
+  context: ControlContext,
+  message: string,
+  body: string,
+  atMs: number,
+): Promise<Outcome> {
+  const url = base64Encode(sha256(new TextEncoder().encode(context.env.ALERT_URL)));
+  const row = await readRow(context, pauseKey);
+  const pause = row && (JSON.parse(row.text) as { url: string; untilMs: number });
+  if (pause?.url === url && dateMs() < pause.untilMs) return paused(pause.untilMs);
+  const delivery = await deliver(context.env, message, body);
+  if (delivery.status === 'gone') {
+    const untilMs = dateMs() + pausedForMs;
+    const put = [[pauseKey, JSON.stringify({ url, untilMs })]] as const;
+    return { ...paused(untilMs), writes: { put, drop: [] } };
+  }
+  if (delivery.status === 'retry' && dateMs() - atMs >= retriedForMs)
+    return { status: 'failed', error: `not delivered within three days: ${delivery.error}` };
+  return delivery;
+}
+
+function paused(untilMs: number): Outcome {
+  const until = new Date(untilMs).toISOString();
+  const error = `ALERT_URL returned 410 Gone, so alerts are dropped until ${until} or until the URL changes`;
+  return { status: 'failed', error };
 }

@@ -11,6 +11,8 @@ export interface ControlEnv extends GroupEnv, S3Variables {
   readonly ALERT_URL?: string;
   /** Signs alerts. Without it, they are sent unsigned. */
   readonly ALERT_SECRET?: string;
+  /** "text": alerts have only the field `text`, for receivers that reject other fields. */
+  readonly ALERT_FORMAT?: string;
   /** Reaches private addresses too, which the runtime's own `fetch` does not. */
   readonly ALERTS?: Pick<Fetcher, 'fetch'>;
   /** How often changed tenants are backed up: "1h". By default, never (backups/storage.ts). */

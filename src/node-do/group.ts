@@ -11,6 +11,7 @@ import type { RaftCore } from '../raft/core.ts';
 import type { MemberId } from '../raft/types.ts';
 import type { Counters } from './counters.ts';
 import type { Roster } from './roster.ts';
+import type { TokenUse } from './upkeep/token-use.ts';
 import type { WriteRefusal } from './write-refusals.ts';
 
 export interface Group {
@@ -22,6 +23,7 @@ export interface Group {
   /** What clients call the members. */
   readonly roster: Roster;
   readonly counters: Counters;
+  readonly tokenUse: TokenUse;
   /** The configuration of the last entry that is applied here: it is committed. */
   readonly appliedConfiguration: Configuration;
   /** The newest rules of the state machine that this member may write as the leader. */

@@ -227,6 +227,7 @@ function variableBindings(settings: WorkerSettings): string {
     lines.push(
       `    (name = "ALERT_URL", text = ${text(settings.alertUrl, 'ALERT_URL')}),`,
       '    (name = "ALERT_SECRET", fromEnvironment = "ALERT_SECRET"),',
+      '    (name = "ALERT_FORMAT", fromEnvironment = "ALERT_FORMAT"),',
       '    (name = "ALERTS", service = "outside"),',
     );
   if (settings.backups) {

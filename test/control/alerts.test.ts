@@ -1,13 +1,19 @@
 /** The operator's webhook is told when a tenant begins to need somebody, and when that is over. */
 import { createHmac } from 'node:crypto';
 import { beforeEach, expect, test, vi } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
+import { defaultTenant } from '../../src/api/member.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
+import { alertsOf } from '../../src/control/alerts.ts';
 import { runDueJobs } from '../../src/control/jobs/runner.ts';
+import { commit } from '../../src/control/registry.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
 interface Told {
+  readonly url: string;
   readonly headers: Headers;
   readonly text: string;
   // biome-ignore lint/suspicious/noExplicitAny: as the webhook gets it.
@@ -17,16 +23,18 @@ interface Told {
 const secret = Buffer.from('a secret of some length').toString('base64');
 const told: Told[] = [];
 let status = 200;
+let retryAfter = '';
 let here: Deployment;
 const ask = asker(() => here.fake.env);
 
-/** Only this webhook can be reached. */
 const webhook = {
   fetch: async (url: string, init: RequestInit) => {
-    expect(url).toBe('https://pager.example/quorate');
     const text = String(init.body);
-    told.push({ headers: new Headers(init.headers), text, body: JSON.parse(text) });
-    return new Response(null, { status });
+    told.push({ url, headers: new Headers(init.headers), text, body: JSON.parse(text) });
+    return new Response(status < 300 ? null : 'no_service', {
+      status,
+      headers: { 'retry-after': retryAfter },
+    });
   },
 };
 
@@ -41,6 +49,9 @@ beforeEach(async () => {
   beginIsolate();
   told.length = 0;
   status = 200;
+  retryAfter = '';
+  vi.useFakeTimers({ toFake: ['Date'] });
+  vi.spyOn(console, 'error').mockImplementation(() => {});
   here = deployment({
     ALERT_URL: 'https://pager.example/quorate',
     ALERT_SECRET: `whsec_${secret}`,
@@ -74,8 +85,6 @@ test('each message is signed', async () => {
 });
 
 test('a message is repeated until the webhook takes it', async () => {
-  vi.useFakeTimers({ toFake: ['Date'] });
-  vi.spyOn(console, 'error').mockImplementation(() => {});
   status = 503;
   await report({ alarms: ['NOSPACE'] });
   await runDueJobs(here.fake.env);
@@ -95,4 +104,147 @@ test('nothing is told of a tenant that was deleted meanwhile', async () => {
   await ask('DELETE', '/admin/tenants/acme');
   await runDueJobs(here.fake.env);
   expect(told).toEqual([]);
+});
+
+const hourMs = 3_600_000;
+function runAfter(ms: number) {
+  vi.setSystemTime(Date.now() + ms);
+  return runDueJobs(here.fake.env);
+}
+async function alertWith(variables: object = {}) {
+  Object.assign(here.fake.env, variables);
+  await report({ alarms: ['NOSPACE'] });
+  await runAfter(1);
+  await runAfter(1);
+}
+const errors = async () =>
+  (await ask('GET', '/admin/jobs?failing=1')).json.items.map(
+    ({ error }: { error: string }) => error,
+  );
+const store = (put: [string, string][]) =>
+  commit(
+    { env: here.fake.env, deadline: startDeadline(null, steadyMs()) },
+    { unchanged: [], put, drop: [] },
+  );
+
+test('a message describes its event, and keeps its body when the tenant has recovered', async () => {
+  status = 503;
+  const timestamp = new Date().toISOString();
+  await report({ alarms: ['NOSPACE'] });
+  vi.setSystemTime(Date.now() + 5);
+  await report({ bytes: 500 });
+  await runAfter(5);
+  await runAfter(5);
+  status = 200;
+  await report({ bytes: 900 });
+  await runAfter(hourMs);
+  const byId = Map.groupBy(told, ({ headers }) => headers.get('webhook-id'));
+  const pairs = [...byId.values()];
+  expect(pairs.map((pair) => pair.length)).toEqual([2, 2]);
+  for (const [first, second] of pairs) expect(second?.text).toBe(first?.text);
+  const events = pairs.map(([first]) => [
+    first?.body.timestamp === timestamp,
+    first?.body.data.attention,
+  ]);
+  expect(events.sort()).toEqual([
+    [false, []],
+    [true, ['full']],
+  ]);
+});
+
+test('a message has a User-Agent, and a sentence for chat services', async () => {
+  await alertWith();
+  expect(told[0]?.url).toBe('https://pager.example/quorate');
+  expect(told[0]?.headers.get('user-agent')).toBe('Quorate');
+  expect(told[0]?.body.text).toContain('tenant acme needs attention: its storage quota');
+  Object.assign(here.fake.env, { ALERT_FORMAT: 'text' });
+  await report();
+  await runAfter(1);
+  expect(told[1]?.body).toEqual({
+    text: expect.stringContaining('acme no longer needs attention'),
+  });
+});
+
+test('credentials in the URL become basic auth', async () => {
+  await alertWith({ ALERT_URL: 'https://ann:p%40ß:100%@pager.example/quorate\n' });
+  expect(told[0]?.url).toBe('https://pager.example/quorate');
+  const credentials = Buffer.from('ann:p@ß:100%').toString('base64');
+  expect(told[0]?.headers.get('authorization')).toBe(`Basic ${credentials}`);
+});
+
+test.each([
+  ['seconds', () => '7200'],
+  ['a date', () => new Date(Date.now() + 2 * hourMs).toUTCString()],
+])('Retry-After in %s postpones the next attempt', async (_, header) => {
+  [status, retryAfter] = [429, header()];
+  await alertWith();
+  await runAfter(1.9 * hourMs);
+  expect(told.length).toBe(1);
+  await runAfter(0.2 * hourMs);
+  expect(told.length).toBe(2);
+});
+
+test('after 410 Gone, nothing is sent for a day, or until the URL changes', async () => {
+  status = 410;
+  await alertWith();
+  await report();
+  await runAfter(hourMs);
+  expect(told.length).toBe(1);
+  expect(await errors()).toEqual(Array(2).fill(expect.stringContaining('410 Gone')));
+  await alertWith({ ALERT_URL: 'https://pager.example/new' });
+  expect(told.length).toBe(2);
+  await runAfter(24 * hourMs);
+  await report();
+  await runAfter(1);
+  expect(told.length).toBe(3);
+});
+
+test("attempts end after three days, and the receiver's reason is listed", async () => {
+  status = 404;
+  await alertWith();
+  await runAfter(72 * hourMs);
+  await runAfter(2 * hourMs);
+  expect(told.length).toBe(2);
+  expect(await errors()).toEqual([expect.stringMatching(/three days.*404: no_service/)]);
+});
+
+test.each([
+  [{ ALERT_SECRET: 'not base64!' }, 'ALERT_SECRET is invalid'],
+  [{ ALERT_URL: 'pager.example/secret' }, 'ALERT_URL is not a valid URL'],
+  [{ ALERTS: { fetch: (url: string) => Promise.reject(`cannot load ${url}`) } }, 'pager.example'],
+])('an error names its cause, but not the path of the URL: %j', async (variables, cause) => {
+  await alertWith(variables);
+  const [error] = await errors();
+  expect(error).toContain(cause);
+  expect(error).not.toMatch(/\/(quorate|secret)/);
+});
+
+test('an alert that version 0.1.0 has stored is delivered', async () => {
+  const stored = JSON.stringify({ name: 'acme', message: 'msg_1', pauseMs: 60_000 });
+  await store([[`due/${Date.now()}/alert/acme`, stored]]);
+  await runAfter(1);
+  expect(told.map(({ headers }) => headers.get('webhook-id'))).toEqual(['msg_1']);
+});
+
+test('the default tenant has no record, but gets alerts', async () => {
+  const tenant = { id: defaultTenant, name: defaultTenant };
+  await store(alertsOf(here.fake.env, { tenant }, [], ['unsaved']));
+  await runAfter(1);
+  expect(told[0]?.body.data).toEqual({ ...tenant, attention: ['unsaved'] });
+});
+
+test('an expiring token is reported until it has been unused for three days', async () => {
+  const token = { id: 'a1', name: '<!channel>', expiresMs: Date.now() + 240 * hourMs };
+  await report({ expiringTokens: [{ ...token, usedMs: Date.now() }] });
+  await runAfter(71 * hourMs);
+  expect(told[0]?.body.text).toMatch(/about to expire: a1 on 20[\d-]+ \(/);
+  // A leader that has restarted does not know of the token.
+  await report({ bytes: 500 });
+  const attention = async () => (await ask('GET', '/admin/tenants/acme')).json.attention;
+  expect(await attention()).toEqual(['token-expiring']);
+  await runAfter(2 * hourMs);
+  expect(await attention()).toBeUndefined();
+  await report({ bytes: 500 });
+  await runAfter(1);
+  expect(reasons()).toEqual([['token-expiring'], []]);
 });

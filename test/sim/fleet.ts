@@ -84,13 +84,13 @@ export class Fleet {
   }
 
   /** Null: the client has heard nothing. */
-  ask(method: string, path: string, body?: unknown): Promise<Answered | null> {
+  ask(method: string, path: string, body?: unknown, token = 'secret'): Promise<Answered | null> {
     if (this.isolate.isOver) {
       beginIsolate();
       this.isolate = { isOver: false, callsLeft: Number.POSITIVE_INFINITY };
     }
     const { isolate } = this;
-    const answer = this.served(isolate, method, path, body);
+    const answer = this.served(isolate, method, path, body, token);
     return Promise.race([answer, this.sleep(clientWaitsMs).then(() => null)]);
   }
 
@@ -99,6 +99,7 @@ export class Fleet {
     method: string,
     path: string,
     body: unknown,
+    token: string,
   ): Promise<Answered | null> {
     const meter = new InvocationMeter(0);
     const env = this.envFor(() => {
@@ -106,7 +107,7 @@ export class Fleet {
       if (isolate.callsLeft < 0) isolate.isOver = true;
       return isolate.isOver ? null : meter;
     });
-    const headers = { authorization: 'Bearer secret' };
+    const headers = { authorization: `Bearer ${token}` };
     const init = { method, headers, ...(body !== undefined && { body: JSON.stringify(body) }) };
     const answer = await app.request(path, init, env);
     const text = await answer.text();

@@ -30,6 +30,7 @@ export function attentionTo(
     limited: usage?.isLimited === true,
     unsaved: isUnsaved,
     members: !isResizing && usage !== undefined && usage.members.length !== tenant.size,
+    'token-expiring': (usage?.expiringTokens ?? []).length > 0,
   };
   return attentionReasons.filter((reason) => holds[reason]);
 }

@@ -24,7 +24,7 @@ export const tenantStates = ['creating', 'active', 'suspended', 'deleted', 'purg
 /** Why a tenant needs somebody (attention.ts). */
 export const attentionReasons = [
   ...(['unfinished', 'corrupt', 'full', 'nearly-full', 'silent-member'] as const),
-  ...(['no-leader', 'limited', 'unsaved', 'members'] as const),
+  ...(['no-leader', 'limited', 'unsaved', 'members', 'token-expiring'] as const),
 ];
 
 /** The registry alone decides which id a tenant has. */
@@ -56,6 +56,15 @@ export const tenantSchema = v.strictObject({
   usage: v.optional(v.strictObject({ bytes: whole, revision: whole, reported_at: v.string() })),
   /** Why somebody should look at the tenant. Absent: nobody has to, or the answer is to a change. */
   attention: v.optional(v.array(v.picklist(attentionReasons))),
+  /** Present with the reason `token-expiring`. */
+  expiring_tokens: v.optional(
+    v.array(
+      v.strictObject({
+        ...{ id: v.string(), name: v.string() },
+        ...{ expires_at: v.string(), last_used_at: v.string() },
+      }),
+    ),
+  ),
   created_at: v.string(),
   /** Of the newest change. Absent: there was none. */
   updated_at: v.optional(v.string()),

@@ -3,6 +3,7 @@
  * own, so a report never gets in the way of a change of the record.
  */
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { type ExpiringToken, tokensInUse } from '../../api/expiring-tokens.ts';
 import { isNews, type TenantUsage } from '../../api/usage.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
@@ -22,25 +23,30 @@ export const usageOf = ({ text }: Row) => JSON.parse(text) as TenantUsage;
  * Called at the tenant's leader (src/member-node.ts). A tenant that is not known is not written. If this
  * throws, the leader reports again.
  */
-export async function reportUsage(env: ControlEnv, usage: TenantUsage): Promise<void> {
+export async function reportUsage(env: ControlEnv, report: TenantUsage): Promise<void> {
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
-  const record = await readRecord(context, tenantKey(usage.name));
-  if (record?.tenant.id !== usage.id) return;
-  const known = await readRow(context, usageKey(usage.name));
+  const record = await readRecord(context, tenantKey(report.name));
+  if (record?.tenant.id !== report.id) return;
+  const row = await readRow(context, usageKey(report.name));
+  const known = row && usageOf(row);
+  const usage = withTokensInUse(report, known);
   // An earlier life of the leader may have told the same.
-  if (known !== null && !isNews(usageOf(known), usage)) return;
+  if (!isNews(known, usage)) return;
   const { tenant, growsWithNodes, modRevision } = record;
   const size = groupSize(env);
   const hasGrown = growsWithNodes && size > tenant.size && usage.members.length === size;
   const grown = { ...tenant, size, revision: tenant.revision + 1 };
   const next = hasGrown ? { ...record, tenant: grown, growsWithNodes: false } : record;
   const nowMs = dateMs();
-  const before = attentionTo(record, known === null ? undefined : usageOf(known), nowMs);
+  const before = attentionTo(record, known ?? undefined, nowMs);
   const put = [
     [usageKey(usage.name), JSON.stringify(usage)] as const,
     ...alertsOf(env, record, before, attentionTo(next, usage, nowMs)),
   ];
-  const unchanged = [[tenantKey(usage.name), modRevision]] as const;
+  const unchanged = [
+    [tenantKey(usage.name), modRevision],
+    [usageKey(usage.name), row?.modRevision ?? 0n],
+  ] as const;
   if (hasGrown) await writeRecord(context, record, next, { put });
   else await commit(context, { unchanged, put, drop: [] });
 }
@@ -59,7 +65,8 @@ export async function withUsage(
   const nowMs = dateMs();
   return records.map((record) => {
     const { tenant } = record;
-    const usage = record.usage ?? found.get(tenant.id);
+    const reported = record.usage ?? found.get(tenant.id);
+    const usage = reported && withTokensInUse(reported);
     const reasons = attentionTo(record, usage, nowMs, isUnsaved(notes?.get(tenant.id)));
     const attention = reasons.length > 0 ? { attention: reasons } : {};
     if (usage === undefined) return { ...tenant, ...attention };
@@ -70,8 +77,24 @@ export async function withUsage(
       members: [...members],
       usage: { bytes, revision, reported_at },
       ...attention,
+      ...(reasons.includes('token-expiring') && {
+        expiring_tokens: (usage.expiringTokens ?? []).map(shownToken),
+      }),
     };
   });
+}
+
+/** Adds the expiring tokens of an earlier report, and drops those that are revoked or unused. */
+function withTokensInUse(report: TenantUsage, earlier: TenantUsage | null = null): TenantUsage {
+  const { expiringTokens: _used, revokedTokens: _revoked, ...rest } = report;
+  const reports = earlier?.id === report.id ? [earlier, report] : [report];
+  const expiringTokens = tokensInUse(reports, dateMs());
+  return { ...rest, ...(expiringTokens.length > 0 && { expiringTokens }) };
+}
+
+function shownToken({ id, name, expiresMs, usedMs }: ExpiringToken) {
+  const timestamp = (ms: number) => new Date(ms).toISOString();
+  return { id, name, expires_at: timestamp(expiresMs), last_used_at: timestamp(usedMs) };
 }
 
 /** By the ids of tenants. */

@@ -41,6 +41,7 @@ import { Hashing } from '../upkeep/hashing.ts';
 import { Leaderless } from '../upkeep/leaderless.ts';
 import { Leavers } from '../upkeep/leavers.ts';
 import { Meter } from '../upkeep/meter.ts';
+import { TokenUse } from '../upkeep/token-use.ts';
 import { UsageReports } from '../upkeep/usage.ts';
 import { WatchHub } from '../watch/hub.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
@@ -86,6 +87,7 @@ export class Replica implements Group {
   readonly backups: Backups;
   readonly leases: Leases;
   readonly meter: Meter;
+  readonly tokenUse: TokenUse;
   readonly lastLife: LastLife;
   private readonly home: Home;
   private readonly platform: Platform;
@@ -168,6 +170,7 @@ export class Replica implements Group {
     this.autoCompaction = new AutoCompaction(platform, this.machine, proposals);
     const compactor = new Compactor(platform, this);
     this.meter = new Meter(platform, this);
+    this.tokenUse = new TokenUse(platform, this.machine);
     this.restSaver = new RestSaver(platform, this, () =>
       this.attempt(() => this.storage.saveAtRest()),
     );

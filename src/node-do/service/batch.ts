@@ -152,6 +152,7 @@ export class BatchService {
     if (parts === null) return null;
     const common = this.commons.read(parts.rest);
     if (!common.isUsual) return null;
+    if (common.request.apiToken) this.group.tokenUse.used(common.request.apiToken);
     const timeoutMs = Math.min(parts.timeoutMs || defaultRequestTimeoutMs, maxRequestTimeoutMs);
     const deadline = this.platform.now() + timeoutMs;
     const shown = shownBy(common.request, this.platform.wallTime());

@@ -105,6 +105,7 @@ export class ClientService {
     const { readHere } = request;
     const measured: Measured = { quorumMs: null, stalenessMs: null, namesPlaces: readHere };
     if (!this.group.canServe) return this.replies.sign(failure('NotCapable'), measured);
+    if (request.apiToken) this.group.tokenUse.used(request.apiToken);
     const { op } = request;
     if (op.case === 'maintenance' && isOfMember(op.value, request.serializable)) {
       this.group.catchUp();

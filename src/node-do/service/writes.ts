@@ -71,8 +71,11 @@ export class WriteService {
     const proposed = this.propose(by, command, deadline, admitted.response);
     const outcome = await waitForQuorum(this.platform, proposed, measured);
     noteWaited(measured, outcome);
-    const isCompacted =
-      outcome.type === 'applied' && outcome.result.ok && outcome.result.response.case === 'compact';
+    const response =
+      outcome.type === 'applied' && outcome.result.ok ? outcome.result.response : null;
+    if (response?.case === 'tenant' && response.value.result.case === 'token')
+      this.group.tokenUse.changed(response.value.result.value);
+    const isCompacted = response?.case === 'compact';
     // An open snapshot keeps dropped rows. So an idle compactor does not mean that they are gone.
     if (isCompacted && asksForPhysical(command))
       await this.group.until(() => !machine.holdsDropped, deadline);

@@ -5,7 +5,7 @@
  * report, even if the leader ends at once: `quorate tenants backup` relies on that. Tenants that
  * the registry does not know tell nothing.
  *
- * Trouble is told at once: refused requests by the leader, and the lack of a leader by each member.
+ * Trouble is told at once: refused requests and expiring tokens by the leader, and the lack of a leader by each member.
  */
 
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
@@ -24,7 +24,7 @@ const againAfterMs = 10_000;
 /** Shorter searches for a leader end by themselves. */
 const searchMs = 10_000;
 
-type Observed = Pick<Group, 'core' | 'machine' | 'stateBytes' | 'counters'> & {
+type Observed = Pick<Group, 'core' | 'machine' | 'stateBytes' | 'counters' | 'tokenUse'> & {
   readonly atRest: boolean;
 };
 
@@ -41,6 +41,7 @@ export class UsageReports implements Part {
   private limited = 0;
   private limitedUntil = 0;
   private isLimited = false;
+  private tokenChanges = 0;
   private told: TenantUsage | null = null;
   /** A busy leader tells nothing until then. */
   private quietUntil = 0;
@@ -84,6 +85,7 @@ export class UsageReports implements Part {
       silent: core.silentFollowers.map(placeOf).sort((a, b) => a - b),
       ...(this.isLeaderless && { isLeaderless: true }),
       ...(this.isLimited && { isLimited: true }),
+      ...this.group.tokenUse.report,
     };
     if (!isNews(this.told, usage)) return;
     this.told = usage;
@@ -97,7 +99,7 @@ export class UsageReports implements Part {
 
   /** True if trouble has begun or ended. */
   private lookForTrouble(now: number): boolean {
-    const { core, counters } = this.group;
+    const { core, counters, tokenUse } = this.group;
     this.leaderless.look(core, now);
     if (counters.limited > this.limited) this.limitedUntil = now + usageEveryMs;
     this.limited = counters.limited;
@@ -106,6 +108,8 @@ export class UsageReports implements Part {
     const isNew = isLimited !== this.isLimited || isLeaderless !== this.isLeaderless;
     this.isLimited = isLimited;
     this.isLeaderless = isLeaderless;
-    return isNew;
+    if (core.role !== 'leader' || tokenUse.changes === this.tokenChanges) return isNew;
+    this.tokenChanges = tokenUse.changes;
+    return true;
   }
 }

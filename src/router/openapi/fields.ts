@@ -39,6 +39,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   end: 'The end of the key range, exclusive, or `null` if the range is unbounded',
   entries: 'The entries, newest first',
   error: 'Why the member did not respond',
+  expiring_tokens: 'API tokens that are in use and expire within 14 days',
   failing_since: 'When the first of these failures occurred',
   failures: 'The number of consecutive failed attempts',
   fault: 'Why backups of the tenant have been failing since the last one',
@@ -62,6 +63,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
     'The number of committed entries that the member has not applied, or `null` if unknown',
   lagEntries:
     'The number of committed entries that the member has not applied, or `null` if unknown',
+  last_used_at: 'When the token was last used, accurate to a day',
   leader: 'The member ID of the leader, or `null` if there is no leader',
   learners: 'The IDs of members that replicate the data but do not vote',
   lease: 'The ID of the lease that the key is attached to, or `null`',

@@ -1,0 +1,98 @@
+/** One delivery attempt to ALERT_URL, as Standard Webhooks specifies it. */
+import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
+import { dateMs } from '../api/clock.ts';
+import { limited } from '../api/subrequests.ts';
+import type { ControlEnv } from './env.ts';
+
+const timeoutMs = 15_000;
+const retryAfterMaxMs = 86_400_000;
+const quotedLengthMax = 200;
+const encoder = new TextEncoder();
+
+export type Delivery =
+  | { readonly status: 'done' }
+  | { readonly status: 'retry'; readonly error: string; readonly notBeforeMs?: number }
+  /** The receiver has returned 410 Gone: it wants no more messages. */
+  | { readonly status: 'gone' };
+
+/** Errors never contain the URL, which is a secret for receivers such as Slack. */
+export async function deliver(env: ControlEnv, id: string, body: string): Promise<Delivery> {
+  const { ALERT_URL: text = '', ALERT_SECRET: secret, ALERTS: network = globalThis } = env;
+  if (!URL.canParse(text)) return { status: 'retry', error: 'ALERT_URL is not a valid URL' };
+  const url = new URL(text);
+  const seconds = String(Math.floor(dateMs() / 1_000));
+  const headers = new Headers({
+    'content-type': 'application/json',
+    'user-agent': 'Quorate',
+    'webhook-id': id,
+    'webhook-timestamp': seconds,
+  });
+  // `fetch` does not send the credentials in a URL.
+  if (url.username || url.password) headers.set('authorization', basicAuth(url));
+  url.username = url.password = '';
+  if (secret) {
+    const key = secretBytes(secret);
+    if (key === null)
+      return { status: 'retry', error: 'ALERT_SECRET is invalid: expected whsec_ and base64' };
+    headers.set('webhook-signature', await sign(`${id}.${seconds}.${body}`, key));
+  }
+  try {
+    const signal = AbortSignal.timeout(timeoutMs);
+    const init = { method: 'POST', headers, body, signal, redirect: 'manual' } as const;
+    return await deliveryOf(await limited(env, 'external', network).fetch(url.href, init));
+  } catch (error) {
+    const cause = String(error).replaceAll(url.href, url.origin);
+    return { status: 'retry', error: `the request to ALERT_URL failed: ${cause}` };
+  }
+}
+
+async function deliveryOf(response: Response): Promise<Delivery> {
+  const { ok, status, headers, body } = response;
+  const reader = body?.getReader();
+  const first = ok ? undefined : await reader?.read().catch(() => undefined);
+  await reader?.cancel().catch(() => {});
+  if (ok) return { status: 'done' };
+  if (status === 410) return { status: 'gone' };
+  const reason =
+    status >= 300 && status < 400
+      ? 'redirects are not followed; set ALERT_URL to the final URL'
+      : new TextDecoder()
+          .decode(first?.value)
+          .replace(/\s+/g, ' ')
+          .slice(0, quotedLengthMax)
+          .trim();
+  const error = `ALERT_URL returned status ${status}${reason && `: ${reason}`}`;
+  const retryAfter = headers.get('retry-after') ?? '';
+  const nowMs = dateMs();
+  const atMs = /^\d+$/.test(retryAfter)
+    ? nowMs + 1_000 * Number(retryAfter)
+    : Date.parse(retryAfter);
+  if (Number.isNaN(atMs)) return { status: 'retry', error };
+  return { status: 'retry', error, notBeforeMs: Math.min(atMs, nowMs + retryAfterMaxMs) };
+}
+
+/** A parsed URL has its credentials in percent-encoded ASCII, and keeps a stray % as it is. */
+function basicAuth({ username, password }: URL): string {
+  const bytes = `${username}:${password}`.replace(/%([0-9a-f]{2})/gi, (_, hex) =>
+    String.fromCharCode(Number.parseInt(hex, 16)),
+  );
+  return `Basic ${btoa(bytes)}`;
+}
+
+function secretBytes(secret: string): Uint8Array | null {
+  try {
+    const bytes = base64Decode(secret.trim().replace(/^whsec_/, ''));
+    return bytes.length > 0 ? bytes : null;
+  } catch {
+    return null;
+  }
+}
+
+async function sign(text: string, secret: Uint8Array): Promise<string> {
+  const algorithm = { name: 'HMAC', hash: 'SHA-256' };
+  const key = await crypto.subtle.importKey('raw', secret as BufferSource, algorithm, false, [
+    'sign',
+  ]);
+  const signature = await crypto.subtle.sign('HMAC', key, encoder.encode(text));
+  return `v1,${base64Encode(new Uint8Array(signature))}`;
+}

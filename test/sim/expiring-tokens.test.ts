@@ -1,0 +1,45 @@
+/** A tenant needs attention while a token that is in use is about to expire. */
+import { afterEach, expect, test } from 'vitest';
+import { restoreClock } from '../support/real-clock.ts';
+import { Fleet } from './fleet.ts';
+
+const dayMs = 86_400_000;
+
+afterEach(restoreClock);
+
+test('tokens are reported from their first use in their last 14 days until they are revoked', async () => {
+  const fleet = new Fleet(1);
+  fleet.reportsUsage = true;
+  const ask = async (...request: Parameters<Fleet['ask']>) =>
+    (await fleet.world.settle(fleet.ask(...request)))?.json;
+  const issue = (name: string, ttl: string) =>
+    ask('POST', '/t/acme/v1/tokens', { name, scope: 'write', ttl });
+  const reported = async () => {
+    await fleet.world.pass(60_000);
+    const { attention, expiring_tokens = [] } = await ask('GET', '/admin/tenants/acme');
+    expect(attention).toEqual(expiring_tokens.length > 0 ? ['token-expiring'] : undefined);
+    return expiring_tokens.map(({ name }: { name: string }) => name);
+  };
+  await ask('PUT', '/admin/tenants/acme');
+  const [reader, writer] = [await issue('reader', '15d'), await issue('writer', '16d')];
+  await issue('unused', '5d');
+  for (const { token } of [reader, writer, await issue('short-lived', '1h')])
+    await ask('PUT', '/v1/kv/a', 1, token);
+  expect(await reported()).toEqual([]);
+
+  await fleet.world.pass(2 * dayMs);
+  expect(await ask('GET', '/v1/kv/a', undefined, reader.token)).toBe(1);
+  expect(await reported()).toEqual(['reader']);
+
+  for (const place of [1, 2, 3]) fleet.group('acme').end(place, 'crash');
+  await ask('PUT', '/v1/kv/a', 2, writer.token);
+  expect(await reported()).toEqual(['reader', 'writer']);
+
+  for (const place of [1, 2, 3]) fleet.group('acme').end(place, 'crash');
+  await ask('DELETE', `/t/acme/v1/tokens/${reader.id}`);
+  expect(await reported()).toEqual(['writer']);
+
+  await fleet.world.pass(15 * dayMs);
+  const { detail } = await ask('GET', '/v1/kv/a', undefined, writer.token);
+  expect(detail).toContain(`the token expired at ${writer.expires_at}`);
+});
