@@ -30,7 +30,7 @@ export function failureOf(httpStatus: number, body: Uint8Array): CallFailed {
   if (httpStatus === 504) return late();
   // The answer comes from a proxy that is overloaded or cannot reach the service.
   if (httpStatus >= 500 || httpStatus === 429)
-    return new CallFailed(GrpcCode.Unavailable, `target answered with status ${httpStatus}`);
+    return new CallFailed(GrpcCode.Unavailable, `the target responded with status ${httpStatus}`);
   return noService(`with status ${httpStatus}`);
 }
 
@@ -38,7 +38,7 @@ export function failureOf(httpStatus: number, body: Uint8Array): CallFailed {
 export const noService = (how: string) =>
   new CallFailed(
     GrpcCode.Unknown,
-    `target answered ${how}: is --target the URL of a Quorate service?`,
+    `the target responded ${how}: is --target the URL of a Quorate service?`,
   );
 
 function parse(text: string): CallFailed | null {

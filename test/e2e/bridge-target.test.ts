@@ -70,7 +70,7 @@ const targets: readonly (readonly [string, Answerer, object])[] = [
   [
     'is overloaded',
     (response) => response.writeHead(503).end(page),
-    { code: 14, details: expect.stringContaining('target answered with status 503') },
+    { code: 14, details: expect.stringContaining('the target responded with status 503') },
   ],
   [
     'refuses the secret',

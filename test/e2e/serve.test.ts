@@ -263,9 +263,10 @@ it('refuses an unknown flag, and names the one that was meant', async () => {
 
 it('tells idle gRPC watches progress as often as it is set', { tags: 'long' }, async () => {
   const interval = ['--watch-progress-notify-interval', '200ms'];
-  const alone = await serve({}, ...interval).ended;
+  const alone = await serve({}, '--listen-client-http-urls', 'http://127.0.0.1:0', ...interval)
+    .ended;
   expect([alone.code, alone.stderr]).toEqual([1, expect.stringContaining('--listen-client-urls')]);
-  const program = serve({}, '--listen-client-urls', 'http://127.0.0.1:0', ...interval);
+  const program = serve({}, ...interval);
   const client = new GrpcClient(new URL(await urlOf(program)).host);
   const stream = client.duplex('etcdserverpb.Watch/Watch');
   stream.on('error', () => {});
