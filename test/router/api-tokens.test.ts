@@ -6,11 +6,10 @@ import { systemTenant } from '../../src/api/member.ts';
 import { rpcs } from '../../src/api/rpcs.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { routes } from '../../src/router/rest/table.ts';
-import { Machine } from '../kv/support.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { type Fake, fakeMembers } from './support/members.ts';
+import { RealLeader } from './support/real-leader.ts';
 import { nameOf, sampleOf } from './support/route-samples.ts';
-import { storeLeader } from './support/store.ts';
 
 const app = createRouter();
 const operator = { authorization: 'Bearer s3cret' };
@@ -19,9 +18,9 @@ let fake: Fake;
 
 beforeEach(() => {
   beginIsolate();
-  const machines = new Map<string, ReturnType<typeof storeLeader>>();
+  const machines = new Map<string, RealLeader>();
   fake = fakeMembers((sent) => {
-    const store = machines.get(sent.tenant) ?? storeLeader(new Machine());
+    const store = machines.get(sent.tenant) ?? new RealLeader();
     machines.set(sent.tenant, store);
     return store.script(sent);
   }, closed);

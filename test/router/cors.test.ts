@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { fakeMembers } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 const page = 'https://app.example';
@@ -17,7 +17,7 @@ async function ask(
   origin = page,
 ) {
   const vars = origins === undefined ? {} : { CORS_ORIGINS: origins };
-  const fake = fakeMembers(storeLeader().script, vars);
+  const fake = fakeMembers(new RealLeader().script, vars);
   const headers = { ...(init.headers as Record<string, string>), origin };
   return app.request(path, { ...init, headers }, fake.env);
 }
@@ -58,7 +58,7 @@ describe.each(['https://other.example, https://app.example', '*'])('CORS_ORIGINS
 });
 
 test('a refusal for want of a token can be read too', async () => {
-  const fake = fakeMembers(storeLeader().script, { OPEN_DEFAULT: 'false', CORS_ORIGINS: page });
+  const fake = fakeMembers(new RealLeader().script, { OPEN_DEFAULT: 'false', CORS_ORIGINS: page });
   const answer = await app.request('/v1/kv/a', { headers: { origin: page } }, fake.env);
   expect([answer.status, allowed(answer)]).toEqual([401, page]);
 });

@@ -15,7 +15,7 @@ import { beginIsolate } from '../support/isolate.ts';
 import { scaled } from '../support/settings.ts';
 import { garbageOf } from './support/garbage.ts';
 import { fakeMembers } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 const runs = { numRuns: scaled(1_000) };
@@ -40,7 +40,7 @@ const gatewayPath = fc.constantFrom(
 test('/v3 answers any body with a code of etcd, and never with 500', {
   tags: 'scaled',
 }, async () => {
-  const fake = fakeMembers(storeLeader().script);
+  const fake = fakeMembers(new RealLeader().script);
   await fc.assert(
     fc.asyncProperty(gatewayPath, body, async (path, bytes) => {
       const init = { method: 'POST', body: bytes as Uint8Array<ArrayBuffer> };
@@ -80,7 +80,7 @@ const restRequest = fc.record({
 test('/v1 answers any request with data or a problem, and never with 500', {
   tags: 'scaled',
 }, async () => {
-  const fake = fakeMembers(storeLeader().script);
+  const fake = fakeMembers(new RealLeader().script);
   await fc.assert(
     fc.asyncProperty(restRequest, async ({ method, path, body: bytes, condition }) => {
       const headers = new Headers({ 'content-type': 'application/json' });
@@ -109,7 +109,7 @@ test('/v1 answers any request with data or a problem, and never with 500', {
 test('a key survives its way through the path, whatever its bytes', {
   tags: 'scaled',
 }, async () => {
-  const fake = fakeMembers(storeLeader().script);
+  const fake = fakeMembers(new RealLeader().script);
   await fc.assert(
     fc.asyncProperty(
       fc.uint8Array({ minLength: 1, maxLength: 64 }),

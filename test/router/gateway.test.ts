@@ -5,7 +5,7 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { createRouter } from '../../src/router/app.ts';
 import { failure, fakeMembers, isolateAfter, success } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 
@@ -261,12 +261,13 @@ describe('what stands on the wire', () => {
   });
 
   test("success: proto names, 64-bit integers as text, no zero values, the gateway's headers", async () => {
-    const { script } = storeLeader();
+    const digits = expect.stringMatching(/^\d+$/);
+    const { script } = new RealLeader();
     const fake = fakeMembers(script);
     await post('/v3/kv/put', '{"key":"YQ==","value":"MQ=="}', fake);
     const { answer, json } = await post('/v3/kv/range', '{"key":"YQ=="}', fake);
     expect(json).toEqual({
-      header: { revision: '2' },
+      header: { cluster_id: digits, member_id: digits, revision: '2', raft_term: '1' },
       kvs: [{ key: 'YQ==', create_revision: '2', mod_revision: '2', version: '1', value: 'MQ==' }],
       count: '1',
     });

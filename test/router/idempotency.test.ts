@@ -22,7 +22,7 @@ import {
   shed,
   success,
 } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 let fake: Fake;
@@ -31,7 +31,7 @@ let store: Script;
 beforeEach(() => {
   beginIsolate();
   vi.useRealTimers();
-  store = storeLeader().script;
+  store = new RealLeader().script;
   fake = fakeMembers(store);
 });
 

@@ -5,15 +5,15 @@ import { createRouter } from '../../src/router/app.ts';
 import { frames } from '../support/frames.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { type Fake, failure, fakeMembers } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader, stopsTheClock } from './support/real-leader.ts';
 
 const app = createRouter();
 let fake: Fake;
 
+stopsTheClock();
 beforeEach(() => {
-  vi.useRealTimers();
   beginIsolate();
-  fake = fakeMembers(storeLeader().script);
+  fake = fakeMembers(new RealLeader().script);
 });
 
 async function post(path: string, body: string, headers: Record<string, string> = {}) {

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { createRouter } from '../../src/router/app.ts';
 import { straighten } from '../../src/router/etcd/paths.ts';
 import { beginsCold, fakeMembers } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 beginsCold();
 
@@ -12,7 +12,7 @@ test.each([
   ['/t/acme//v1/kv/a', '/t/acme/v1/kv/a'],
   ['//t/acme/v1/kv//a', '/t/acme/v1/kv//a'],
 ])('a write at %s is one at %s', async (path, same) => {
-  const { env } = fakeMembers(storeLeader().script);
+  const { env } = fakeMembers(new RealLeader().script);
   const ask = (url: string, init?: RequestInit) =>
     createRouter().request(`http://quorate${url}`, init, env);
   expect((await ask(path, { method: 'PUT', body: 'x' })).status).toBe(201);

@@ -5,14 +5,15 @@ import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { type Fake, failure, fakeMembers } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader, stopsTheClock } from './support/real-leader.ts';
 
 const app = createRouter();
 let fake: Fake;
 
+stopsTheClock();
 beforeEach(() => {
   beginIsolate();
-  fake = fakeMembers(storeLeader().script);
+  fake = fakeMembers(new RealLeader().script);
 });
 
 async function call(method: string, path: string, body?: string, headers = {}) {

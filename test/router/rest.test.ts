@@ -7,14 +7,14 @@ import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import { parseJson } from '../../src/router/rest/body.ts';
 import { type Fake, fakeMembers, isolateAfter } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 let fake: Fake;
 
 beforeEach(() => {
   isolateAfter(1);
-  fake = fakeMembers(storeLeader().script);
+  fake = fakeMembers(new RealLeader().script);
 });
 
 type Json = Record<string, unknown>;
@@ -135,7 +135,7 @@ describe('a value is a resource', () => {
       'kv-consistency': 'linearizable',
       'kv-revision': '2',
       'kv-served-by': 'leader;place=1',
-      'server-timing': expect.stringMatching(/^edge;dur=\d+, leader;dur=\d+$/),
+      'server-timing': expect.stringMatching(/^edge;dur=\d+, leader;dur=\d+, quorum;dur=\d+$/),
       traceparent,
     });
   });

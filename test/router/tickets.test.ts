@@ -3,7 +3,7 @@ import { beforeEach, expect, test, vi } from 'vitest';
 import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { type Fake, failure, fakeMembers, lost } from './support/members.ts';
-import { storeLeader } from './support/store.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 const token = { authorization: 'Bearer s3cret' };
@@ -13,7 +13,7 @@ let fake: Fake;
 beforeEach(() => {
   beginIsolate();
   vi.useRealTimers();
-  fake = fakeMembers(storeLeader().script, closed);
+  fake = fakeMembers(new RealLeader().script, closed);
 });
 
 async function issue(path = '/v1/tickets', body: unknown = { scope: 'watch' }, headers = token) {
@@ -38,7 +38,7 @@ test('a ticket lets in once', async () => {
 });
 
 test('its only use may be sent to members twice, when the first answer is lost', async () => {
-  const { script } = storeLeader();
+  const { script } = new RealLeader();
   fake.script = (sent) => {
     const answer = script(sent);
     return fake.sent.length === 1 ? lost() : answer;
@@ -111,12 +111,12 @@ test('changed in any part it is none', async () => {
 test('who has no token gets none, and a deployment without a token takes none', async () => {
   expect((await issue('/v1/tickets', { scope: 'watch' }, { authorization: 'x' })).status).toBe(401);
   const { ticket } = await issue();
-  fake = fakeMembers(storeLeader().script, { ...closed, API_TOKEN: '' });
+  fake = fakeMembers(new RealLeader().script, { ...closed, API_TOKEN: '' });
   expect(await letsIn(`/v1/watch?ticket=${ticket}`)).toBe(false);
 });
 
 test('who does not show API_TOKEN gets none, even where everybody is let in', async () => {
-  fake = fakeMembers(storeLeader().script, { ...closed, OPEN_DEFAULT: 'true' });
+  fake = fakeMembers(new RealLeader().script, { ...closed, OPEN_DEFAULT: 'true' });
   const { status, json } = await issue('/v1/tickets', { scope: 'watch' }, { authorization: '' });
   expect([status, json.code]).toEqual([401, 'unauthenticated']);
   expect((await issue()).status).toBe(201);
@@ -125,7 +125,7 @@ test('who does not show API_TOKEN gets none, even where everybody is let in', as
 test('without API_TOKEN a tenant with users gives none to a client that is nobody', async () => {
   const open = { ...closed, OPEN_DEFAULT: 'true', API_TOKEN: '' };
   const anonymous = { authorization: '' };
-  fake = fakeMembers(storeLeader().script, open);
+  fake = fakeMembers(new RealLeader().script, open);
   expect((await issue('/v1/tickets', { scope: 'watch' }, anonymous)).status).toBe(201);
   fake = fakeMembers(() => failure('UserEmpty'), open);
   expect((await issue('/v1/tickets', { scope: 'watch' }, anonymous)).status).toBe(401);

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { createRouter } from '../../../src/router/app.ts';
 import { beginsCold, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader } from '../support/real-leader.ts';
 
 beginsCold();
 
@@ -10,7 +10,7 @@ const app = createRouter();
 
 /** As workerd makes a request: the URL is the header and the path. */
 async function ask(host: string, path: string) {
-  const fake = fakeMembers(storeLeader().script);
+  const fake = fakeMembers(new RealLeader().script);
   const request = new Request('http://x/', { headers: { host } });
   Object.defineProperty(request, 'url', { value: `http://${host}${path}` });
   const answer = await app.fetch(request, fake.env);

@@ -1,20 +1,19 @@
 /** What lists on /v1 tell people who look through the keys: beginnings, sizes and counts. */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { createRouter } from '../../../src/router/app.ts';
-import { bytes, del, type Machine, put, set } from '../../kv/support.ts';
+import { bytes, del, put, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { type Fake, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader } from '../support/real-leader.ts';
 
 const app = createRouter();
 let fake: Fake;
-let machine: Machine;
+let leader: RealLeader;
 
 beforeEach(() => {
   beginIsolate();
-  const store = storeLeader();
-  machine = store.machine;
-  fake = fakeMembers(store.script, { API_TOKEN: 's3cret' });
+  leader = new RealLeader();
+  fake = fakeMembers(leader.script, { API_TOKEN: 's3cret' });
 });
 
 async function get(path: string, headers: Record<string, string> = {}) {
@@ -34,7 +33,7 @@ describe('value_bytes', () => {
   const itemsFor = async (query: string) => (await get(`/v1/kv?prefix=&${query}`)).items;
 
   test('cuts values, and tells their whole size', async () => {
-    machine.apply(set('a', 'x'.repeat(5_000)), set('b', 'short'), set('c'));
+    await leader.apply([set('a', 'x'.repeat(5_000)), set('b', 'short'), set('c')]);
     expect(await itemsFor('value_bytes=3')).toMatchObject([
       { key: 'a', value: 'xxx', encoding: 'utf8', size: 5_000 },
       { key: 'b', value: 'sho', size: 5 },
@@ -59,20 +58,20 @@ describe('value_bytes', () => {
     ['é€😀', 8, 'é€'],
     ['é€😀', 9, 'é€😀'],
   ])('leaves whole characters of %s at %i bytes', async (value, size, expected) => {
-    machine.apply(set('a', value));
+    await leader.apply([set('a', value)]);
     expect(await itemsFor(`value_bytes=${size}`)).toMatchObject([{ value: expected, size: 9 }]);
   });
 
   test('leaves bytes that are no text as they are', async () => {
-    machine.apply(put({ key: bytes('a'), value: new Uint8Array([0xff, 0xc3, 0x28]) }));
+    await leader.apply([put({ key: bytes('a'), value: new Uint8Array([0xff, 0xc3, 0x28]) })]);
     expect(await itemsFor('value_bytes=1')).toMatchObject([{ value: '/w==', encoding: 'base64' }]);
   });
 });
 
 describe('counts', () => {
-  beforeEach(() => {
-    machine.apply(set('a/1'), set('a/2'), set('a/2'), set('a/b/3'), set('b/1'), set('one'));
-    machine.apply(del({ key: bytes('a/1') }), set('b/2'));
+  beforeEach(async () => {
+    await leader.apply([set('a/1'), set('a/2'), set('a/2'), set('a/b/3'), set('b/1'), set('one')]);
+    await leader.apply([del({ key: bytes('a/1') }), set('b/2')]);
   });
 
   test('tell what lies below each prefix, and its newest change', async () => {
@@ -122,8 +121,12 @@ describe('contains', () => {
   };
 
   test('finds names and values, in whatever case', async () => {
-    machine.apply(set('app/PORT', '1'), set('app/b', '{"Port":80}'), set('c', 'Großer Ärger'));
-    machine.apply(put({ key: bytes('d'), value: new Uint8Array([0xff, ...bytes('port')]) }));
+    await leader.apply([
+      set('app/PORT', '1'),
+      set('app/b', '{"Port":80}'),
+      set('c', 'Großer Ärger'),
+    ]);
+    await leader.apply([put({ key: bytes('d'), value: new Uint8Array([0xff, ...bytes('port')]) })]);
     expect(await found('contains=port')).toEqual([['app/PORT', 'app/b', 'd'], null, true]);
     expect(await found('contains=PoRT%22&keys_only=1')).toEqual([['app/b'], null, true]);
     expect(await found('contains=%C3%A4RGER')).toEqual([['c'], null, true]);
@@ -137,7 +140,7 @@ describe('contains', () => {
 
   test('goes on page by page, at one revision', async () => {
     const long = 'x'.repeat(400);
-    machine.apply(...['a', 'b', `c${long}`, `d${long}`, 'e'].map((key) => set(key, 'port')));
+    await leader.apply(['a', 'b', `c${long}`, `d${long}`, 'e'].map((key) => set(key, 'port')));
     const keys: string[] = [];
     let path: string | undefined = '/v1/kv?prefix=&contains=port&limit=1';
     while (path) {
@@ -146,7 +149,7 @@ describe('contains', () => {
       expect(page.revision).toBe(6);
       keys.push(...page.items.map(({ key }) => key[0] ?? ''));
       path = /^<([^>]*)>/.exec(answer.headers.get('link') ?? '')?.[1];
-      machine.apply(set('f', 'port'));
+      await leader.apply([set('f', 'port')]);
     }
     expect(keys).toEqual(['a', 'b', 'c', 'd', 'e']);
   });
@@ -161,7 +164,7 @@ describe('contains', () => {
   );
 
   test('looks at nothing outside of the rights of a token', async () => {
-    machine.apply(set('a/1', 'port'), set('b/1', 'port'));
+    await leader.apply([set('a/1', 'port'), set('b/1', 'port')]);
     const reader = await readerOf('a/');
     expect(await get('/v1/kv?prefix=a/&contains=port', reader)).toMatchObject({
       items: [{ key: 'a/1' }],

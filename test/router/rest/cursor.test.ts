@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { createRouter } from '../../../src/router/app.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { type Fake, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader } from '../support/real-leader.ts';
 
 const app = createRouter();
 const long = 'k'.repeat(25_000);
@@ -19,7 +19,7 @@ interface Page {
 
 beforeEach(async () => {
   beginIsolate();
-  fake = fakeMembers(storeLeader().script);
+  fake = fakeMembers(new RealLeader().script);
 });
 
 async function put(...keys: string[]): Promise<void> {

@@ -1,24 +1,21 @@
 /** GET /v1/locks and GET /v1/leases: what people see of them, page by page, within their rights. */
-import { beforeEach, describe, expect, test } from 'vitest';
-import { currentRulesVersion, encodeBatch } from '../../../src/kv/batch.ts';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { createRouter } from '../../../src/router/app.ts';
-import { bytes, grant, type Machine, put, revoke, set } from '../../kv/support.ts';
+import { bytes, grant, put, revoke, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { type Fake, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader, stopsTheClock } from '../support/real-leader.ts';
 
 const app = createRouter();
 const noon = Date.UTC(2026, 11, 21, 12);
 let fake: Fake;
-let machine: Machine;
-let entries = 0;
+let leader: RealLeader;
 
+stopsTheClock(noon);
 beforeEach(() => {
   beginIsolate();
-  const store = storeLeader();
-  machine = store.machine;
-  fake = fakeMembers(store.script, { API_TOKEN: 's3cret' });
-  entries = 0;
+  leader = new RealLeader();
+  fake = fakeMembers(leader.script, { API_TOKEN: 's3cret' });
 });
 
 async function get(path: string, headers: Record<string, string> = {}) {
@@ -34,28 +31,33 @@ async function readerOf(...prefixes: string[]): Promise<Record<string, string>> 
   return { authorization: `Bearer ${((await answer.json()) as { token: string }).token}` };
 }
 
-/** Each entry a minute after the one before. */
-function at(...commands: Uint8Array[]): void {
-  const origin = { timeMs: noon + 60_000 * entries++, isByOperator: () => false };
-  machine.applyEntry(encodeBatch(commands, currentRulesVersion, origin));
-}
+const apply = (...commands: Uint8Array[]) => leader.apply(commands);
 
 /** The client with this lease takes the lock, or waits for it. */
 const enter = (name: string, lease: bigint, owner = '') => {
   const key = bytes(`${name}/${lease.toString(16)}`);
-  at(grant(lease), put({ key, value: bytes(owner), lease }));
+  return apply(grant(lease), put({ key, value: bytes(owner), lease }));
 };
 
 describe('locks', () => {
   test('are told with their holders, and who waits in which order', async () => {
-    enter('job', 7_587n, 'me');
-    enter('job', 3n, 'second');
-    enter('job', -26n, 'third');
-    enter('other/one', 9n);
-    at(set('job-data'), set('a/b', 'no lock'));
-    at(put({ key: bytes('a/c'), lease: 9n }));
-    const place = (token: number, owner: string, lease: string, minute: number) => ({
-      ...{ token, owner, lease, since: `2026-12-21T12:0${minute}:00.000Z`, expires_in: 60 },
+    await enter('job', 7_587n, 'me');
+    vi.setSystemTime(Date.now() + 1_000);
+    await enter('job', 3n, 'second');
+    vi.setSystemTime(Date.now() + 1_000);
+    await enter('job', -26n, 'third');
+    vi.setSystemTime(Date.now() + 1_000);
+    await enter('other/one', 9n);
+    await apply(set('job-data'), set('a/b', 'no lock'));
+    await apply(put({ key: bytes('a/c'), lease: 9n }));
+    const place = (token: number, owner: string, lease: string, second: number) => ({
+      ...{
+        token,
+        owner,
+        lease,
+        since: `2026-12-21T12:00:0${second}.000Z`,
+        expires_in: 57 + second,
+      },
     });
     expect(await get('/v1/locks')).toEqual({
       locks: [
@@ -73,7 +75,7 @@ describe('locks', () => {
 
   test('come in the order of their names, in pages', async () => {
     const names = ['e', 'a', 'd', 'b', 'c'];
-    for (const [n, name] of names.entries()) enter(name, BigInt(10 + n));
+    for (const [n, name] of names.entries()) await enter(name, BigInt(10 + n));
     const found: string[] = [];
     let cursor = '';
     do {
@@ -85,25 +87,25 @@ describe('locks', () => {
   });
 
   test('are gone with their lease, and held by whoever was there first', async () => {
-    at(set('job/config'));
-    enter('job', 5n);
+    await apply(set('job/config'));
+    await enter('job', 5n);
     expect(await get('/v1/locks')).toMatchObject({
       locks: [{ token: 2, lease: null, expires_in: null, waiting: 1, queue: [{ lease: '5' }] }],
     });
-    at(revoke(5n));
+    await apply(revoke(5n));
     expect(await get('/v1/locks')).toMatchObject({ locks: [] });
   });
 
   test('show a long text of a holder as far as whole characters go', async () => {
-    enter('job', 5n, 'é'.repeat(1_000));
-    enter('job-2', 6n, `x${'é'.repeat(1_000)}`);
+    await enter('job', 5n, 'é'.repeat(1_000));
+    await enter('job-2', 6n, `x${'é'.repeat(1_000)}`);
     expect(await get('/v1/locks')).toMatchObject({
       locks: [{ owner: 'é'.repeat(512) }, { owner: `x${'é'.repeat(511)}` }],
     });
   });
 
   test('outside of the rights of a token do not exist for it', async () => {
-    for (const [n, name] of ['shop/a', 'shop', 'other'].entries()) enter(name, BigInt(5 + n));
+    for (const [n, name] of ['shop/a', 'shop', 'other'].entries()) await enter(name, BigInt(5 + n));
     const seen = async (...prefixes: string[]) => {
       const { locks } = await get('/v1/locks', await readerOf(...prefixes));
       return (locks as { name: string }[]).map(({ name }) => name);
@@ -115,10 +117,10 @@ describe('locks', () => {
 });
 
 describe('leases', () => {
-  beforeEach(() => {
-    at(grant(5n, 30n), grant(6n), grant(7n));
-    at(put({ key: bytes('shop/a'), lease: 5n }), put({ key: bytes('b'), lease: 5n }));
-    at(put({ key: bytes('b'), lease: 6n }));
+  beforeEach(async () => {
+    await apply(grant(5n, 30n), grant(6n), grant(7n));
+    await apply(put({ key: bytes('shop/a'), lease: 5n }), put({ key: bytes('b'), lease: 5n }));
+    await apply(put({ key: bytes('b'), lease: 6n }));
   });
 
   test('are told with the keys that they have now', async () => {

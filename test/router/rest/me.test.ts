@@ -2,24 +2,22 @@
 import { beforeEach, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
 import { createRouter } from '../../../src/router/app.ts';
-import { allow, as, enabled } from '../../kv/auth/support.ts';
-import { Machine } from '../../kv/support.ts';
+import { addRole, addUser, allow, enable, giveRole } from '../../kv/auth/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { type Fake, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader } from '../support/real-leader.ts';
 
 const app = createRouter();
 const operator = { authorization: 'Bearer s3cret' };
 const all = [{ prefix: '' }];
 const expires_at = expect.stringMatching(/^\d{4}-.*Z$/);
 let fake: Fake;
-let machine: Machine;
+let acme: RealLeader;
 
 beforeEach(() => {
   beginIsolate();
-  machine = new Machine();
-  const acme = storeLeader(machine);
-  const system = storeLeader();
+  acme = new RealLeader();
+  const system = new RealLeader();
   fake = fakeMembers((sent) => (sent.tenant === 'acme' ? acme : system).script(sent), {
     API_TOKEN: 's3cret',
     OPEN_DEFAULT: 'false',
@@ -60,13 +58,14 @@ test('a token has its scope, its prefixes and its end', async () => {
 });
 
 test('a user is told what its roles grant, in the forms in which a list takes keys', async () => {
-  enabled(machine, 'ann', 'bob');
+  for (const name of ['root', 'ann', 'bob'])
+    await acme.apply([addUser(name), addRole(name), giveRole(name, name)]);
   const grants = [
     allow('ann', Type.READ, 'a', 'c'),
     allow('ann', Type.READWRITE, 'x'),
     allow('ann', Type.READ, 'y', '\0'),
   ];
-  for (const grant of grants) machine.apply(as(machine, 'root', grant));
+  await acme.apply([...grants, enable]);
   const told = (name: string) => ask('/t/acme/v1/me', { ...operator, 'quorate-user': name });
   expect(await told('ann')).toEqual({
     ...{ tenant: 'acme', who: 'user:ann', scope: 'write', write: [{ key: 'x' }] },

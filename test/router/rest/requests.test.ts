@@ -3,14 +3,14 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { createRouter } from '../../../src/router/app.ts';
 import { rawPath, rawQuery } from '../../../src/router/http/path.ts';
 import { type Fake, fakeMembers, isolateAfter } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader } from '../support/real-leader.ts';
 
 const app = createRouter();
 let fake: Fake;
 
 beforeEach(() => {
   isolateAfter(1);
-  fake = fakeMembers(storeLeader().script);
+  fake = fakeMembers(new RealLeader().script);
 });
 
 type Headers = Record<string, string>;
