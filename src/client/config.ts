@@ -6,10 +6,10 @@
  */
 import type { Calls } from './calls.ts';
 import { invalid, QuorateError } from './errors.ts';
-import { Item, type WireItem, withAllDigits } from './item.ts';
+import { documentOf, Item, type WireItem, withAllDigits } from './item.ts';
 import { Keys } from './keys.ts';
 import { describe, type Schema } from './schema.ts';
-import { backoffMs, type Duration, nowMs, pause } from './time.ts';
+import { backoffMs, type Duration, nowMs, onAbort, pause } from './time.ts';
 import { type Change, watch } from './watch.ts';
 
 /** Where the last known configuration survives a restart: a file, localStorage, Workers KV. */
@@ -53,9 +53,8 @@ export class Config<T extends object> {
     this.calls = calls;
     this.prefix = prefix;
     this.options = options;
-    const { signal } = options;
-    if (signal?.aborted) this.close();
-    signal?.addEventListener('abort', () => this.close(), { once: true });
+    const unsubscribe = onAbort(options.signal, () => this.close());
+    onAbort(this.closed.signal, unsubscribe);
   }
 
   /** Resolves when there is a configuration: the service's, or the one that was kept. */
@@ -69,7 +68,10 @@ export class Config<T extends object> {
     try {
       await config.read(options.timeout ?? (hasKept ? '3s' : undefined));
     } catch (error) {
-      if (!hasKept || !(error instanceof QuorateError)) throw error;
+      if (!hasKept || !(error instanceof QuorateError)) {
+        config.close();
+        throw error;
+      }
       config.isStale(error);
     }
     void config.follow();
@@ -77,7 +79,9 @@ export class Config<T extends object> {
   }
 
   get<Name extends keyof T>(name: Name): T[Name] {
-    return this.current[name];
+    // Every object inherits `toString` and `constructor`, but they are not settings.
+    const isInherited = name in Object.prototype && !Object.hasOwn(this.current, name);
+    return (isInherited ? undefined : this.current[name]) as T[Name];
   }
 
   /** The whole configuration. It is never changed, only replaced. */
@@ -261,10 +265,9 @@ function isSameItem(one: Item, other: Item | undefined): boolean {
 
 /** JSON as what it says; everything else is text. */
 function parsed(item: Item): unknown {
-  const text = item.text();
   try {
-    return JSON.parse(withAllDigits(text));
+    return JSON.parse(withAllDigits(documentOf(item)));
   } catch {
-    return text;
+    return item.text();
   }
 }

@@ -83,11 +83,20 @@ export class Item {
 
   json<T = unknown>(): T {
     try {
-      return JSON.parse(this.text());
+      return JSON.parse(documentOf(this));
     } catch (cause) {
       throw invalid(`the value of ${this.key} is no JSON; read it with text() or bytes`, cause);
     }
   }
+}
+
+/** The value as an editor shows it: without a byte order mark, and decoded as UTF-16 if it has that mark. */
+export function documentOf(item: Item): string {
+  const text = item.text();
+  if (!text.startsWith('\ufffd\ufffd')) return text.replace(/^\ufeff/, '');
+  const { bytes } = item;
+  const label = { fffe: 'utf-16le', feff: 'utf-16be' }[hex(bytes.subarray(0, 2), '')];
+  return label ? new TextDecoder(label).decode(bytes) : text;
 }
 
 /** JSON whose numbers with more digits than JavaScript holds are text, as they were written. */
@@ -109,17 +118,24 @@ export function encodeValue(value: Value, what: string): string | Uint8Array {
   if (value instanceof ArrayBuffer) return new Uint8Array(value);
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer as ArrayBuffer, value.byteOffset, value.byteLength);
-  let text: string | undefined;
   let cause: unknown;
   try {
-    text = typeof value === 'number' && !Number.isFinite(value) ? undefined : JSON.stringify(value);
+    const text: string | undefined = JSON.stringify(value, refuseLoss);
+    if (text !== undefined) return text;
   } catch (error) {
     cause = error;
   }
-  // JSON makes `{}` of a Promise, a Map or a Blob: the content would be lost.
-  const isLost = text === '{}' && Object.prototype.toString.call(value) !== '[object Object]';
-  if (text !== undefined && !isLost) return text;
-  throw invalid(`${what} cannot be stored as JSON; pass text, bytes, or plain data`, cause);
+  throw invalid(`${what} cannot be stored as JSON; pass a string, bytes or plain data`, cause);
+}
+
+/** JSON would turn NaN into `null`, and a Promise, a Map or a Blob into `{}`, at any depth. */
+function refuseLoss(_name: string, value: unknown): unknown {
+  const isSpecial = typeof value === 'object' && !/Object|Array/.test({}.toString.call(value));
+  const isLost = isSpecial
+    ? JSON.stringify(value) === '{}'
+    : typeof value === 'number' && !Number.isFinite(value);
+  if (isLost) throw new TypeError(`JSON cannot represent ${String(value)}`);
+  return value;
 }
 
 export function sizeOf(data: string | Uint8Array): number {
@@ -161,6 +177,14 @@ export function base64(bytes: Uint8Array): string {
 export function inQuery(key: Key): string {
   if (typeof key === 'string') return encodeURIComponent(wellFormed(key, 'a key'));
   return hex(key, '%');
+}
+
+/** Percent-encodes a name as one segment of a path. `what` describes the name in an error. */
+export function inPath(name: string, what: string): string {
+  // URL parsers remove these segments even when encoded, so the request would reach another route.
+  if (/^\.{0,2}$/.test(name))
+    throw invalid(`${what} cannot be "${name}", because a URL cannot carry that name`);
+  return encodeURIComponent(wellFormed(String(name), what));
 }
 
 /** Two digits for each byte, with `mark` before them. */

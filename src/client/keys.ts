@@ -6,6 +6,7 @@ import { type Ask, type CallOptions, type Calls, newKey } from './calls.ts';
 import { Conflict, invalid, QuorateError } from './errors.ts';
 import {
   base64,
+  documentOf,
   encodeKey,
   encodeValue,
   Item,
@@ -184,9 +185,7 @@ export class Keys {
     const again = (): CallOptions => ({ signal, timeout: `${Math.max(1, untilMs - nowMs())}ms` });
     for (let conflicts = 0; ; ) {
       const item = await this.get(key, again());
-      const value = item ? (as === 'json' ? item.json<T>() : (item.text() as T)) : undefined;
-      if (item && as === 'json' && withAllDigits(item.text()) !== item.text())
-        throw invalid(`${key} has a number with more digits than JavaScript holds; use as: 'text'`);
+      const value = item ? editable<T>(item, as) : undefined;
       const next = await change(value);
       if (next === undefined) return value;
       const isText = as === 'json' && typeof next === 'string';
@@ -279,6 +278,17 @@ interface WirePage {
   readonly revision: number;
 }
 
+/** Throws if writing the value back would change parts of it that the caller did not touch. */
+function editable<T>(item: Item, as: 'json' | 'text'): T {
+  const text = as === 'json' ? documentOf(item) : item.text();
+  if (text.includes('\ufffd') && item.toJSON().encoding === 'base64')
+    throw invalid(`the value of ${item.key} is not UTF-8; use get() and put() with bytes`);
+  if (as === 'text') return text as T;
+  const value = item.json<T>();
+  if (withAllDigits(text) === text) return value;
+  throw invalid(`${item.key} has a number with more digits than JavaScript holds; use as: 'text'`);
+}
+
 function refuseLarge(body: string | Uint8Array, bytesMax: number, code: string): void {
   const size = sizeOf(body);
   if (size <= bytesMax) return;
@@ -303,6 +313,8 @@ function resultOf(result: WireTxnResult['results'][number]): TxnResult {
 }
 
 function onceHeader(once: boolean | string | undefined): Record<string, string> {
+  if (typeof once === 'string' && /[^ -~]/.test(once))
+    throw invalid('an idempotency key in `once` may contain only printable ASCII characters');
   return once ? { 'idempotency-key': `"${once === true ? newKey() : once}"` } : {};
 }
 

@@ -2,7 +2,7 @@
  * Leases that are renewed at a third of their time. A lease counts as lost before it can end at the
  * service: its time runs from when the last successful renewal was sent, by the monotonic clock.
  */
-import { type CallOptions, type Calls, newKey } from './calls.ts';
+import { type Ask, type CallOptions, type Calls, newKey } from './calls.ts';
 import { type LeaseState, leases } from './directory.ts';
 import { QuorateError } from './errors.ts';
 import { after, backoffMs, type Duration, msOf, nowMs, onAbort, pause } from './time.ts';
@@ -23,6 +23,8 @@ export interface Renewal {
   /** Aborted before the lease can end, and by `until`. */
   readonly signal: AbortSignal;
   isHeld(): boolean;
+  /** How much longer the lease is certain to last; 0 or less once it may have expired. */
+  leftMs(): number;
   stop(): void;
 }
 
@@ -48,6 +50,7 @@ export async function keepRenewing(
   const lose = (cause?: unknown) => {
     const message = `${name} may have ended: it was not renewed in time`;
     const error = new QuorateError({ code: 'lock-lost', message, cause });
+    endsMs = 0;
     stop();
     lostBy.abort(error);
     tell({ type: 'lease', state: 'lost', name, error });
@@ -89,7 +92,13 @@ export async function keepRenewing(
   const unhear = onAbort(until, () => lostBy.abort(until?.reason));
   extend(sinceMs, ttlMs);
   void run();
-  return { signal: lostBy.signal, isHeld: () => !lostBy.signal.aborted && nowMs() < endsMs, stop };
+  const leftMs = () => endsMs - nowMs();
+  return {
+    signal: lostBy.signal,
+    isHeld: () => !lostBy.signal.aborted && leftMs() > 0,
+    leftMs,
+    stop,
+  };
 }
 
 const leaseShape = { id: 'string', ttl: 'number' };
@@ -122,12 +131,26 @@ export async function grantLease(calls: Calls, ttl: Duration, options: CallOptio
   return { id, renewal };
 }
 
-export async function endLease(calls: Calls, id: string, options: CallOptions = {}) {
+/** A lost lease is about to expire anyway, so releasing it gets one attempt of this length. */
+const lostReleaseMs = 500;
+
+/**
+ * Stops renewing, and returns the limits for the request that releases the lease: retrying is pointless
+ * once the lease has expired.
+ */
+export function stopRenewing(renewal: Renewal, patienceMs: number) {
+  const leftMs = renewal.leftMs();
+  renewal.stop();
+  const timeout: Duration = `${Math.max(lostReleaseMs, Math.min(patienceMs, Math.ceil(leftMs)))}ms`;
+  return { single: leftMs <= 0, options: { timeout } };
+}
+
+export async function endLease(calls: Calls, id: string, limits: Pick<Ask, 'single' | 'options'>) {
   const path = `/v1/leases/${id}`;
   const shape = { revision: 'number' };
   try {
-    // As often as it takes: a lease that has ended stays so.
-    await calls.json({ method: 'DELETE', path, kind: 'read', shape, options });
+    // Safe to retry like a read: a revoked lease stays revoked.
+    await calls.json({ method: 'DELETE', path, kind: 'read', shape, ...limits });
   } catch (error) {
     if (!(error instanceof QuorateError) || error.code !== 'lease-not-found') throw error;
   }
@@ -149,9 +172,10 @@ export class Lease {
   }
 
   /** Ends the lease now, and deletes its keys. */
-  end(options: CallOptions = {}): Promise<void> {
-    this.renewal.stop();
-    return endLease(this.calls, this.id, options);
+  end({ timeout, signal }: CallOptions = {}): Promise<void> {
+    const limits = stopRenewing(this.renewal, this.calls.settings.timeoutMs);
+    const options = { timeout: timeout ?? limits.options.timeout, signal };
+    return endLease(this.calls, this.id, { single: limits.single && !timeout, options });
   }
 }
 

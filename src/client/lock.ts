@@ -4,9 +4,9 @@
  */
 import type { CallOptions, Calls } from './calls.ts';
 import { invalid, QuorateError } from './errors.ts';
-import type { Key } from './item.ts';
+import { inPath, type Key } from './item.ts';
 import { Keys } from './keys.ts';
-import { keepRenewing, type Renewal } from './lease.ts';
+import { keepRenewing, type Renewal, stopRenewing } from './lease.ts';
 import { whenFirst } from './queue.ts';
 import { backoffMs, type Duration, endable, msOf, nowMs, pause } from './time.ts';
 
@@ -54,11 +54,10 @@ export class Lock extends Keys {
 
   /** The next one gets the lock at once. If the service cannot be told, the lease ends by itself. */
   async release(): Promise<void> {
-    this.renewal.stop();
+    const limits = stopRenewing(this.renewal, answerMs);
     const headers = { 'if-match': `"${this.token}"` };
-    const options = { timeout: '5s' } as const;
     // The token is never given out again, so a repetition ends nobody else's lock.
-    const ask = { method: 'DELETE', path: this.path, headers, kind: 'read', options } as const;
+    const ask = { method: 'DELETE', path: this.path, headers, kind: 'read', ...limits } as const;
     await this.calls.json({ ...ask, shape: { revision: 'number' } }).catch(() => {});
   }
 }
@@ -82,7 +81,7 @@ export async function take(
   name: string,
   { ttl = '30s', wait, owner = '', signal }: LockOptions,
 ): Promise<Lock> {
-  const path = `/v1/${kind}/${encodeURIComponent(name)}`;
+  const path = `/v1/${kind}/${inPath(name, 'the name of a lock or an election')}`;
   const untilMs = nowMs() + (wait === undefined ? Number.POSITIVE_INFINITY : msOf(wait));
   const said = { [kind === 'locks' ? 'owner' : 'value']: owner, ttl: Math.ceil(msOf(ttl) / 1_000) };
   /** This client waits with a key of its own. If it cannot, the service waits for it. */
@@ -196,7 +195,7 @@ export class Election implements AsyncIterable<Lock> {
 
   /** Who leads now; null: nobody. */
   async leader(options: CallOptions = {}): Promise<{ value: string; token: number } | null> {
-    const path = `/v1/elections/${encodeURIComponent(this.name)}`;
+    const path = `/v1/elections/${inPath(this.name, 'the name of an election')}`;
     const shape = { held: 'boolean' };
     const now = await this.calls.read<{ held: boolean; value: string; token: number }>(
       path,

@@ -2,6 +2,7 @@
 import { type Binding, Calls } from './calls.ts';
 import { invalid } from './errors.ts';
 import type { Tell } from './events.ts';
+import { inPath } from './item.ts';
 import { type Duration, msOf } from './time.ts';
 
 export interface ConnectOptions {
@@ -50,5 +51,5 @@ function baseOf(text: string, tenant: string | undefined): string {
     throw invalid(`${url.origin}${url.pathname}: give the service's address alone, ${example}`);
   if (tenant === undefined) return base;
   if (/\/t\/[^/]+$/.test(base)) throw invalid(`${base} names a tenant already; leave out tenant`);
-  return `${base}/t/${encodeURIComponent(tenant)}`;
+  return `${base}/t/${inPath(tenant, 'a tenant name')}`;
 }

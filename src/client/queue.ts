@@ -6,7 +6,7 @@
 import type { Calls } from './calls.ts';
 import { QuorateError } from './errors.ts';
 import { Keys } from './keys.ts';
-import { endLease, grantLease } from './lease.ts';
+import { endLease, grantLease, stopRenewing } from './lease.ts';
 import { after, backoffMs, type Duration, nowMs, onAbort, pause } from './time.ts';
 import { watch } from './watch.ts';
 
@@ -73,7 +73,7 @@ async function useLease<T>(
     return await use(id);
   } catch (error) {
     // Otherwise the clients behind this one would wait until the lease ends by itself.
-    await endLease(calls, id, { timeout: '5s' }).catch(() => {});
+    await endLease(calls, id, stopRenewing(renewal, 5_000)).catch(() => {});
     throw signal.aborted ? signal.reason : error;
   } finally {
     renewal.stop();

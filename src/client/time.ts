@@ -40,11 +40,26 @@ export function after(ms: number, run: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
-/** Calls `run` when the signal is aborted; at once if it is already. Returns what prevents it. */
+const callbacksOf = new WeakMap<AbortSignal, Set<() => void>>();
+
+function runCallbacks(this: AbortSignal): void {
+  for (const run of callbacksOf.get(this) ?? []) run();
+}
+
+/**
+ * Calls `run` when the signal is aborted, or immediately if it already is. Returns a function that
+ * unsubscribes. All callbacks of a signal share one listener, because Node 20 warns of a leak at eleven.
+ */
 export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
-  signal?.addEventListener('abort', run);
   if (signal?.aborted) run();
-  return () => signal?.removeEventListener('abort', run);
+  if (!signal || signal.aborted) return () => {};
+  const callbacks = callbacksOf.get(signal) ?? new Set();
+  if (callbacks.size === 0) signal.addEventListener('abort', runCallbacks);
+  callbacksOf.set(signal, callbacks.add(run));
+  return () => {
+    callbacks.delete(run);
+    if (callbacks.size === 0) signal.removeEventListener('abort', runCallbacks);
+  };
 }
 
 /** Returns early, without an error, when the signal is aborted. */

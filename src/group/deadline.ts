@@ -5,6 +5,7 @@
 import { steadyMs } from '../api/clock.ts';
 import { grpcUnitMs } from '../api/grpc-units.ts';
 import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../api/limits.ts';
+import { durationMs } from '../api/time-text.ts';
 
 export interface Deadline {
   readonly atMs: number;
@@ -38,10 +39,10 @@ export function parseGrpcTimeout(text: string): number {
   return unit !== undefined && /^\d{1,19}$/.test(digits) ? Number(digits) * unit : Number.NaN;
 }
 
-/** `timeout=5s`, `500ms`, `2m` or whole seconds. NaN if it is malformed. */
+/** Milliseconds of `5s`, `500ms`, `1h30m` or whole seconds. NaN if it is malformed. */
 export function parseDuration(text: string): number {
   const match = /^(\d{1,9})(ms|s|m)?$/.exec(text);
-  if (match === null) return Number.NaN;
+  if (match === null) return durationMs(text);
   const unitMs = match[2] === 'ms' ? 1 : match[2] === 'm' ? 60_000 : 1_000;
   return Number(match[1]) * unitMs;
 }

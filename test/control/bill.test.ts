@@ -56,7 +56,7 @@ test('idle days have the data of the day before, and no tenant is asked', async 
     ['2026-12-21', 'acme', 0, 3_000],
     ['2026-12-21', 'b', 1, 1_000],
   ]);
-  expect(await billed('?id=b&from=2026-12-18&to=2026-12-21')).toEqual([
+  expect(await billed('?id=b&from=2026/12/18&to=21+Dec+2026')).toEqual([
     ['2026-12-21', 'b', 1, 1_000],
   ]);
   expect(here.asked().length).toBe(asked);
@@ -140,6 +140,7 @@ test('pages have whole tenants, and a year of days is kept', async () => {
 test.each([
   'from=2026-02-30',
   'from=21.12.2026',
+  'from=2026-12-21T10:00Z',
   'from=2026-12-22&to=2026-12-21',
   'from=2020-01-01',
   'as=xml',

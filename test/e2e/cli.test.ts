@@ -154,6 +154,10 @@ describe('keys', () => {
       ['completion', 'tcsh'],
       ['get', 'a', '--revision', 'x'],
       ['check', '--errors', '200%'],
+      ['del', '--prefix', 'x/', '--prefix', 'y/'],
+      ['del', 'a', '--tenant', ''],
+      ['tenants', 'get', '..'],
+      ['tokens', 'revoke', '.'],
     ])
       expect([wrong, (await run(wrong)).code]).toEqual([wrong, 2]);
   });
@@ -194,14 +198,21 @@ describe('keys', () => {
     expect((await run(['log', '--prefix', 'pastr', '--keys-only'])).out).toMatch(
       /\tput\tpastry\n$/,
     );
-    expect(await run(['log', '--from', 'yesterday'])).toMatchObject({
+    const day = ['--from', time.slice(0, 10), '--to', time.slice(0, 10)];
+    expect((await run(['log', 'past/a', ...day])).out).toContain('past/a\tone');
+    expect((await run(['diff', 'past/a', ...day])).out).toContain('+\tpast/a\t');
+    expect(await run(['log', '--from', '2020-01-01', '--to', '2020-01-01'])).toMatchObject({
+      ...{ code: 0, out: '' },
+      errors: 'no changes from 2020-01-01T00:00:00.000Z until 2020-01-01T23:59:59.999Z\n',
+    });
+    expect(await run(['log', '--from', '01/02/2026'])).toMatchObject({
       code: 3,
       errors: expect.stringContaining('from must be a revision like 42, or a time like'),
     });
     expect(await run(['log', 'past'])).toMatchObject({
       code: 0,
       out: '',
-      errors: 'there are no changes of past\n',
+      errors: 'no changes to past\n',
     });
   });
 
@@ -290,6 +301,28 @@ describe('locks', () => {
     expect((await run(['lock', 'work', '--wait', '0s', '--', 'true'])).code).toBe(0);
   });
 
+  it.each(['SIGQUIT', 'SIGUSR2', 'SIGKILL'] as const)(
+    '%s stops the command too',
+    async (signal) => {
+      // The command inherits stdout, so the pipe closes only when it has exited.
+      const holder = start([
+        'lock',
+        signal,
+        '--ttl',
+        '2s',
+        '--',
+        'sh',
+        '-c',
+        'sleep 0.2; echo; exec sleep 600',
+      ]);
+      await once(holder.stdout, 'data');
+      holder.kill(signal);
+      expect(await once(holder, 'close')).toEqual(
+        signal === 'SIGKILL' ? [null, signal] : [143, null],
+      );
+    },
+  );
+
   it('a leader is seen by others', async () => {
     const leader = start(['elect', 'office', 'node-7']);
     await once(leader.stdout, 'data');
@@ -303,6 +336,10 @@ describe('locks', () => {
 describe('operators', () => {
   it('see members, manage tokens and tenants, and copy a tenant', async () => {
     expect((await run(['status'])).out).toContain('leader');
+    expect(await run(['status', '--wait'])).toMatchObject({
+      ...{ code: 0, out: expect.stringContaining('leader') },
+      errors: expect.stringContaining('not a cluster'),
+    });
     expect((await run(['members'])).out.split('\n').length).toBe(5);
     const { out: token } = await run(['tokens', 'create', 'ci', '--scope', 'read']);
     expect(token).toMatch(/^quorate_/);

@@ -8,24 +8,29 @@ export type Json = Record<string, unknown>;
 /** Longer than the service's own deadlines for founding a group and for moving members. */
 export const answerMs = 70_000;
 
+export type Endpoint = Pick<Connection, 'calls' | 'timeoutMs'>;
+
 export async function ask<T = Json>(
-  { calls }: Pick<Connection, 'calls'>,
+  { calls, timeoutMs = answerMs }: Endpoint,
   method: Ask['method'],
   path: string,
   body?: object,
 ): Promise<T> {
   const text = body === undefined ? {} : { body: JSON.stringify(body) };
   const kind = method === 'GET' ? 'read' : 'write';
-  const response = await calls.open({ method, path, kind, ...text }, AbortSignal.timeout(answerMs));
+  const response = await calls.open(
+    { method, path, kind, ...text },
+    AbortSignal.timeout(timeoutMs),
+  );
   if (response.status === 202) console.error('the service has begun, and goes on by itself');
   return (response.status === 204 ? {} : await response.json()) as T;
 }
 
 /** `/admin` is the deployment's, not a tenant's. `options` may name another tenant or token. */
 export function ofOperator(
-  { login }: Pick<Connection, 'login'>,
+  { login, timeoutMs }: Pick<Connection, 'login' | 'timeoutMs'>,
   options?: ConnectOptions,
-): Pick<Connection, 'calls'> {
+): Endpoint {
   const server = login.server.replace(/\/t\/[^/]+\/*$/, '');
-  return { calls: callsWith({ ...login, server }, options) };
+  return { calls: callsWith({ ...login, server }, options), timeoutMs };
 }

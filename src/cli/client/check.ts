@@ -8,8 +8,9 @@ import { QuorateError } from '../../client/index.ts';
 import { type Duration, msOf } from '../../client/time.ts';
 import type { Connection } from './connection.ts';
 import { checkDeeply } from './deep/check.ts';
+import { duration } from './flags.ts';
 import { percentile } from './percentile.ts';
-import { duration, runs } from './run.ts';
+import { runs } from './run.ts';
 
 interface Flags {
   readonly for?: Duration;
@@ -46,7 +47,7 @@ export function defineCheck(program: Command): void {
 
 /** From 0 to 1. */
 function share(text: string): number {
-  const value = Number(text.replace(/%$/, '')) / (text.endsWith('%') ? 100 : 1);
+  const value = Number(text.replace(/%$/, '') || Number.NaN) / (text.endsWith('%') ? 100 : 1);
   if (!(value >= 0 && value <= 1)) throw new InvalidArgumentError('a share, like 1%');
   return value;
 }
@@ -92,12 +93,12 @@ interface Answer {
   readonly failure: string | null;
 }
 
-async function ask({ calls, login }: Connection): Promise<Answer> {
+async function ask({ calls, login, timeoutMs = answerMs }: Connection): Promise<Answer> {
   const sentMs = performance.now();
   // Whether there is such a key does not matter: the tenant's leader has answered.
   const path = login.tenant === undefined ? '/version' : '/v1/kv/quorate-check';
   const failure = await calls
-    .open({ method: 'GET', path, kind: 'read' }, AbortSignal.timeout(answerMs))
+    .open({ method: 'GET', path, kind: 'read' }, AbortSignal.timeout(timeoutMs))
     .then((response) => response.arrayBuffer())
     .then(() => null, reasonOf);
   return { ms: performance.now() - sentMs, failure };

@@ -10,8 +10,9 @@ import { decodeText } from '../../api/text.ts';
 import { Calls } from '../../client/calls.ts';
 import { Client, type ClientEvent } from '../../client/index.ts';
 import { type ConnectOptions, callsTo } from '../../client/options.ts';
-import type { Duration } from '../../client/time.ts';
+import { type Duration, msOf } from '../../client/time.ts';
 import { secretIn } from '../../serving/secrets.ts';
+import { duration, notEmpty, warn } from './flags.ts';
 import { type Certificates, transportTo } from './transport.ts';
 
 export interface Login extends Certificates {
@@ -31,6 +32,8 @@ export interface Connection {
   readonly db: Client;
   /** Prints data as JSON, one document a line. */
   readonly isJson: boolean;
+  /** The value of --timeout, if it was given. */
+  readonly timeoutMs?: number | undefined;
 }
 
 const serverUnlessSaid = 'http://127.0.0.1:2379';
@@ -40,16 +43,16 @@ export function withConnection(command: Command): Command {
   return withLogin(
     command
       .optionsGroup('The service:')
-      .option('--server <url>', `its address (QUORATE_URL; ${serverUnlessSaid})`),
+      .option('--server <url>', `its address (QUORATE_URL; ${serverUnlessSaid})`, notEmpty),
   )
-    .option('--timeout <time>', 'how long to try, like 500ms or 30s; 10s')
+    .option('--timeout <time>', 'how long to try, like 500ms or 30s; 10s', duration)
     .option('--json', 'print JSON');
 }
 
 /** What `quorate login` keeps, beside the server. */
 export function withLogin(command: Command): Command {
   return command
-    .option('--tenant <name>', 'the tenant (QUORATE_TENANT)')
+    .option('--tenant <name>', 'the tenant (QUORATE_TENANT)', notEmpty)
     .option('--token <token>', 'an API token (QUORATE_TOKEN, which other users cannot see)')
     .option('--cacert <file>', 'who signed the certificate of the service (ETCDCTL_CACERT)')
     .option('--cert <file>', 'the certificate that the service asks for (ETCDCTL_CERT)')
@@ -71,7 +74,13 @@ export async function connectionOf(command: Command): Promise<Connection> {
     onEvent: tellWaiting,
     ...(tenant ? { tenant } : {}),
   });
-  return { login, calls, db: new Client(calls), isJson: flags.json === true };
+  if ((flags.cacert || flags.cert || flags.key) && !/^https:/i.test(login.server))
+    warn(
+      '--cacert, --cert and --key are ignored, because the server URL does not start with https:',
+    );
+  // Node fires a longer timer immediately.
+  const timeoutMs = flags.timeout && Math.min(msOf(flags.timeout), 2 ** 31 - 1);
+  return { login, calls, db: new Client(calls), isJson: flags.json === true, timeoutMs };
 }
 
 /** Of the tenant that `options` names, or the server's URL. */
@@ -89,24 +98,28 @@ function tellWaiting(event: ClientEvent): void {
 async function loginOf(flags: Flags): Promise<Login> {
   const { env } = process;
   const kept = await readLogin();
-  const server = flags.server || env.QUORATE_URL || undefined;
+  const server = flags.server || env.QUORATE_URL?.trim() || undefined;
   // A kept token belongs to the kept server, and is shown to no other one.
-  const known = server === undefined || server === kept?.server ? kept : null;
+  const known = server === undefined || isSameUrl(server, kept?.server) ? kept : null;
   return {
     server: server || known?.server || serverUnlessSaid,
-    ...given('tenant', flags.tenant || env.QUORATE_TENANT || known?.tenant),
+    ...given('tenant', flags.tenant || env.QUORATE_TENANT?.trim() || known?.tenant),
     ...given('token', flags.token || secretIn('QUORATE_TOKEN', env.QUORATE_TOKEN) || known?.token),
     ...certificatesOf({ ...known, ...flags }),
   };
+}
+
+function isSameUrl(one: string, other = ''): boolean {
+  return one.replace(/\/+$/, '') === other.replace(/\/+$/, '');
 }
 
 /** etcdctl has the same variables. */
 export function certificatesOf({ cacert, cert, key }: Certificates): Certificates {
   const { ETCDCTL_CACERT, ETCDCTL_CERT, ETCDCTL_KEY } = process.env;
   return {
-    ...given('cacert', cacert || ETCDCTL_CACERT),
-    ...given('cert', cert || ETCDCTL_CERT),
-    ...given('key', key || ETCDCTL_KEY),
+    ...given('cacert', cacert || ETCDCTL_CACERT?.trim()),
+    ...given('cert', cert || ETCDCTL_CERT?.trim()),
+    ...given('key', key || ETCDCTL_KEY?.trim()),
   };
 }
 

@@ -1,12 +1,15 @@
 /** `quorate log, diff, revert`: who has changed what, how the keys differ from those of another time, and back to them. */
 import type { Command } from 'commander';
+import { dateMs } from '../../api/clock.ts';
+import { endOfRange, readMoment } from '../../api/time-text.ts';
 import type { Client, Item, Key, PastChange } from '../../client/index.ts';
 import { wirePart } from '../../client/txn.ts';
 import { bytesOf, textOf } from './arguments.ts';
 import { ask, type Json } from './ask.ts';
 import type { Connection } from './connection.ts';
+import { integer, onePrefix, positive } from './flags.ts';
 import { eventCells, print, printLine, table } from './output.ts';
-import { integer, runs } from './run.ts';
+import { runs } from './run.ts';
 
 /** What the service takes for a moment. */
 export const momentHelp = 'a time like 2026-12-21T10:00Z, an age like 2h, or a revision';
@@ -19,10 +22,10 @@ export function defineHistory(program: Command): void {
       .command('log')
       .argument('[key]', '', bytesOf)
       .description('print who has changed a key and when, the newest first')
-      .option('--prefix <text>', 'every key that begins so', bytesOf)
+      .option('--prefix <text>', 'every key that begins so', onePrefix)
       .option('--from <moment>', momentHelp)
       .option('--to <moment>', 'the same; now')
-      .option('--limit <number>', 'so many changes at most', integer)
+      .option('--limit <number>', 'so many changes at most', positive)
       .option('--keys-only', 'leave out the values')
       .addHelpText('after', `${keysHelp}\nLong values are cut; --json prints them whole.`),
     'quorate log orders/ --from 2h',
@@ -33,7 +36,7 @@ export function defineHistory(program: Command): void {
       .command('diff')
       .argument('[key]', '', bytesOf)
       .description('print the keys whose values differ between two moments')
-      .option('--prefix <text>', 'every key that begins so', bytesOf)
+      .option('--prefix <text>', 'every key that begins so', onePrefix)
       .requiredOption('--from <moment>', momentHelp)
       .option('--to <moment>', 'the same; now')
       .addHelpText('after', `${keysHelp}\n- stands before the old value, + before the new one.`),
@@ -45,7 +48,7 @@ export function defineHistory(program: Command): void {
       .command('revert')
       .argument('[key]', '', bytesOf)
       .description('put keys back as they were, all in one revision')
-      .option('--prefix <text>', "every key that begins so; '' for all keys", bytesOf)
+      .option('--prefix <text>', "every key that begins so; '' for all keys", onePrefix)
       .requiredOption('--at <moment>', momentHelp)
       .option('--dry-run', 'only print what would change')
       .option('--unchanged-since <revision>', 'refuse if a key has changed since then', integer)
@@ -70,12 +73,38 @@ async function log(
 ): Promise<void> {
   const changes = db.changes({ ...rangeOf(key, prefix), ...options });
   let next = await changes.next();
-  if (next.done && key !== undefined) console.error(`there are no changes of ${String(key)}`);
+  if (next.done) console.error(`no changes${describe(key ?? prefix, options)}`);
   for (; !next.done; next = await changes.next())
     if (isJson) console.log(JSON.stringify(next.value));
     else printChange(next.value, options.keysOnly === true);
   if (next.value !== null)
     console.error(`what happened before revision ${next.value} is gone: the history was compacted`);
+}
+
+/** Shows how the range was understood, so that a mistake in a time zone or a date is visible. */
+function describe(
+  key: Key | undefined,
+  { from, to }: { from?: string; to?: string | undefined },
+): string {
+  const shown = (text: string) => {
+    const moment = readMoment(text, dateMs());
+    if (moment === null) return text;
+    return 'revision' in moment ? `revision ${text}` : new Date(moment.timeMs).toISOString();
+  };
+  return [
+    key?.length ? ` to ${String(key)}` : '',
+    from === undefined ? '' : ` from ${shown(from)}`,
+    to === undefined ? '' : ` until ${shown(inclusiveEnd(to))}`,
+  ].join('');
+}
+
+/** A date in --to includes that whole day, or the part of it that has passed. */
+function inclusiveEnd(to: string): string {
+  const nowMs = dateMs();
+  const moment = readMoment(to, nowMs);
+  if (moment === null || 'revision' in moment || !moment.isDay || moment.timeMs > nowMs) return to;
+  const end = endOfRange(moment);
+  return 'timeMs' in end && end.timeMs < nowMs ? new Date(end.timeMs).toISOString() : '0s';
 }
 
 function printChange({ revision, time, who, events }: PastChange, keysOnly: boolean): void {
@@ -148,8 +177,10 @@ async function diff(
 ): Promise<void> {
   const range = rangeOf(key, prefix);
   const itemsAt = (at?: string) => itemsOf(db, range, at);
-  for await (const [before, after] of pairs(itemsAt(from), itemsAt(to))) {
+  let isSame = true;
+  for await (const [before, after] of pairs(itemsAt(from), itemsAt(to && inclusiveEnd(to)))) {
     if (before && after && Buffer.compare(before.bytes, after.bytes) === 0) continue;
+    isSame = false;
     if (isJson) {
       console.log(JSON.stringify({ before, after }));
       continue;
@@ -157,6 +188,7 @@ async function diff(
     if (before) printLine('-', textOf(before.keyBytes), shownValue(before));
     if (after) printLine('+', textOf(after.keyBytes), shownValue(after));
   }
+  if (isSame) console.error(`no differences${describe(undefined, { from, to })}`);
 }
 
 const pageKeys = 1_000;

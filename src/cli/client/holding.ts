@@ -12,9 +12,10 @@ import type { Duration } from '../../client/time.ts';
 import { bytesOf } from './arguments.ts';
 import { ask, type Json } from './ask.ts';
 import type { Connection } from './connection.ts';
+import { duration, warn } from './flags.ts';
 import { print, table } from './output.ts';
 import { Processes } from './processes.ts';
-import { duration, runs } from './run.ts';
+import { runs } from './run.ts';
 
 interface Flags {
   readonly ttl?: Duration;
@@ -23,6 +24,14 @@ interface Flags {
 
 /** So that nobody wonders why nothing happens. */
 const tellAfterMs = 1_000;
+
+/** Signals that would otherwise kill this process and leave the command running without the lock. */
+const stopSignals = (
+  'SIGINT SIGTERM SIGHUP SIGQUIT SIGBREAK SIGUSR1 SIGUSR2 SIGALRM SIGVTALRM SIGPROF SIGXCPU SIGABRT ' +
+  'SIGIO SIGPWR SIGSTKFLT'
+)
+  .split(' ')
+  .filter((name): name is NodeJS.Signals => name in constants.signals);
 
 export function defineHolding(program: Command): void {
   const common = (command: Command) =>
@@ -48,10 +57,7 @@ export function defineHolding(program: Command): void {
       'lead an election: quorate elect NAME VALUE -- command; without a value, print the leader',
     ),
     'quorate elect scheduler "$HOSTNAME" -- ./schedule.sh',
-    (connection, name: string, value: string | undefined, command: string[], flags: Flags) =>
-      value === undefined
-        ? leader(connection, name)
-        : hold(connection, 'elections', name, value, command, flags),
+    elect,
   );
   runs(
     program
@@ -80,6 +86,23 @@ interface Page {
   readonly next_cursor: string | null;
 }
 
+function elect(
+  connection: Connection,
+  name: string,
+  value: string | undefined,
+  command: readonly string[],
+  flags: Flags,
+): Promise<number> {
+  if (value === undefined) {
+    if (flags.ttl || flags.wait)
+      warn('--ttl and --wait are ignored: without a value, elect only prints the leader');
+    return leader(connection, name);
+  }
+  if (process.argv.at(-command.length - 2) === '--' && !value.startsWith('-'))
+    warn(`${value} is the leader's value, not a command; use quorate elect NAME VALUE -- COMMAND`);
+  return hold(connection, 'elections', name, value, command, flags);
+}
+
 async function leader({ db, isJson }: Connection, name: string): Promise<number> {
   const now = await db.elect(name, '').leader();
   if (isJson) console.log(JSON.stringify(now));
@@ -88,16 +111,18 @@ async function leader({ db, isJson }: Connection, name: string): Promise<number>
 }
 
 async function hold(
-  { calls }: Connection,
+  { calls, timeoutMs }: Connection,
   kind: 'locks' | 'elections',
   name: string,
   owner: string,
   command: readonly string[],
   flags: Flags,
 ): Promise<number> {
+  if (timeoutMs !== undefined && flags.wait === undefined)
+    warn('--timeout does not limit the wait for a lock; use --wait');
   const stop = new AbortController();
   let stoppedBy: NodeJS.Signals | null = null;
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  for (const signal of stopSignals)
     process.on(signal, () => {
       stoppedBy = signal;
       stop.abort();
@@ -114,13 +139,14 @@ async function hold(
   } finally {
     clearTimeout(waits);
   }
+  lock.signal.addEventListener('abort', () => {
+    if (stoppedBy === null) console.error('the lock may be lost: it was not renewed in time');
+  });
   try {
     if (command.length > 0) return await run(lock, command);
     console.log(lock.token);
     if (!lock.signal.aborted) await once(lock.signal, 'abort');
-    if (stoppedBy !== null) return 0;
-    console.error('the lock may be lost: it was not renewed in time');
-    return 4;
+    return stoppedBy === null ? 4 : 0;
   } finally {
     await lock.release();
   }

@@ -2,14 +2,15 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { type Command, Option } from 'commander';
-import { decodeText } from '../../api/text.ts';
-import type { Key, Txn } from '../../client/index.ts';
+import type { Key } from '../../client/index.ts';
 import type { Duration } from '../../client/time.ts';
 import { bytesOf } from './arguments.ts';
 import type { Connection } from './connection.ts';
+import { duration, integer, onePrefix, warn } from './flags.ts';
 import { momentHelp } from './history.ts';
 import { cellsOf, endLine, eventCells, printLine, written } from './output.ts';
-import { duration, integer, runs } from './run.ts';
+import { runs } from './run.ts';
+import { transactionIn } from './txn-file.ts';
 
 export function defineKeys(program: Command): void {
   runs(
@@ -45,7 +46,7 @@ export function defineKeys(program: Command): void {
       .command('del')
       .argument('[key]', '', bytesOf)
       .description('delete a key, or all with a prefix; prints how many there were')
-      .option('--prefix <text>', "every key that begins so; '' is all", bytesOf)
+      .option('--prefix <text>', "every key that begins so; '' is all", onePrefix)
       .option('--if-revision <number>', "only if this is the key's revision", integer),
     'quorate del --prefix sessions/',
     del,
@@ -66,7 +67,7 @@ export function defineKeys(program: Command): void {
       .command('watch')
       .argument('[key]', '', bytesOf)
       .description('print each change as it happens')
-      .option('--prefix <text>', "every key that begins so; '' is all", bytesOf)
+      .option('--prefix <text>', "every key that begins so; '' is all", onePrefix)
       .option('--from <revision>', 'begin there, past or future', integer),
     'quorate watch --prefix orders/',
     watch,
@@ -86,6 +87,7 @@ async function get(
   key: Key,
   { output, ...then }: { output?: string | Buffer; at?: string; revision?: number },
 ): Promise<number> {
+  if (isJson && output !== undefined) warn('--json is ignored: --output writes the raw value');
   const item = await db.get(key, then);
   if (item === null) {
     const isNow = then.at === undefined && then.revision === undefined;
@@ -158,10 +160,13 @@ async function list(
 }
 
 async function watch(
-  { db, isJson }: Connection,
+  { db, isJson, timeoutMs }: Connection,
   key: Key | undefined,
   { prefix, from }: { prefix?: Key; from?: number },
 ): Promise<void> {
+  if (timeoutMs !== undefined) warn('--timeout is ignored: watch runs until you stop it');
+  if (from === 0)
+    warn('--from 0 starts at the current revision; use --from 1 for the whole history');
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort());
   const range = { ...oneOf(key, prefix), signal: stop.signal, ...(from ? { from } : {}) };
@@ -176,14 +181,4 @@ async function txn({ db }: Connection, file: string | Buffer | undefined): Promi
   const answer = await db.txn(transactionIn(bytes, String(file ?? 'stdin')));
   console.log(JSON.stringify(answer));
   return answer.succeeded ? 0 : 1;
-}
-
-function transactionIn(bytes: Uint8Array, source: string): Txn {
-  const text = decodeText(bytes);
-  if (text === null) throw new Error(`${source} is neither UTF-8 nor UTF-16`);
-  try {
-    return JSON.parse(text);
-  } catch (error) {
-    throw new Error(`${source} is not JSON: ${(error as Error).message}`);
-  }
 }

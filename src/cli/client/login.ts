@@ -33,6 +33,8 @@ export function defineLogin(program: Command): void {
     finish(command, async () => {
       const { tenant, token, ...flags } = flagsOf(command);
       const given = token === '-' ? decodeText(await buffer(process.stdin)) : token;
+      if (token === '-' && !given?.trim())
+        throw new Error('--token - found no token on stdin; pipe the token in as UTF-8 text');
       const files = Object.entries(certificatesOf(flags));
       const login: Login = {
         server,

@@ -30,6 +30,25 @@ export class Processes {
       env: { ...env, [name]: id },
       detached: this.hasGroup,
     });
+    this.guard();
+  }
+
+  /**
+   * This process cannot handle SIGKILL or a crash. A shell waits on a pipe from it instead, and sends
+   * SIGTERM to the command if the pipe closes while the command is still running.
+   */
+  private guard(): void {
+    const { pid } = this.child;
+    if (pid === undefined || process.platform === 'win32') return;
+    const script = `read exited || kill -TERM ${this.hasGroup ? -pid : pid}`;
+    const guard = spawn('/bin/sh', ['-c', script], {
+      stdio: ['pipe', 'ignore', 'ignore'],
+      detached: true,
+    });
+    // An image without a shell runs the command unguarded.
+    guard.on('error', () => {});
+    guard.stdin.on('error', () => {});
+    this.child.once('exit', () => guard.stdin.end('\n'));
   }
 
   /** Of the command itself: its exit code, or the signal that has ended it. */

@@ -1,8 +1,7 @@
 /** Runs a command's work: prints its failure in one line, and makes an exit code of it. */
-import { type Command, InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
 import { S3Fault } from '../../backup/s3.ts';
 import { QuorateError } from '../../client/index.ts';
-import { type Duration, msOf } from '../../client/time.ts';
 import { type Connection, connectionOf, flagsOf, withConnection } from './connection.ts';
 import { isDiskFault, outputLost } from './output.ts';
 
@@ -75,23 +74,4 @@ function refuseOtherBytes(command: Command): void {
   const words = [command.processedArgs, ...Object.values(flagsOf(command))].flat(2);
   const wrong = words.find((word) => typeof word === 'string' && !word.isWellFormed());
   if (wrong !== undefined) throw new Error(`${String(wrong).toWellFormed()}: it is not UTF-8`);
-}
-
-export function duration(text: string): Duration {
-  try {
-    msOf(text as Duration);
-    return text as Duration;
-  } catch {
-    throw new InvalidArgumentError('like 500ms, 30s or 5m');
-  }
-}
-
-export function integer(text: string): number {
-  if (!/^\d{1,16}$/.test(text)) throw new InvalidArgumentError('a whole number');
-  return Number(text);
-}
-
-/** For an option that may be repeated. Each takes one word, so that an argument can follow it. */
-export function repeated(one: string, others: readonly string[] = []): readonly string[] {
-  return [...others, one];
 }

@@ -9,12 +9,14 @@ import type { Command } from 'commander';
 import { SealedClaimsSchema } from '../../api/gen/tenant_pb.js';
 import { isS3 } from '../../backup/s3.ts';
 import { partOf } from '../../backup/saved.ts';
-import { ask, type Json, ofOperator } from './ask.ts';
+import { inPath } from '../../client/item.ts';
+import { ask, type Endpoint, type Json, ofOperator } from './ask.ts';
 import { openBackup } from './backup-target.ts';
 import { type Connection, withConnection } from './connection.ts';
+import { repeated, warn } from './flags.ts';
 import { momentHelp } from './history.ts';
 import { print, table } from './output.ts';
-import { repeated, runs } from './run.ts';
+import { runs } from './run.ts';
 import { openSnapshot, patient, saveSnapshot } from './snapshot.ts';
 import { defineStatus } from './status.ts';
 
@@ -61,12 +63,21 @@ function defineMembers(program: Command): void {
       .description('make these places the members, and the others learners'),
     'quorate members set 1,2,3 4',
     async (connection, voters: string, learners: string | undefined) => {
-      const places = (list = '') => list.split(',').filter(Boolean).map(Number);
+      const places = (list = '') =>
+        list
+          .split(/[\s,]+/)
+          .filter(Boolean)
+          .map(memberId);
       const body = { voters: places(voters), learners: places(learners) };
       const report = await ask(connection, 'PUT', '/v1/members', body);
       print(connection.isJson, report, table([report], ['voters', 'learners']));
     },
   );
+}
+
+function memberId(text: string): number {
+  if (/^\d+$/.test(text)) return Number(text);
+  throw new Error(`${text} is not a member ID; list the IDs like 1,2,3`);
 }
 
 const tokenFields = ['id', 'name', 'scope', 'prefixes', 'expires_at'];
@@ -135,7 +146,7 @@ async function createToken(
  */
 function namedBy(token: string): { readonly id: string; readonly isOperators: boolean } {
   const [, kind, claims] = /\b(quorate|ticket|login|operator)_([\w-]+)\./.exec(token) ?? [];
-  if (claims === undefined) return { id: encodeURIComponent(token), isOperators: false };
+  if (claims === undefined) return { id: inPath(token.trim(), 'a token ID'), isOperators: false };
   try {
     const { tokenId } = fromBinary(SealedClaimsSchema, base64Decode(claims));
     return { id: encodeURIComponent(tokenId), isOperators: kind === 'operator' };
@@ -145,7 +156,7 @@ function namedBy(token: string): { readonly id: string; readonly isOperators: bo
 }
 
 /** The text opens a tenant, which may be another one than the command is for. */
-async function openedBy(text: string, connection: Connection): Promise<Pick<Connection, 'calls'>> {
+async function openedBy(text: string, connection: Connection): Promise<Endpoint> {
   const [token] = /\bquorate_[\w-]+\.[\w-]+/.exec(text) ?? [];
   if (token === undefined) return connection;
   const me = ask<{ tenant: string }>(ofOperator(connection, { token }), 'GET', '/v1/me');
@@ -155,11 +166,16 @@ async function openedBy(text: string, connection: Connection): Promise<Pick<Conn
   );
 }
 
+function warnOfTimeout({ timeoutMs }: Connection): void {
+  if (timeoutMs !== undefined) warn('--timeout does not apply to the transfer of a snapshot');
+}
+
 interface Past {
   readonly at?: string;
 }
 
 async function snapshot(connection: Connection, file: string, { at }: Past): Promise<void> {
+  warnOfTimeout(connection);
   // A new file would take the place of a device or a pipe.
   const isSpecial = file !== '-' && (await stat(file).catch(() => null))?.isFile() === false;
   const taken = await openSnapshot(connection, at);
@@ -169,6 +185,7 @@ async function snapshot(connection: Connection, file: string, { at }: Past): Pro
 }
 
 async function restore(connection: Connection, file: string, { at }: Past): Promise<void> {
+  warnOfTimeout(connection);
   const { calls, isJson } = connection;
   const source = file === '-' ? process.stdin : await readable(file);
   const body = Readable.toWeb(source) as unknown as ReadableStream;

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { QuorateError } from '../../client/index.ts';
-import { ask, type Json } from './ask.ts';
+import { answerMs, ask, type Json } from './ask.ts';
 import type { Connection } from './connection.ts';
 import { print, table } from './output.ts';
 import { runs } from './run.ts';
@@ -12,6 +12,12 @@ interface Nodes {
   /** Null: any one node may be lost. */
   readonly risk: string | null;
   readonly nodes: readonly Json[];
+}
+
+interface Report {
+  readonly status: { readonly members: Json[] };
+  readonly cluster: Nodes | null;
+  readonly fault?: QuorateError;
 }
 
 const pollMs = 1_000;
@@ -25,9 +31,9 @@ export function defineStatus(program: Command): void {
       .option('--wait', 'on your own machines: end when any one node may be stopped'),
     'quorate status --json',
     async (connection, { wait = false }: { wait?: boolean }) => {
-      if (wait) await untilRedundant(connection);
-      const { status, fault } = await statusOf(connection);
-      const cluster = await nodesOf(connection);
+      const { status, cluster, fault }: Report = wait
+        ? await untilReady(connection)
+        : { ...(await statusOf(connection)), cluster: await nodesOf(connection, [401, 403, 404]) };
       const rows = table(status.members, fields);
       if (connection.isJson) print(true, { ...status, ...cluster }, []);
       else {
@@ -54,24 +60,47 @@ async function statusOf(
   }
 }
 
-/** Null: there is one process, or the caller may not ask. */
-async function nodesOf(connection: Connection): Promise<Nodes | null> {
+/** Returns null for the HTTP statuses in `absent`. 404 means that the service is not a cluster. */
+async function nodesOf(connection: Connection, absent: readonly number[]): Promise<Nodes | null> {
   try {
     return await ask<Nodes>(connection, 'GET', '/v1/nodes');
   } catch (error) {
-    if (error instanceof QuorateError && [401, 403, 404].includes(error.status)) return null;
+    if (error instanceof QuorateError && absent.includes(error.status)) return null;
     throw error;
   }
 }
 
-async function untilRedundant(connection: Connection): Promise<void> {
-  for (let said = ''; ; await sleep(pollMs)) {
-    const cluster = await ask<Nodes>(connection, 'GET', '/v1/nodes');
-    if (cluster.redundant) return;
-    const line = sentenceOf(cluster);
-    if (line !== said) console.error(line);
-    said = line;
+/** Also waits for a node that is still starting. Throws an error that waiting cannot fix. */
+async function untilReady(connection: Connection): Promise<Report> {
+  const untilMs = performance.now() + (connection.timeoutMs ?? Number.POSITIVE_INFINITY);
+  const leftMs = () => Math.max(1, Math.ceil(untilMs - performance.now()));
+  for (let printed = ''; ; ) {
+    const timeoutMs = Math.min(answerMs, leftMs());
+    const state = await readiness({ ...connection, timeoutMs }).catch((error: unknown) => {
+      if (error instanceof QuorateError && (error.retryable || error.status >= 500))
+        return `Waiting for the service: ${error.message}`;
+      throw error;
+    });
+    if (typeof state !== 'string') return state;
+    if (state !== printed) console.error(state);
+    printed = state;
+    await sleep(Math.min(pollMs, leftMs()));
+    if (performance.now() + 1 >= untilMs) {
+      const message = 'the service was not ready within --timeout';
+      throw new QuorateError({ code: 'no-answer', message, retryable: true });
+    }
   }
+}
+
+/** Returns the report when the service is ready, and otherwise the reason why it is not. */
+async function readiness(connection: Connection): Promise<Report | string> {
+  const cluster = await nodesOf(connection, [404]);
+  if (cluster && !cluster.redundant) return sentenceOf(cluster);
+  const { status, fault } = await statusOf(connection);
+  if (fault) throw fault;
+  if (!cluster)
+    console.error('The service is up. It is not a cluster, so it has no node to spare.');
+  return { status, cluster };
 }
 
 function sentenceOf({ risk }: Nodes): string {

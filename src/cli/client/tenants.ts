@@ -1,17 +1,19 @@
 /** `quorate tenants`: what the operator of a deployment does. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { Rule } from '../../backup/rule.ts';
+import { inPath } from '../../client/item.ts';
 import { answerMs, ask, type Json, ofOperator } from './ask.ts';
 import { backUp, keepRule } from './backup.ts';
-import { type Connection, withConnection } from './connection.ts';
+import { type Connection, flagsOf, withConnection } from './connection.ts';
+import { integer, repeated, warn } from './flags.ts';
 import { momentHelp } from './history.ts';
 import { cell, print, table, written } from './output.ts';
-import { integer, repeated, runs } from './run.ts';
+import { runs } from './run.ts';
 import { patient } from './snapshot.ts';
 
 const tenantFields = ['name', 'state', 'size', 'regions', 'labels', 'created_at'];
 const usageFields = ['day', 'name', 'requests', 'rows_written', 'awake_seconds', 'bytes'];
-const pathOf = (name: string) => `/admin/tenants/${encodeURIComponent(name)}`;
+const pathOf = (name: string) => `/admin/tenants/${inPath(name, 'a tenant name')}`;
 
 type Limit = number | 'none';
 
@@ -94,11 +96,12 @@ interface Billed {
 
 /** The pages of the service as one table. */
 async function printCsv(connection: Connection, filter: Readonly<Record<string, string>>) {
-  const { calls } = ofOperator(connection);
+  if (connection.isJson) warn('--json is ignored, because --csv was given');
+  const { calls, timeoutMs = answerMs } = ofOperator(connection);
   const first = `/admin/usage?${new URLSearchParams({ ...filter, as: 'csv' })}`;
   for (let path: string | undefined = first; path !== undefined; ) {
     const asked = { method: 'GET', path, kind: 'read' } as const;
-    const page = await calls.open(asked, AbortSignal.timeout(answerMs), /csv/);
+    const page = await calls.open(asked, AbortSignal.timeout(timeoutMs), /csv/);
     const text = await page.text();
     await written(path === first ? text : text.slice(text.indexOf('\n') + 1));
     path = /<([^>]+)>/.exec(page.headers.get('link') ?? '')?.[1];
@@ -109,7 +112,10 @@ export function defineTenants(program: Command): void {
   const tenants = program
     .command('tenants')
     .description("manage tenants; takes the deployment's API_TOKEN");
-  withConnection(tenants);
+  withConnection(tenants).hook('preAction', (_tenants, command) => {
+    if (flagsOf(command).tenant !== undefined)
+      warn(`--tenant is ignored by quorate tenants ${command.name()}`);
+  });
   const change = async (connection: Connection, name: string, patch: object) => {
     const tenant = await ask(ofOperator(connection), 'PATCH', pathOf(name), patch);
     print(connection.isJson, tenant, table([tenant], tenantFields));
@@ -150,9 +156,10 @@ export function defineTenants(program: Command): void {
       .option('--csv', 'as a file for a spreadsheet'),
     'quorate tenants usage --from 2026-12-01 --to 2026-12-31 --csv',
     async (connection, { csv, from, to }: Billed) => {
-      const days = { ...(from && { from }), ...(to && { to }) };
+      const days = { ...(from !== undefined && { from }), ...(to !== undefined && { to }) };
       if (csv) return printCsv(connection, days);
       const items = await listOf(connection, days, '/admin/usage');
+      if (items.length === 0) console.error('no usage was recorded for these days (UTC)');
       print(connection.isJson, { items }, table(items, usageFields));
     },
   );
@@ -163,7 +170,7 @@ export function defineTenants(program: Command): void {
       .option('--check', 'read them back; takes a name'),
     'quorate tenants backups acme --check',
     async (connection, name: string | undefined, { check }: { check?: true }) => {
-      const filter = { ...(name && { tenant: name }), ...(check && { check: '1' }) };
+      const filter = { ...(name !== undefined && { tenant: name }), ...(check && { check: '1' }) };
       const items = await listOf(connection, filter, '/admin/backups');
       const fields = ['tenant', 'taken_at', 'revision', 'bytes', 'backup', 'fault', 'check'];
       print(connection.isJson, { items }, table(items, fields));

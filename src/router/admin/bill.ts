@@ -1,6 +1,7 @@
 /** GET /admin/usage: what each tenant has used by the day. The registry knows it, and no tenant is asked. */
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
+import { readMoment } from '../../api/time-text.ts';
 import { dayMs } from '../../api/usage.ts';
 import { endOf, keyAfter, readRow, readRows } from '../../control/registry.ts';
 import {
@@ -25,10 +26,12 @@ const tenantsMax = 1_000;
 const day = param(
   { type: 'string', format: 'date' },
   (text) => {
-    const ms = /^\d{4}-\d\d-\d\d$/.test(text) ? Date.parse(text) : Number.NaN;
-    return Number.isNaN(ms) || textOf(dayOf(ms)) !== text ? null : dayOf(ms);
+    const moment = readMoment(text, dateMs());
+    if (moment === null || 'revision' in moment) return null;
+    // Usage is counted by UTC day, so any other time of day would have to be rounded.
+    return moment.timeMs % dayMs === 0 ? dayOf(moment.timeMs) : null;
   },
-  'a day like 2026-12-21',
+  'a day in UTC, like 2026-12-21, today or yesterday',
 );
 
 const tenantId = (expected: string) =>

@@ -1,17 +1,14 @@
 /** Reads of the past: `revision=`, or `at=` with a revision or a time. */
-import { dateMs } from '../../api/clock.ts';
 import { RevisionThenSchema } from '../../api/gen/history_pb.js';
+import type { Moment } from '../../api/time-text.ts';
 import { planRead } from '../../group/plan.ts';
 import { ask, type Call, safeNumber } from './call.ts';
-import { type Moment, moment } from './moment.ts';
+import { moment, refuseFuture } from './moment.ts';
 import { type QueryOf, revision } from './params.ts';
 import { Refusal } from './problems.ts';
 import type { ReadOptions } from './read-options.ts';
 
 export const pastQuery = { at: moment, revision };
-
-/** The clocks of router and leader may differ by so much. */
-const skewMs = 60_000;
 
 /** The revision to read; null: the present one. */
 export async function revisionOf(
@@ -22,10 +19,7 @@ export async function revisionOf(
   if (at === null) return revision;
   if (revision !== null) throw new Refusal('bad-request', 'give at or revision, not both');
   if ('revision' in at) return at.revision;
-  if (at.timeMs > dateMs() + skewMs) {
-    const asked = new Date(at.timeMs).toISOString();
-    throw new Refusal('future-revision', `${asked} is yet to come`);
-  }
+  refuseFuture(at.timeMs);
   const value = { timeMs: BigInt(at.timeMs) };
   const plan = planRead({ case: 'revisionAt', value }, options?.serializable);
   const data = await ask(call, plan, RevisionThenSchema, { options });

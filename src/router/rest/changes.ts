@@ -14,13 +14,14 @@ import {
   ReadChangesSchema,
 } from '../../api/gen/history_pb.js';
 import { Event_EventType, EventSchema } from '../../api/gen/mvcc_pb.js';
+import type { Moment } from '../../api/time-text.ts';
 import { planRead } from '../../group/plan.ts';
 import { prefers } from '../http/accept.ts';
 import { utf8Text } from '../http/query.ts';
 import { ask, type Call, json, safeNumber } from './call.ts';
 import { withPrefix } from './interval.ts';
 import { nextLink } from './list.ts';
-import { type Moment, moment } from './moment.ts';
+import { moment, momentRange } from './moment.ts';
 import {
   base64,
   bytes,
@@ -105,8 +106,9 @@ function requestOf(asked: ChangesQuery): ReadChanges {
     limit: asked.limit ?? defaultLimit,
     keysOnly: asked.keys_only,
   });
-  const from = cursor ? { revision: cursor.from } : asked.from;
-  const to = cursor ? { revision: cursor.to } : asked.to;
+  const { from, to } = cursor
+    ? { from: { revision: cursor.from }, to: { revision: cursor.to } }
+    : momentRange(asked.from, asked.to);
   if (from) request.from = wireMoment(from);
   if (to) request.to = wireMoment(to);
   if (cursor) {

@@ -1,22 +1,14 @@
-/**
- * A moment in the history of the keys: a revision, or a time as people write it. The whole value is
- * looked at, so a date that does not exist is refused instead of moved.
- */
+/** Parameters and fields that name a point in the history of the keys: a revision or a time. */
 import { dateMs } from '../../api/clock.ts';
+import { endOfRange, type Moment, readMoment } from '../../api/time-text.ts';
 import { param } from './params.ts';
 import { Refusal } from './problems.ts';
 
-export type Moment = { readonly revision: number } | { readonly timeMs: number };
-
-const unitMs: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
-const date = /^(\d{4}-\d\d-\d\d)/;
-const clock = /(?:[T ](\d\d:\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?)?/;
-// A plus in a query arrives as a space.
-const zone = /(?: ?(Z|UTC|GMT)| ?([+-]\d\d:?\d\d)| (\d\d:?\d\d))?$/;
-const timeForm = new RegExp(date.source + clock.source + zone.source, 'i');
-
 const expected =
-  'a revision like 42, or a time like 2026-12-21T10:00Z, 2026-12-21T11:00+01:00, 2026-12-21 (in UTC) or 2h (ago)';
+  'a revision like 42, or a time like 2026-12-21T10:00Z, 2026-12-21T11:00+01:00, 2026-12-21 (in UTC), yesterday, 2h (ago) or @1797847200 (Unix time)';
+
+/** The largest expected difference between the clocks of a client, the router and the leader. */
+const skewMs = 60_000;
 
 export const moment = param<Moment>(
   { type: 'string' },
@@ -31,33 +23,31 @@ export function momentIn(at: string | number): Moment {
   return moment;
 }
 
-/** Null: it is none. */
-export function readMoment(text: string, nowMs: number): Moment | null {
-  if (/^\d{1,16}$/.test(text)) {
-    const revision = Number(text);
-    return revision >= 1 && Number.isSafeInteger(revision) ? { revision } : null;
+export function refuseFuture(timeMs: number): void {
+  if (timeMs > dateMs() + skewMs)
+    throw new Refusal('future-revision', `${new Date(timeMs).toISOString()} is in the future`);
+}
+
+/**
+ * The inclusive range that `from` and `to` name. Throws Refusal if it cannot contain a change, because
+ * an empty list would claim that nothing changed.
+ */
+export function momentRange(from: Moment | null, last: Moment | null) {
+  const to = last && endOfRange(last);
+  if (from && 'timeMs' in from) refuseFuture(from.timeMs);
+  if (from && to && isReversed(from, to)) {
+    const detail = `from (${textOf(from)}) is after to (${textOf(to)}), so the range is empty; swap them`;
+    throw new Refusal('bad-request', detail);
   }
-  const [, count, unit = ''] = /^(\d{1,9})([smhd])$/.exec(text) ?? [];
-  const timeMs = count === undefined ? readTime(text) : nowMs - Number(count) * (unitMs[unit] ?? 0);
-  return timeMs !== null && timeMs >= 0 ? { timeMs } : null;
+  return { from, to };
 }
 
-/** Without a zone the time is in UTC. */
-function readTime(text: string): number | null {
-  const match = timeForm.exec(text);
-  if (!match) return null;
-  const [, day, hours = '00:00', seconds = '00', fraction = '', , signed, unsigned] = match;
-  const local = `${day}T${hours}:${seconds}`;
-  const timeMs = Date.parse(`${local}Z`);
-  // Date.parse takes February 30th for March 2nd.
-  if (Number.isNaN(timeMs) || !new Date(timeMs).toISOString().startsWith(local)) return null;
-  const ms = Number(fraction.slice(0, 3).padEnd(3, '0'));
-  const offsetMs = offsetOf(signed ?? (unsigned ? `+${unsigned}` : '+00:00'));
-  return offsetMs === null ? null : timeMs + ms - offsetMs;
+function isReversed(from: Moment, to: Moment): boolean {
+  if ('timeMs' in from) return 'timeMs' in to && from.timeMs > to.timeMs;
+  // A client that polls from its last revision + 1 up to the current one may have nothing to read.
+  return 'revision' in to && from.revision > to.revision + 1;
 }
 
-function offsetOf(text: string): number | null {
-  const [, sign, hours, minutes] = /^([+-])(\d\d):?(\d\d)$/.exec(text) ?? [];
-  if (Number(hours) > 14 || Number(minutes) > 59) return null;
-  return (sign === '-' ? -1 : 1) * (Number(hours) * 36e5 + Number(minutes) * 6e4);
+function textOf(moment: Moment): string {
+  return 'timeMs' in moment ? new Date(moment.timeMs).toISOString() : `revision ${moment.revision}`;
 }

@@ -9,6 +9,7 @@ import { etcdErrors } from '../../api/errors.ts';
 import { RestoreReply_Outcome as Outcome } from '../../api/gen/backup_pb.js';
 import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import { foundingPlaces } from '../../api/limits.ts';
+import type { Moment } from '../../api/time-text.ts';
 import { BadSnapshot, framesOf } from '../../backup/format.ts';
 import { askGroup } from '../../group/ask.ts';
 import { operator } from '../../group/credentials.ts';
@@ -20,7 +21,6 @@ import { streamBytes } from '../http/byte-stream.ts';
 import { BrokenOff, Upload } from '../http/upload.ts';
 import { revisionToTake } from './at.ts';
 import { type Call, json } from './call.ts';
-import type { Moment } from './moment.ts';
 import { integer, type QueryOf } from './params.ts';
 import { problem, Refusal, storeRefusal } from './problems.ts';
 

@@ -156,10 +156,7 @@ export function timesOf({ createdMs, expiresMs }: ApiToken) {
 
 /** NaN: it is no length of time. */
 function secondsOf(ttl: number | string): number {
-  if (typeof ttl === 'number') return ttl;
-  const [, count, unit] = /^(\d{1,6})([hd])$/.exec(ttl) ?? [];
-  if (count === undefined) return parseDuration(ttl) / 1_000;
-  return Number(count) * (unit === 'd' ? day : 3_600);
+  return typeof ttl === 'number' ? ttl : parseDuration(ttl) / 1_000;
 }
 
 function hex(bytes: Uint8Array): string {

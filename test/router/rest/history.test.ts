@@ -1,8 +1,7 @@
 /** The history on /v1: lists of changes, and reads of the past by time. */
-import { beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { currentRulesVersion, encodeBatch } from '../../../src/kv/batch.ts';
 import { createRouter } from '../../../src/router/app.ts';
-import { readMoment } from '../../../src/router/rest/moment.ts';
 import { bytes, compact, del, put, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { type Fake, fakeMembers } from '../support/members.ts';
@@ -14,7 +13,9 @@ const minute = 60_000;
 let fake: Fake;
 let machine: ReturnType<typeof storeLeader>['machine'];
 
+afterEach(() => vi.useRealTimers());
 beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['Date'], now: noon + 10 * minute });
   beginIsolate();
   const store = storeLeader();
   machine = store.machine;
@@ -99,6 +100,17 @@ describe('changes', () => {
     expect(told).toEqual(order === 'asc' ? revisions : revisions.reverse());
   });
 
+  test.each([
+    ['from=2026-12-21&to=2026-12-21', [6, 5, 4, 3, 2]],
+    ['from=2026-12-21T12:02Z&to=21+Dec+2026', [6, 5]],
+    ['to=2026-12-20', []],
+    ['to=2026-12-21T12:00Z', [3, 2]],
+    ['from=7&to=6', []],
+  ])('?%s includes both ends', async (query, revisions) => {
+    const { json } = await get(`/v1/changes?${query}`);
+    expect(json.changes).toMatchObject(revisions.map((revision) => ({ revision })));
+  });
+
   test('that are compacted are told, and those without a time say so', async () => {
     machine.apply(set('app/a'), compact(5));
     const { json } = await get('/v1/changes?key=app/a');
@@ -108,7 +120,15 @@ describe('changes', () => {
 
   test.each([
     [
-      'from=yesterday',
+      'from=2026-12-21T12:01Z&to=2026-12-20',
+      'bad-request',
+      'is after to (2026-12-20T23:59:59.999Z)',
+    ],
+    ['from=1h&to=2h', 'bad-request', 'the range is empty'],
+    ['from=5&to=3', 'bad-request', 'from (revision 5) is after to (revision 3)'],
+    ['from=2999-01-01', 'future-revision', 'is in the future'],
+    [
+      'from=01/02/2026',
       'bad-request',
       'from must be a revision like 42, or a time like 2026-12-21T10',
     ],
@@ -149,7 +169,7 @@ describe('a read of the past', () => {
   test('before the first key finds nothing; one of the future is refused', async () => {
     expect((await get('/v1/kv/app/a?at=2020-01-01')).json.code).toBe('key-not-found');
     expect((await get('/v1/kv/app/a?at=2999-01-01')).json).toMatchObject({
-      ...{ code: 'future-revision', detail: '2999-01-01T00:00:00.000Z is yet to come' },
+      ...{ code: 'future-revision', detail: '2999-01-01T00:00:00.000Z is in the future' },
     });
     expect((await get('/v1/kv/app/a?at=2&revision=2')).json.code).toBe('bad-request');
   });
@@ -159,29 +179,6 @@ describe('a read of the past', () => {
     const gone = await get('/v1/kv/app/a?at=2026-12-21T12:01Z');
     expect([gone.status, gone.json.code]).toEqual([410, 'compacted']);
   });
-});
-
-const moments: readonly (readonly [string, ReturnType<typeof readMoment>])[] = [
-  ['42', { revision: 42 }],
-  ['2026-12-21', { timeMs: noon - 720 * minute }],
-  ['2026-12-21 12:00', { timeMs: noon }],
-  ['2026-12-21t12:00:00z', { timeMs: noon }],
-  ['2026-12-21T12:00:00.1239Z', { timeMs: noon + 123 }],
-  ['2026-12-21 12:00 UTC', { timeMs: noon }],
-  ['2026-12-21T12:00 05:30', { timeMs: noon - 330 * minute }],
-  ['2026-12-21T12:00-0800', { timeMs: noon + 480 * minute }],
-  ['90m', { timeMs: noon - 90 * minute }],
-  ['7d', { timeMs: noon - 7 * 1_440 * minute }],
-];
-const none = ['0', '', '12:00', '2026-13-01', '2026-02-29', '2026-12-21T25:00Z', '21.12.2026'];
-const others = ['2026-12-21T12:00+99:00', '2026-12-21T12Z', '1w', '99999999d'];
-
-test.each(moments)('as a moment, %j is %j', (text, expected) => {
-  expect(readMoment(text, noon)).toEqual(expected);
-});
-
-test.each([...none, ...others])('%j is no moment', (text) => {
-  expect(readMoment(text, noon)).toBeNull();
 });
 
 describe('a revert', () => {

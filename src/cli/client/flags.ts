@@ -1,0 +1,47 @@
+/** Parsers for the values of flags. Commander prints their messages after "argument '…' is invalid." */
+import { InvalidArgumentError } from 'commander';
+import { durationMs } from '../../api/time-text.ts';
+import type { Duration } from '../../client/time.ts';
+import { bytesOf } from './arguments.ts';
+
+export function duration(text: string): Duration {
+  const ms = text === '0' ? 0 : durationMs(text.trim());
+  if (!Number.isSafeInteger(ms))
+    throw new InvalidArgumentError('Expected a duration with a unit, like 500ms, 30s or 1h30m.');
+  return `${ms}ms`;
+}
+
+export function integer(text: string): number {
+  if (!/^\d+$/.test(text.trim()) || !Number.isSafeInteger(Number(text)))
+    throw new InvalidArgumentError('Expected a whole number below 2^53.');
+  return Number(text);
+}
+
+export function positive(text: string): number {
+  if (integer(text) === 0) throw new InvalidArgumentError('Expected 1 or more.');
+  return Number(text);
+}
+
+/** An unset shell variable must not send the command to the default server or tenant. */
+export function notEmpty(text: string): string {
+  if (text.trim() === '')
+    throw new InvalidArgumentError('It is empty. Omit the flag to use the default.');
+  return text.trim();
+}
+
+/** Commander would keep only the last --prefix. */
+export function onePrefix(text: string, earlier: unknown): string | Buffer {
+  if (earlier !== undefined)
+    throw new InvalidArgumentError('This command takes only one --prefix.');
+  return bytesOf(text);
+}
+
+/** For a repeatable flag. Each occurrence takes one word, so that an argument can follow it. */
+export function repeated(one: string, others: readonly string[] = []): readonly string[] {
+  return [...others, one];
+}
+
+/** For input that has no effect. It is not an error, so scripts that pass it keep working. */
+export function warn(message: string): void {
+  console.error(`warning: ${message}`);
+}

@@ -1,0 +1,63 @@
+/** `quorate status --wait` against a node that goes through the stages of starting. */
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { Command } from 'commander';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { defineStatus } from '../../src/cli/client/status.ts';
+
+vi.mock('node:timers/promises', async (original) => {
+  const { setTimeout } = await original<typeof import('node:timers/promises')>();
+  return { setTimeout: () => setTimeout(5) };
+});
+
+const reply =
+  (status: number, body: object): RequestListener =>
+  (_request, response) =>
+    response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
+const problem = (status: number, code: string) =>
+  reply(status, { code, detail: code, retryable: status === 503, outcome: 'not-applied' });
+
+/** The port stays closed until the command has reported that. The last stage repeats. */
+async function wait(stages: RequestListener[], ...flags: string[]) {
+  const server = createServer((...both) =>
+    (stages.length > 1 ? stages.shift() : stages[0])?.(...both),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  const out = vi.spyOn(console, 'log').mockImplementation(() => {});
+  const errors = vi.spyOn(console, 'error').mockImplementation(() => {});
+  errors.mockImplementationOnce(() => server.listen(port, '127.0.0.1'));
+  onTestFinished(() => {
+    server.close().closeAllConnections();
+    vi.restoreAllMocks();
+    process.exitCode = 0;
+  });
+  const program = new Command();
+  defineStatus(program);
+  const args = ['status', '--wait', '--server', `http://127.0.0.1:${port}`, ...flags];
+  await program.parseAsync(args, { from: 'user' });
+  return { code: process.exitCode, out: out.mock.calls.join(), errors: errors.mock.calls.join() };
+}
+
+test('it waits until the node listens, has a leader and is redundant', async () => {
+  const ready = reply(200, { redundant: true, risk: null, nodes: [] });
+  const { code, out, errors } = await wait([
+    (request) => request.socket.destroy(),
+    reply(502, {}),
+    reply(200, { redundant: false, risk: 'c is joining', nodes: [] }),
+    ...[ready, problem(503, 'no-leader'), ready, reply(200, { members: [] })],
+  ]);
+  expect(errors).toMatch(/ECONNREFUSED.*c is joining.*no-leader/);
+  expect([code, out]).toEqual([0, expect.stringContaining('Any one node')]);
+});
+
+test('it does not wait for a token to become valid', async () => {
+  expect(await wait([problem(401, 'unauthenticated')])).toMatchObject({ code: 3 });
+});
+
+test('--timeout limits the wait', async () => {
+  const { code, errors } = await wait([() => {}], '--timeout', '200ms');
+  expect([code, errors]).toEqual([4, expect.stringContaining('not ready within --timeout')]);
+});

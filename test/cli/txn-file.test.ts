@@ -1,0 +1,32 @@
+/** `quorate txn` stores what its input says, or rejects the input. */
+import { expect, test } from 'vitest';
+import { transactionIn } from '../../src/cli/client/txn-file.ts';
+
+const read = (text: string) => transactionIn(Buffer.from(text), 'stdin');
+
+test.each([
+  ['1234567890123456789', '1234567890123456789'],
+  ['1.10', '1.10'],
+  ['1e400', '1e400'],
+  ['null', 'null'],
+  ['{ "value": [1.0, {"b": "x, }\\""}],\r\n "2": -0 }', '{"value":[1.0,{"b":"x, }\\""}],"2":-0}'],
+  ['"a \\u00e9"', 'a é'],
+])('the value %s is stored as %s', (given, stored) => {
+  const put = `{"value": ${given}, "type": "put", "key": "value"}`;
+  const compare = `{"key": "a", "target": "value", "value": ${given}}`;
+  const version = '{"key": "a", "target": "version", "value": 3}';
+  expect(read(`{"compare": [${version}, ${compare}], "else": [${put}, ${put}]}`)).toMatchObject({
+    compare: [{ value: 3 }, { value: stored }],
+    else: [{ value: stored, key: 'value' }, { value: stored }],
+  });
+});
+
+test.each([
+  ['[]', 'is not a transaction'],
+  ['null', 'is not a transaction'],
+  ['{"then": {"type": "get"}}', 'is not a transaction'],
+  ['{"compare": [{}], "compare": []}', 'contains compare twice'],
+  ['{"then": [{}, {"key": "a", "key": "b"}]}', 'contains then[1].key twice'],
+])('%s is rejected', (text, message) => {
+  expect(() => read(text)).toThrow(message);
+});

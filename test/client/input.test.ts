@@ -1,0 +1,112 @@
+/** The client never changes its caller's input silently, and leaves nothing behind on a shared signal. */
+import { getEventListeners } from 'node:events';
+import { afterEach, describe, expect, test, vi } from 'vitest';
+import { connect } from '../../src/client/index.ts';
+import { fakeService, fakeTime, hang, json, refused, settled } from './fake.ts';
+import { inProcess } from './in-process.ts';
+
+const invalid = { code: 'invalid-value' };
+
+afterEach(() => vi.useRealTimers());
+
+test.each(['.', '..', '', '\ud800'])(
+  'the name %j is rejected, because a URL changes it',
+  async (name) => {
+    const { db, sent } = fakeService([hang]);
+    await expect(db.withLock(name, () => {})).rejects.toMatchObject(invalid);
+    await expect(db.elect(name, 'a').leader()).rejects.toMatchObject(invalid);
+    await expect(db.elect(name, 'a')[Symbol.asyncIterator]().next()).rejects.toMatchObject(invalid);
+    expect(() => connect('http://localhost', { tenant: name })).toThrow('a tenant name');
+    expect(sent).toEqual([]);
+  },
+);
+
+test.each(['a/../b', '...', '%2e', 'renew', 'a/renew', 'observe', 'campaign', 'a?b#c'])(
+  'an election can be named %j',
+  async (name) => {
+    const { db } = inProcess();
+    for await (const term of db.elect(name, 'me')) {
+      expect(await db.elect(name, '').leader()).toEqual({ value: 'me', token: term.token });
+      break;
+    }
+    expect(await db.withLock(name, () => db.locks(), { wait: '0s' })).toMatchObject([{ name }]);
+  },
+);
+
+test('a configuration has only its own keys', async () => {
+  const { db } = inProcess();
+  await db.put('flags/__proto__', { beta: true });
+  await db.put('flags/valueOf', 1);
+  const flags = await db.config('flags/');
+  flags.close();
+  const names = ['toString', 'constructor', 'beta', 'valueOf', '__proto__'];
+  expect(names.map((name) => flags.get(name))).toEqual([
+    ...[undefined, undefined, undefined, 1, { beta: true }],
+  ]);
+});
+
+test.each(['utf8', 'utf16le'] as const)(
+  'JSON from a %s file with a BOM is parsed',
+  async (encoding) => {
+    const { db } = inProcess();
+    await db.put('flags/beta', Buffer.from('\ufefffalse\r\n', encoding));
+    const flags = await db.config('flags/');
+    flags.close();
+    expect([flags.get('beta'), (await db.get('flags/beta'))?.json()]).toEqual([false, false]);
+  },
+);
+
+test('data that a write would lose is rejected', async () => {
+  const { db } = inProcess();
+  for (const inner of [Number.NaN, new Map([[1, 2]]), new Set([1]), Promise.resolve(1)])
+    await expect(db.put('a', { list: [inner] })).rejects.toMatchObject(invalid);
+  await expect(db.put('a', '', { once: 'заказ' })).rejects.toMatchObject(invalid);
+  await db.put('a', Buffer.from('caf\xe9', 'latin1'));
+  await expect(db.update('a', (text) => `${text}!`, { as: 'text' })).rejects.toMatchObject(invalid);
+  await db.put('a', { at: new Date(0), empty: {}, none: null });
+  expect((await db.get('a'))?.text()).toBe(
+    '{"at":"1970-01-01T00:00:00.000Z","empty":{},"none":null}',
+  );
+});
+
+test('calls that share a signal share one listener, and all of them are aborted', async () => {
+  const { db, sent } = fakeService([hang]);
+  const stop = new AbortController();
+  const { signal } = stop;
+  const calls = Array.from({ length: 20 }, () => [
+    db.get('a', { signal }),
+    db.config('a/', { signal }),
+  ]);
+  const results = Promise.allSettled(calls.flat());
+  await vi.waitFor(() => expect(sent.length).toBe(40));
+  expect(getEventListeners(signal, 'abort').length).toBe(1);
+  stop.abort();
+  expect(await results).toMatchObject(Array(40).fill({ reason: { code: 'aborted' } }));
+  expect(getEventListeners(signal, 'abort')).toEqual([]);
+});
+
+describe.each([
+  ['refuses connections', refused],
+  ['hangs', hang],
+])('when the service %s', (_, fault) => {
+  const lostAt = (signal: AbortSignal) =>
+    new Promise<number>((resolve) =>
+      signal.addEventListener('abort', () => resolve(performance.now())),
+    );
+
+  test('withLock returns promptly after the lock is lost', async () => {
+    fakeTime();
+    const { db } = fakeService([json({ token: 5, expires_in: 4 }), fault]);
+    const lostMs = await settled(db.withLock('job', ({ signal }) => lostAt(signal)));
+    expect(performance.now() - lostMs).toBeLessThan(1_000);
+  });
+
+  test('ending a lost lease fails promptly', async () => {
+    fakeTime();
+    const { db } = fakeService([json({ id: '7', ttl: 4 }), fault]);
+    const lease = await settled(db.leases.grant('4s'));
+    const lostMs = await settled(lostAt(lease.signal));
+    await expect(settled(lease.end())).rejects.toMatchObject({ retryable: true });
+    expect(performance.now() - lostMs).toBeLessThan(1_000);
+  });
+});
