@@ -72,6 +72,8 @@ export interface Platform {
   ownHint?(): LocationHint | null;
   /** All open sockets of watches, also those that an earlier life accepted. */
   sockets(): readonly WatchSocket[];
+  /** Sets what the runtime responds to pings on these sockets, also while the object hibernates. */
+  setPong?(text: string): void;
   /** Finishes what is due in the life of tenants (upkeep/chores.ts). Absent: nothing is ever. */
   doChores?(): void;
   /** Tells the registry of tenants (upkeep/usage.ts). False: it did not take it. Absent: there is none. */

@@ -2,19 +2,26 @@
  * The socket of a watch session to one member. A socket that is lost is opened again, at another
  * member if need be (member-socket.ts), until the session closes or nobody has served it for
  * minutes.
+ *
+ * The connection also leaves a member that stops responding (pinged-socket.ts), or that misses
+ * writes which other members have applied (probes.ts).
  */
 
 import { create, toBinary } from '@bufbuild/protobuf';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import type { AuthCaller } from '../../api/gen/member_pb.js';
 import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
-import { type TenantId, watchPing } from '../../api/member.ts';
+import type { TenantId } from '../../api/member.ts';
 import type { Connection, ConnectionUser } from '../../watch/session.ts';
 import type { Credentials } from '../credentials.ts';
 import { isCutOff } from '../cut-off.ts';
 import type { GroupEnv } from '../env.ts';
+import { groupOf, noteSilence, patienceMs } from '../group.ts';
 import { hasLeader } from '../leader.ts';
-import { openMemberSocket } from './member-socket.ts';
+import { type GroupView, type MemberView, tickMs, viewOf } from './liveness.ts';
+import { type OpenedSocket, openFirst, openMemberSocket } from './member-socket.ts';
+import { PingedSocket } from './pinged-socket.ts';
+import { Probes } from './probes.ts';
 import { watcherOf } from './watcher.ts';
 
 export interface ConnectionOptions {
@@ -28,9 +35,10 @@ export interface ConnectionOptions {
 /** Hears encoded WatchTell messages. */
 export type SocketUser = ConnectionUser<Uint8Array>;
 
-const pingEveryMs = 30_000;
+/** A member is left after so many ticks without a response. */
+const patienceTicks = { usual: 2, max: 32 };
 /** How often a watch whose client requires a leader looks whether the node is cut off. */
-const lookEveryMs = 2_000;
+const lookEveryTicks = 2;
 /** After a socket that lived for less, the next attempt waits. */
 const quickLossMs = 1_000;
 const retryFirstMs = 50;
@@ -45,13 +53,20 @@ const failuresMax = 100;
 export class MemberConnection implements Connection {
   private readonly options: ConnectionOptions;
   private readonly user: SocketUser;
-  private readonly pinger: ReturnType<typeof setInterval>;
-  private readonly looker: ReturnType<typeof setInterval> | undefined;
-  private socket: WebSocket | null = null;
+  private readonly group: GroupView;
+  private readonly probes: Probes;
+  private readonly ticker: ReturnType<typeof setInterval>;
+  private ticks = 0;
+  private socket: PingedSocket | null = null;
   private isOpening = false;
   private isClosed = false;
-  private awaitsPong = false;
-  private openedAt = 0;
+  /**
+   * Doubles while no socket returns a pong in time. On a slow link the pong may be queued behind a large
+   * event, which each new socket would begin to send again.
+   */
+  private patience = patienceTicks.usual;
+  /** The places to try first, after a member was left that did not respond or lagged. */
+  private replacements: number[] = [];
   /** Sockets in a row that were lost soon after they were opened. */
   private quickLosses = 0;
   /**
@@ -63,10 +78,9 @@ export class MemberConnection implements Connection {
   constructor(options: ConnectionOptions, user: SocketUser) {
     this.options = options;
     this.user = user;
-    this.pinger = setInterval(() => this.ping(), pingEveryMs);
-    // The socket to a member at this node stays open while the node is cut off.
-    if (options.requireLeader)
-      this.looker = setInterval(() => void this.endIfCutOff(), lookEveryMs);
+    this.group = viewOf(options.tenant);
+    this.probes = new Probes(options.env, options.tenant, this.group);
+    this.ticker = setInterval(() => this.tick(), tickMs);
   }
 
   open(): void {
@@ -77,28 +91,23 @@ export class MemberConnection implements Connection {
 
   send(ask: WatchAsk['ask'], stream = 0): void {
     if (ask.case === 'create' && this.caller) ask.value.caller = this.caller;
-    try {
-      this.socket?.send(toBinary(WatchAskSchema, create(WatchAskSchema, { ask, stream })));
-    } catch {
-      // The socket has closed, and its close event is on the way.
-    }
+    this.socket?.send(toBinary(WatchAskSchema, create(WatchAskSchema, { ask, stream })));
   }
 
   leave(): void {
-    const { socket } = this;
-    this.socket = null;
-    try {
-      socket?.close(1000, 'left');
-    } catch {
-      // Closed already.
-    }
+    this.closeSocket();
+    this.probes.close();
   }
 
   close(): void {
     this.isClosed = true;
-    clearInterval(this.pinger);
-    clearInterval(this.looker);
+    clearInterval(this.ticker);
     this.leave();
+  }
+
+  private closeSocket(): void {
+    this.socket?.close();
+    this.socket = null;
   }
 
   private async endIfCutOff(): Promise<void> {
@@ -106,8 +115,20 @@ export class MemberConnection implements Connection {
     if ((await isCutOff(env, tenant)) && !this.isClosed) this.user.gaveUp('noLeader');
   }
 
+  private async endIfLeaderless(): Promise<void> {
+    const { env, tenant } = this.options;
+    if (!(await hasLeader(env, tenant)) && !this.isClosed) this.user.gaveUp('noLeader');
+  }
+
   private async keepTrying(): Promise<void> {
     const { env, tenant, credentials, requireLeader } = this.options;
+    const replacement = await openFirst(env, tenant, this.replacements.splice(0));
+    if (replacement) {
+      this.enter(replacement);
+      // The events that the client has missed do not wait for an election.
+      if (requireLeader) void this.endIfLeaderless();
+      return;
+    }
     for (let failures = this.quickLosses; !this.isClosed; failures += 1) {
       if (failures > failuresMax) {
         this.user.gaveUp('unserved');
@@ -123,62 +144,79 @@ export class MemberConnection implements Connection {
         this.user.gaveUp('noLeader');
         return;
       }
-      const socket = await openMemberSocket(env, tenant, failures > 0).catch(() => null);
-      if (!socket) continue;
-      this.isOpening = false;
-      this.enter(socket);
+      const opened = await openMemberSocket(env, tenant, failures > 0).catch(() => null);
+      if (!opened) continue;
+      this.enter(opened);
       return;
     }
   }
 
-  private enter(socket: WebSocket): void {
-    socket.binaryType = 'arraybuffer';
-    const lost = () => {
-      if (this.socket !== socket) return;
-      const isQuick = steadyMs() - this.openedAt < quickLossMs;
-      this.quickLosses = isQuick ? this.quickLosses + 1 : 0;
-      this.lose();
-    };
-    socket.addEventListener('message', ({ data }) => {
-      if (this.socket !== socket) return;
-      if (typeof data === 'string') this.awaitsPong = false;
-      else this.user.heard(new Uint8Array(data as ArrayBuffer));
+  private enter(opened: OpenedSocket): void {
+    const socket: PingedSocket = new PingedSocket(opened.socket, this.group, opened.place, {
+      message: (data) => this.user.heard(data),
+      closed: () => {
+        const isQuick = steadyMs() - socket.openedMs < quickLossMs;
+        this.quickLosses = isQuick ? this.quickLosses + 1 : 0;
+        this.lose();
+      },
     });
-    socket.addEventListener('close', lost);
-    socket.addEventListener('error', lost);
-    socket.accept();
+    this.isOpening = false;
     if (this.isClosed) {
-      socket.close(1000, 'the client is gone');
+      socket.close();
       return;
     }
     this.socket = socket;
-    this.openedAt = steadyMs();
-    this.awaitsPong = false;
     this.user.opened();
+    socket.ping();
   }
 
   private lose(): void {
-    this.leave();
+    this.closeSocket();
     this.user.lost();
   }
 
-  private ping(): void {
-    if (dateMs() >= (this.options.credentials.untilMs ?? Number.POSITIVE_INFINITY)) {
+  private tick(): void {
+    const { credentials, requireLeader } = this.options;
+    if (dateMs() >= (credentials.untilMs ?? Number.POSITIVE_INFINITY)) {
       this.user.gaveUp('unserved');
       return;
     }
-    if (!this.socket) return;
-    if (this.awaitsPong) {
-      this.lose();
-      return;
-    }
-    this.awaitsPong = true;
-    try {
-      this.socket.send(watchPing);
-    } catch {
-      // The socket has closed, and its close event is on the way.
-    }
+    this.ticks += 1;
+    // The socket to a member at this node stays open while the node is cut off.
+    if (requireLeader && this.ticks % lookEveryTicks === 0) void this.endIfCutOff();
+    if (this.socket) this.check(this.socket);
   }
+
+  private check(socket: PingedSocket): void {
+    const { member } = socket;
+    if (socket.wasPrompt) this.patience = patienceTicks.usual;
+    this.probes.tick(member);
+    if (socket.tick() >= this.patience) {
+      if (!socket.wasPrompt) this.patience = Math.min(patienceTicks.max, 2 * this.patience);
+      member.socketFailedMs = steadyMs();
+      // If other sockets still hear the member, only this socket is broken.
+      if (member.isResponsive) this.lose();
+      else this.moveFrom(member);
+    } else if (this.group.isLagging(member)) this.moveFrom(member);
+  }
+
+  private moveFrom(member: MemberView): void {
+    const best = this.group.best(member);
+    const places = best ? new Set([best.position.leader, best.place]) : [];
+    this.replacements = [...places].filter((place) => place !== 0 && place !== member.place);
+    avoid(this.options.tenant, member.place, this.replacements[0]);
+    this.lose();
+  }
+}
+
+/** Later requests and watches do not begin at `place`, but look for the leader elsewhere. */
+function avoid(tenant: TenantId, place: number, instead: number | undefined): void {
+  const group = groupOf(tenant);
+  const { hint } = group;
+  if (hint?.place !== place) return;
+  noteSilence(group, place, steadyMs() - patienceMs);
+  const next = instead ?? hint.places.find((other) => other !== place) ?? place;
+  group.hint = { ...hint, place: next, suspect: true };
 }
 
 function pause(failures: number): Promise<void> {

@@ -1,6 +1,7 @@
 /** What joins a replica and the watches on it. */
+import { encodePong } from '../../api/watch-pong.ts';
 import type { Group } from '../group.ts';
-import { numericId } from '../ids.ts';
+import { numericId, placeOf } from '../ids.ts';
 import type { Part } from '../part.ts';
 import type { Platform } from '../platform.ts';
 import type { HubHome, WatchHub } from '../watch/hub.ts';
@@ -11,7 +12,7 @@ import type { HubHome, WatchHub } from '../watch/hub.ts';
  */
 const pauseMs = 5;
 
-export function hubHome(member: Group, platform: Platform): HubHome {
+export function hubHome(member: Group & Pick<HubHome, 'catchUp'>, platform: Platform): HubHome {
   const { birth, counters, machine, roster, self } = member;
   return {
     source: machine,
@@ -25,6 +26,23 @@ export function hubHome(member: Group, platform: Platform): HubHome {
     onEvents: (count: number) => {
       counters.totals.watchEvents += count;
     },
+    publishPosition: positionPublisher(member, platform),
+    catchUp: () => member.catchUp(),
+  };
+}
+
+/** Most turns change nothing that routers are told, and then cost only the comparison. */
+function positionPublisher({ core, machine }: Group, platform: Platform): () => void {
+  let published: readonly unknown[] = [];
+  return () => {
+    const { term, leaderHint, configuration } = core;
+    const { revision } = machine;
+    const facts = [revision, term, leaderHint, configuration];
+    if (facts.every((fact, at) => fact === published[at])) return;
+    published = facts;
+    const leader = leaderHint === null ? 0 : placeOf(leaderHint);
+    const voters = configuration.voters.map(placeOf);
+    platform.setPong?.(encodePong({ revision, term, leader, voters }));
   };
 }
 

@@ -61,6 +61,10 @@ export interface HubHome {
   yieldTurn(): Promise<void>;
   /** So many events have been sent. */
   onEvents(count: number): void;
+  /** Updates the response to pings (api/watch-pong.ts). Called only while there are sockets. */
+  publishPosition(): void;
+  /** Applies what is committed. A member without watches may put that off. */
+  catchUp(): void;
 }
 
 /** The socket ends. After `again` the router reconnects to whichever member serves it. */
@@ -105,7 +109,7 @@ export class WatchHub {
     for (const socket of sockets) this.restore(socket);
   }
 
-  /** A socket counts once for each of its streams. */
+  /** A socket counts once for each of its streams, and not at all until its first watch. */
   get sizes(): { readonly sockets: number; readonly watches: number } {
     return { sockets: streamsOf(this.clients.values()), watches: this.watchCount };
   }
@@ -115,8 +119,9 @@ export class WatchHub {
     return behindOf(this.clients.values());
   }
 
+  /** Sockets without watches, such as the routers' probes, do not count. */
   get isWatched(): boolean {
-    return this.clients.size > 0;
+    return this.watchCount > 0;
   }
 
   get isFull(): boolean {
@@ -125,6 +130,7 @@ export class WatchHub {
 
   open(socket: WatchSocket): void {
     this.clients.set(socket, newClient(socket));
+    this.home.publishPosition();
     const { clusterId, memberId } = this.home;
     const value = { $typeName: 'quorate.v1.WatchHello', clusterId, memberId } as const;
     this.tellOne(socket, { case: 'hello', value });
@@ -132,6 +138,7 @@ export class WatchHub {
 
   /** Takes a message of the client. Nonsense ends its socket and affects nobody else. */
   hear(socket: WatchSocket, data: Uint8Array | null): void {
+    if (!this.isWatched) this.home.catchUp();
     const client = this.clients.get(socket);
     if (!client) return;
     const ask = data && decodeAsk(data);
@@ -185,6 +192,7 @@ export class WatchHub {
   /** Called after each turn, when its writes are done. */
   afterTurn(): void {
     this.outbox.inTurn(() => this.advance());
+    if (this.clients.size > 0) this.home.publishPosition();
   }
 
   /** The next turn is to come at once. */
@@ -201,7 +209,7 @@ export class WatchHub {
     this.endRefused();
     // Counted by revision, not by what this life has told: each life may end after one write.
     const isDue = noticesUpTo(revision) > noticesUpTo(this.told);
-    if (this.clients.size > 0 && revision > this.told) this.tell(revision);
+    if (this.isWatched && revision > this.told) this.tell(revision);
     this.told = revision;
     // A client that hears of this progress is not canceled later because older history is gone, and
     // need not read it.

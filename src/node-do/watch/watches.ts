@@ -86,7 +86,7 @@ export function streamOf(client: Client, number: number): Stream {
 /** Sockets, each counted once for each of its streams. */
 export function streamsOf(clients: Iterable<Client>): number {
   let count = 0;
-  for (const { streams } of clients) count += Math.max(1, streams.size);
+  for (const { streams, socket } of clients) count += streams.size || (socket.attachment ? 1 : 0);
   return count;
 }
 

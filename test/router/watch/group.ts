@@ -2,7 +2,8 @@
  * A tenant's group as a session meets it: members with real hubs on one history, reached by sockets that
  * deliver in later turns and can be cut at any message.
  */
-import { memberPaths, parseMemberName, watchPing, watchPong } from '../../../src/api/member.ts';
+import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
+import { watchPing } from '../../../src/api/watch-pong.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { Machine } from '../../kv/support.ts';
 import { FakeSocket, HubOn } from '../../sim/watch/hub-client.ts';
@@ -47,7 +48,8 @@ class Wire {
 
   send(data: string | Uint8Array): void {
     if (this.readyState !== 1) throw new Error('closed');
-    if (data === watchPing) this.later(() => this.emit('message', { data: watchPong }));
+    // Responds as a member of version 0.1.0 does, without a position.
+    if (data === watchPing) this.later(() => this.emit('message', { data: 'pong' }));
     else if (typeof data !== 'string') this.later(() => this.at.hub.hear(this.end, data));
   }
 

@@ -94,7 +94,7 @@ describe('a session', () => {
   it('that requires a leader ends when nobody leads, also without a watch', async () => {
     const group = new Group();
     const session = sessionOn(group, { requireLeader: true });
-    await expect.poll(() => group.at.hub.sizes.sockets).toBe(1);
+    await expect.poll(() => group.at.sockets.length).toBe(1);
     group.at.hub.tellNoLeader();
     expect(await read(session, 1)).toEqual(['noLeader']);
   });
@@ -459,15 +459,17 @@ describe('a silent socket', () => {
     await read(session, 1);
     const [wire] = group.wires;
     if (!wire) throw new Error('no socket');
-    vi.advanceTimersByTime(30_000);
-    await macrotask();
-    await macrotask();
-    vi.advanceTimersByTime(30_000);
+    const passSeconds = async (seconds: number) => {
+      for (let second = 0; second < seconds; second += 1) {
+        vi.advanceTimersByTime(1_000);
+        await macrotask();
+      }
+    };
+    await passSeconds(10);
     expect(group.wires.length).toBe(1);
-    // It was pinged just now, and this answer never comes.
+    // The socket delivers nothing from now on, and does not close.
     wire.readyState = 9;
-    await macrotask();
-    vi.advanceTimersByTime(30_000);
+    await passSeconds(3);
     group.at.apply(set('a'));
     expect(await read(session, 1)).toEqual(['0 at 2: +a@2']);
     expect(group.wires.length).toBe(2);

@@ -209,7 +209,7 @@ export class Client {
     return outcome;
   }
 
-  private learn({ revision, answers }: Answered): void {
+  learn({ revision, answers }: Answered): void {
     this.revision = Math.max(this.revision, revision);
     for (const answer of answers)
       if (answer.kind === 'get' || answer.kind === 'range')

@@ -20,7 +20,9 @@ export function writeSomething(simulation: Simulation, client: Client): boolean 
       if (outcome === 'unknown') pending.unknown();
       else if (outcome === 'failed') pending.failed();
       else {
-        pending.answer(outcomeOf(call, outcome, (...ids) => simulation.serverOf(...ids)));
+        const success = outcomeOf(call, outcome, (...ids) => simulation.serverOf(...ids));
+        client.learn(success);
+        pending.answer(success);
         done = true;
         return;
       }

@@ -25,6 +25,7 @@ import { judgeLog } from './replay.ts';
 import { outcomeOf, requestOf } from './requests.ts';
 import type { Simulation } from './simulation.ts';
 import { judgeHistory } from './verdict.ts';
+import { watchFailsOver } from './watch-failover.ts';
 
 const idleWithinMs = 30_000;
 /** What one who has waited for a lock still asks: a handful of requests, of some seconds each. */
@@ -82,6 +83,7 @@ export function recover(simulation: Simulation): boolean {
   if (!restsWithBrokenLink(simulation, client)) return false;
   if (!preferredLeads(simulation, client)) return false;
   if (!refusesRecovery(simulation)) return false;
+  if (!watchFailsOver(simulation, client, members(simulation))) return false;
   finalRead(simulation, client);
   const { groups, leases, locks, watcher, writes } = simulation;
   // What a survivor did not hold is lost: a lease may have been granted again, or its expiry.

@@ -38,6 +38,8 @@ export class Place {
   life: Life | null = null;
   /** They outlive an eviction, and no other end of a life. */
   readonly sockets = new Set<SimSocket>();
+  /** What the runtime responds to a ping on these sockets, also while no life runs. */
+  pong = '';
   /** Lives begun here, and times that the storage was set back or wiped. */
   lives = 0;
   generation = 0;
@@ -434,6 +436,9 @@ function platformOf(simulation: Simulation, place: Place, life: Life): Platform 
         socket.life = life;
         return socket.atMember;
       }),
+    setPong: (text) => {
+      if (!life.superseded && !life.ended) place.pong = text;
+    },
     abort: (reason) => simulation.aborts(life, reason),
   };
 }

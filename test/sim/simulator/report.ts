@@ -17,6 +17,11 @@ const expected = [
   'writes with a key',
   'watch: events',
   'watch: compacted',
+  'watch: hibernated',
+  ...['leader', 'follower'].flatMap((role) => [
+    `watch: its ${role} froze`,
+    `watch: its ${role} lost its peers`,
+  ]),
   'crashes within a turn',
   'deploys of a protocol that others refuse',
   'lease: key attached',

@@ -2,7 +2,7 @@
  * A WebSocket between a client's router and a member, as the platform keeps it: messages arrive in order or
  * the connection breaks; it outlives an eviction of the member, and no other end of a life.
  */
-import { watchPing, watchPong } from '../../../src/api/member.ts';
+import { watchPing } from '../../../src/api/watch-pong.ts';
 import type { WatchSocket } from '../../../src/node-do/platform.ts';
 import type { Life, Place } from './place.ts';
 import type { Simulation } from './simulation.ts';
@@ -18,7 +18,7 @@ export class SimSocket {
   life: Life | null = null;
   readonly atMember: WatchSocket;
   private readonly simulation: Simulation;
-  private readonly party: number;
+  readonly party: number;
   private readonly place: Place;
   private readonly handlers = new Map<string, Handler[]>();
   private isOpen = true;
@@ -54,7 +54,7 @@ export class SimSocket {
     if (!this.isOpen) throw new Error('closed');
     this.travel('toMember', () => {
       // The runtime answers this by itself.
-      if (data === watchPing) this.tell(watchPong);
+      if (data === watchPing) this.tell(this.place.pong);
       else if (typeof data !== 'string')
         this.simulation.runIn(this.place.wake(), (life) =>
           life.busyFor(life.member.onWatchMessage(this.atMember, data)),

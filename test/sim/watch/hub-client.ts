@@ -125,6 +125,8 @@ export class HubOn {
       now: () => this.now,
       yieldTurn: () => new Promise<void>((resolve) => this.waiting.push(resolve)),
       onEvents: () => {},
+      publishPosition: () => {},
+      catchUp: () => {},
     };
     return new WatchHub(home, this.sockets);
   }

@@ -1,0 +1,117 @@
+/**
+ * What the watch sockets of this isolate have heard from the members of one group. All connections
+ * to the group share it, so the number of pings and probes does not grow with the number of watches
+ * (docs/decisions/watch.md).
+ */
+import { steadyMs } from '../../api/clock.ts';
+import type { TenantId } from '../../api/member.ts';
+import type { MemberPosition } from '../../api/watch-pong.ts';
+import { type Group, groupOf } from '../group.ts';
+
+/** How often each connection checks its member. */
+export const tickMs = 1_000;
+/** A member that was heard this recently has missed no ping. */
+const recentMs = 1.5 * tickMs;
+/** How long a member may lack a revision that another member has reported. */
+const lagMaxMs = 1.5 * tickMs;
+/** The average time between two pings to a member, however many sockets it has. */
+export const pingSpacingMs = 20;
+
+const never = Number.NEGATIVE_INFINITY;
+
+export class MemberView {
+  readonly place: number;
+  /** When any socket last received a message from the member. */
+  heardMs = never;
+  /** When a socket to the member was last given up as unresponsive. */
+  socketFailedMs = never;
+  position: MemberPosition | null = null;
+  /** A revision that another member has reported and this one has not. */
+  lacks: { readonly revision: number; readonly sinceMs: number } | null = null;
+  reportedMs = never;
+  /** Who has most recently tried to open a probe to the member, and when. */
+  prober: object | null = null;
+  probedMs = never;
+  private pingsUsedUntilMs = never;
+
+  constructor(place: number) {
+    this.place = place;
+  }
+
+  get isResponsive(): boolean {
+    return steadyMs() - this.heardMs <= recentMs;
+  }
+
+  /** A token bucket. It refuses only if another ping was sent within `pingSpacingMs`. */
+  takePing(): boolean {
+    const nowMs = steadyMs();
+    const untilMs = Math.max(this.pingsUsedUntilMs, nowMs - tickMs) + pingSpacingMs;
+    if (untilMs > nowMs) return false;
+    this.pingsUsedUntilMs = untilMs;
+    return true;
+  }
+}
+
+type Reporting = MemberView & { readonly position: MemberPosition };
+
+export class GroupView {
+  /** While no majority responds: when to look for the leader next, and the pause before that. */
+  search: { readonly atMs: number; readonly pauseMs: number } | null = null;
+  private readonly members = new Map<number, MemberView>();
+
+  member(place: number): MemberView {
+    let member = this.members.get(place);
+    if (!member) {
+      member = new MemberView(place);
+      this.members.set(place, member);
+    }
+    return member;
+  }
+
+  report(member: MemberView, position: MemberPosition | null): void {
+    const nowMs = steadyMs();
+    member.position = position;
+    member.reportedMs = nowMs;
+    if (position === null || position.revision >= (member.lacks?.revision ?? 0))
+      member.lacks = null;
+    if (position === null) return;
+    const { revision } = position;
+    for (const other of this.members.values())
+      if (other.position && other.position.revision < revision)
+        other.lacks ??= { revision, sinceMs: nowMs };
+  }
+
+  /** The responsive member that is furthest ahead. */
+  best(except?: MemberView): Reporting | undefined {
+    let best: Reporting | undefined;
+    for (const member of this.members.values())
+      if (member !== except && isReporting(member) && (!best || isAhead(member, best)))
+        best = member;
+    return best;
+  }
+
+  /** The member responds, but does not receive the writes that another one has applied. */
+  isLagging(member: MemberView): boolean {
+    const { lacks, reportedMs } = member;
+    if (!lacks || reportedMs <= lacks.sinceMs || steadyMs() - lacks.sinceMs < lagMaxMs)
+      return false;
+    return (this.best(member)?.position.revision ?? 0) >= lacks.revision;
+  }
+}
+
+function isReporting(member: MemberView): member is Reporting {
+  return member.position !== null && member.isResponsive;
+}
+
+function isAhead({ position: one }: Reporting, { position: other }: Reporting): boolean {
+  return one.revision === other.revision ? one.term > other.term : one.revision > other.revision;
+}
+
+const views = new WeakMap<Group, GroupView>();
+
+export function viewOf(tenant: TenantId): GroupView {
+  const group = groupOf(tenant);
+  const view = views.get(group) ?? new GroupView();
+  views.set(group, view);
+  return view;
+}

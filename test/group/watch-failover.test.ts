@@ -1,0 +1,203 @@
+/**
+ * How a watch connection notices that its member has failed (src/group/watch). The members here are
+ * only sockets that respond to pings; the simulator runs the same faults with real ones.
+ */
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { defaultTenant, memberPaths, parseMemberName } from '../../src/api/member.ts';
+import { encodePong, watchPing } from '../../src/api/watch-pong.ts';
+import { nobody } from '../../src/group/credentials.ts';
+import type { GroupEnv } from '../../src/group/env.ts';
+import { MemberConnection } from '../../src/group/watch/connection.ts';
+import { answeredBy, fakeMembers } from '../router/support/members.ts';
+import { beginIsolate, hintFor, remember } from '../support/isolate.ts';
+
+class Socket extends EventTarget {
+  isOpen = true;
+  /** Nothing arrives on this socket any more. */
+  isDead = false;
+  readonly place: number;
+
+  constructor(place: number) {
+    super();
+    this.place = place;
+  }
+
+  accept(): void {}
+
+  send(data: unknown): void {
+    if (data !== watchPing) return;
+    const member = memberAt(this.place);
+    member.pings += 1;
+    const { revision, isOld, delayMs } = member;
+    const pong = isOld ? 'pong' : encodePong({ revision, term: 1, leader, voters });
+    setTimeout(() => {
+      if (!member.isFrozen && !this.isDead)
+        this.dispatchEvent(new MessageEvent('message', { data: pong }));
+    }, delayMs);
+  }
+
+  close(): void {
+    this.isOpen = false;
+  }
+}
+
+const newMember = () => ({ revision: 1, pings: 0, delayMs: 1, isFrozen: false, isOld: false });
+const members = new Map<number, ReturnType<typeof newMember>>();
+let sockets: Socket[];
+let connections: MemberConnection[];
+let leader: number;
+let voters: number[];
+let requests: number;
+
+function memberAt(place: number) {
+  const member = members.get(place) ?? newMember();
+  members.set(place, member);
+  return member;
+}
+
+const never = new Promise<never>(() => {});
+
+function envOfMembers(): GroupEnv {
+  const { env } = fakeMembers((sent) => {
+    requests += 1;
+    return memberAt(sent.place).isFrozen ? never : answeredBy(leader, sent);
+  });
+  const get = (name: string) => ({
+    fetch: async (url: string, init: RequestInit) => {
+      if (url !== memberPaths.watch) return env.RAFT_NODE.get(name as never).fetch(url, init);
+      const socket = new Socket(parseMemberName(name)?.place ?? 0);
+      if (memberAt(socket.place).isFrozen) return never;
+      sockets.push(socket);
+      return { webSocket: socket };
+    },
+  });
+  return { ...env, RAFT_NODE: { idFromName: (name: string) => name, get } as never };
+}
+
+/** `places` lists the members that the connection has been served by. */
+function connect(): { readonly places: number[]; close(): void } {
+  const places: number[] = [];
+  const connection: MemberConnection = new MemberConnection(
+    { env: envOfMembers(), tenant: defaultTenant, credentials: nobody },
+    {
+      opened: () => {
+        const { socket } = connection as unknown as { socket: { member: { place: number } } };
+        places.push(socket.member.place);
+      },
+      heard: () => {},
+      lost: () => connection.open(),
+      gaveUp: () => {},
+    },
+  );
+  connections.push(connection);
+  connection.open();
+  return { places, close: () => connection.close() };
+}
+
+const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
+const openAt = (place: number) => sockets.filter((one) => one.isOpen && one.place === place);
+
+/** The members at these places apply a write, and the first of them leads. */
+function write(...places: [number, ...number[]]): void {
+  [leader] = places;
+  for (const place of places) memberAt(place).revision += 1;
+}
+
+beforeEach(() => {
+  vi.useFakeTimers();
+  beginIsolate();
+  members.clear();
+  [sockets, connections, leader, voters, requests] = [[], [], 1, [1, 2, 3], 0];
+  remember(defaultTenant, { place: 1, places: voters });
+});
+
+afterEach(() => {
+  for (const connection of connections) connection.close();
+  vi.useRealTimers();
+});
+
+it.each([
+  ['freezes', true],
+  ['loses its peers', false],
+])('moves all watches to the new leader when their member %s', async (_, isFrozen) => {
+  const watches = Array.from({ length: 200 }, connect);
+  await pass(5_000);
+  memberAt(1).isFrozen = isFrozen;
+  write(3, 2);
+  await pass(4_000);
+  expect(new Set(watches.map(({ places }) => places.join()))).toEqual(new Set(['1,3']));
+  expect(hintFor(defaultTenant)?.place).toBe(3);
+});
+
+it('stays with a healthy member and sends no request, idle or busy', async () => {
+  const watch = connect();
+  await pass(60_000);
+  for (let n = 0; n < 100; n += 1) {
+    write(1, 2, 3);
+    await pass(170);
+  }
+  expect(watch.places).toEqual([1]);
+  expect([requests, sockets.length]).toEqual([0, 2]);
+});
+
+it('shares probes and pings among connections, and replaces the probe of one that ends', async () => {
+  const [first, second] = Array.from({ length: 500 }, connect);
+  await pass(2_000);
+  memberAt(1).pings = 0;
+  await pass(10_000);
+  expect(memberAt(1).pings).toBeLessThanOrEqual(500);
+  expect([...openAt(2), ...openAt(3)]).toHaveLength(1);
+  first?.close();
+  write(2, 3);
+  await pass(5_000);
+  expect(second?.places).toEqual([1, 2]);
+  for (const connection of connections) connection.close();
+  expect(sockets.filter(({ isOpen }) => isOpen)).toEqual([]);
+});
+
+it('probes another voter when the probed one freezes', async () => {
+  voters = [1, 2, 3, 4, 5];
+  const watch = connect();
+  await pass(3_000);
+  for (const place of [2, 3]) memberAt(place).isFrozen = true;
+  await pass(3_000);
+  write(4, 5);
+  await pass(4_000);
+  expect(watch.places).toEqual([1, 4]);
+});
+
+it('replaces the dead sockets to a member that responds on newer ones', async () => {
+  const watches = Array.from({ length: 200 }, connect);
+  await pass(3_000);
+  for (const socket of openAt(1)) socket.isDead = true;
+  const newer = connect();
+  await pass(7_000);
+  expect(watches.filter(({ places }) => places.length < 2)).toEqual([]);
+  expect(newer.places).toEqual([1]);
+});
+
+it('does not wait for a frozen member that it still takes for the leader', async () => {
+  memberAt(1).isFrozen = true;
+  write(2, 3);
+  const watch = connect();
+  await pass(3_000);
+  expect(watch.places).toEqual([2]);
+});
+
+it('waits longer for a pong on each new socket, so that a slow link can deliver', async () => {
+  for (const place of voters) memberAt(place).delayMs = 6_000;
+  const watch = connect();
+  await pass(15_000);
+  expect(watch.places).toHaveLength(3);
+});
+
+it('leaves a member of version 0.1.0 only when it freezes', async () => {
+  for (const place of voters) memberAt(place).isOld = true;
+  const watch = connect();
+  await pass(60_000);
+  expect(sockets).toHaveLength(1);
+  memberAt(1).isFrozen = true;
+  write(2, 3);
+  await pass(4_000);
+  expect(watch.places).toEqual([1, 2]);
+});

@@ -1,0 +1,113 @@
+/**
+ * A watch outlives its member. The member freezes, or loses its peers while the watch's router still
+ * reaches it. The next write goes through another router, and the watch has to deliver it within 5 s
+ * of its acknowledgement. Before that, the open watch must let every member hibernate.
+ */
+import { WatchSession } from '../../../src/group/watch/session.ts';
+import { placeOf } from '../../../src/node-do/ids.ts';
+import type { MemberId } from '../../../src/raft/types.ts';
+import { remember } from '../../support/isolate.ts';
+import { Random } from '../../support/random.ts';
+import { Client } from './clients.ts';
+import { comesToRest, writeSomething, writeWithinMs } from './demands.ts';
+import { firstClient } from './network.ts';
+import { oddsOf } from './odds.ts';
+import type { Simulation } from './simulation.ts';
+
+const watcherNumber = 82;
+const deliveredWithinMs = 5_000;
+const asleepForMs = 10_000;
+/** The key that `writeSomething` puts. */
+const key = new TextEncoder().encode('z');
+
+/** Runs in the seeds that have a watcher. Returns false if it found a violation. */
+export function watchFailsOver(
+  simulation: Simulation,
+  writer: Client,
+  members: readonly MemberId[],
+): boolean {
+  const { seed } = simulation.plan.shape;
+  const random = new Random(seed * 43);
+  if (random.next() >= oddsOf(seed).watcher) return true;
+  const places = members.map(placeOf);
+  // Brings a member up to date that an earlier check has left behind.
+  if (!writeSomething(simulation, writer) || !comesToRest(simulation, 'everybody')) return false;
+  const router = new Client(simulation, watcherNumber).router();
+  remember(router.tenant, { place: random.pick(places), places });
+  const watch = new Watch(new WatchSession(router));
+  simulation.pass(writeWithinMs, () => watch.isCreated);
+  if (!watch.isCreated) simulation.fail('liveness: a healthy group creates no watch');
+  // Some watches meet the fault before their router has opened a probe.
+  else if (random.next() < 0.5) simulation.pass(2_000 * random.next());
+  else hibernates(simulation);
+  if (simulation.violation === null) losesMember(simulation, writer, watch, places, random);
+  watch.session.close();
+  return simulation.violation === null;
+}
+
+class Watch {
+  readonly session: WatchSession;
+  isCreated = false;
+  revision = 0;
+
+  constructor(session: WatchSession) {
+    this.session = session;
+    session.watch(0, { key, rangeEnd: new Uint8Array(), from: 0n });
+    void this.read();
+  }
+
+  private async read(): Promise<void> {
+    for await (const message of this.session) {
+      if (message.type === 'created') this.isCreated = true;
+      if (message.type === 'events') this.revision = Number(message.events.at(-1)?.kv?.modRevision);
+    }
+  }
+}
+
+function hibernates(simulation: Simulation): void {
+  simulation.pass(asleepForMs);
+  if (!comesToRest(simulation, 'a group with an idle watch')) return;
+  const places = [...simulation.places.values()];
+  for (const place of places) place.evict();
+  // An alarm wakes its member, and that member may wake others.
+  const hasAlarm = places.some((place) => place.hasAlarm);
+  simulation.pass(asleepForMs);
+  if (hasAlarm) return;
+  const woken = places.find(({ life }) => life !== null);
+  if (woken) simulation.fail(`an idle watch has woken ${woken.number}`);
+  simulation.count('watch: hibernated');
+}
+
+function losesMember(
+  simulation: Simulation,
+  writer: Client,
+  watch: Watch,
+  places: readonly number[],
+  random: Random,
+): void {
+  const { network } = simulation;
+  const party = firstClient + watcherNumber;
+  const place = places.find((number) =>
+    [...simulation.place(number).sockets].some(
+      (socket) => socket.party === party && socket.atMember.attachment !== null,
+    ),
+  );
+  if (place === undefined || !simulation.hasQuorumWithout((id) => placeOf(id) === place)) return;
+  const isFrozen = random.next() < 0.5;
+  const role = place === simulation.leaderPlace ? 'leader' : 'follower';
+  const fault = `${role} ${isFrozen ? 'froze' : 'lost its peers'}`;
+  simulation.trace(() => `*** the watch's ${fault}: ${place}`);
+  for (const other of [...places, firstClient + writer.number, ...(isFrozen ? [party] : [])]) {
+    network.cut(place, other);
+    network.cut(other, place);
+  }
+  writer.know(places.filter((other) => other !== place));
+  if (!writeSomething(simulation, writer)) return;
+  const revision = writer.newestRevision;
+  simulation.trace(() => `*** revision ${revision} is acknowledged`);
+  simulation.pass(deliveredWithinMs, () => watch.revision >= revision);
+  if (watch.revision < revision)
+    simulation.fail(`liveness: a watch whose ${fault} is silent 5 s after a write`);
+  simulation.count(`watch: its ${fault}`);
+  network.mendAll();
+}
