@@ -8,7 +8,7 @@ export async function abortAfter<T>(
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const late = new AbortController();
-  const timer = setTimeout(() => late.abort(new Error('no answer in time')), ms);
+  const timer = setTimeout(() => late.abort(new Error('timed out')), ms);
   try {
     return await work(late.signal);
   } finally {

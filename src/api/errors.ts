@@ -73,20 +73,22 @@ export const etcdErrors = {
   WritesRefused: {
     code: ResourceExhausted,
     message:
-      'quorate: the platform writes no more rows for this account at the moment (the free plan: until 00:00 UTC); reads go on',
+      'quorate: the account has reached its limit of rows written, which resets at 00:00 UTC on the free plan; reads still work',
   },
   /** Ours: the answer would be larger than `maxReplyBytes`; ask with a limit and page on. */
   ReplyTooLarge: {
+    // Released bridges recognize this error by its message.
     code: ResourceExhausted,
     message: 'quorate: the reply is too large; use limit and read in pages',
   },
   /** Ours: one command would change more keys than `maxChangesPerEntry`. */
   TooManyChanges: {
     code: ResourceExhausted,
-    message: 'quorate: the request changes too many keys at once; delete in smaller ranges',
+    message: 'quorate: the request changes too many keys at once; delete smaller ranges',
   },
   /** Ours: a transaction that writes would look at more keys than `maxVisitsPerEntry`. */
   TooManyVisits: {
+    // Released bridges recognize this error by its message.
     code: ResourceExhausted,
     message:
       'quorate: the transaction looks at too many keys, or too large values; use smaller ranges',
@@ -95,13 +97,13 @@ export const etcdErrors = {
   TooMuchHistory: {
     code: ResourceExhausted,
     message:
-      'quorate: the request looks at too much history, or at too large values; compact it, or use smaller ranges',
+      'quorate: the request reads too much history; compact the history, or use smaller ranges',
   },
   /** Ours: beyond what one entry may write or look at. */
   TooMuchToRevert: {
     code: ResourceExhausted,
     message:
-      'quorate: one revert changes 100,000 keys and 100 MB of values at most, among 1,000,000 versions; revert smaller ranges, or clone the tenant as it was',
+      'quorate: a revert is limited to 100,000 keys, 100 MB of values and 1,000,000 scanned versions; revert smaller ranges, or clone the tenant at that revision',
   },
   /** Ours: the client wants to revert only what it has seen. */
   ChangedSince: {
@@ -111,12 +113,13 @@ export const etcdErrors = {
   /** Ours: `leasesMax`. */
   TooManyLeases: {
     code: ResourceExhausted,
-    message: 'quorate: too many leases; let some end, or share them between keys',
+    message: 'quorate: too many leases; revoke some, or share leases between keys',
   },
   /** Ours: what users and roles may take stands in src/kv/auth/room.ts. */
   AuthTooLarge: {
     code: ResourceExhausted,
-    message: 'quorate: a name has 1 KiB at most, a user or role 256 KiB, all of them 8 MiB',
+    message:
+      'quorate: auth data is too large; the limits are 1 KiB per name, 256 KiB per user or role, and 8 MiB in total',
   },
   MemberExist: { code: FailedPrecondition, message: 'etcdserver: member ID already exist' },
   PeerURLExist: { code: FailedPrecondition, message: 'etcdserver: Peer URLs already exists' },
@@ -140,7 +143,7 @@ export const etcdErrors = {
   },
   MemberUnreachable: {
     code: Unavailable,
-    message: 'quorate: a place that is to become a member does not answer, or belongs elsewhere',
+    message: 'quorate: a new member is unreachable, or belongs to another group',
   },
   LearnerNotReady: {
     code: FailedPrecondition,
@@ -148,7 +151,8 @@ export const etcdErrors = {
   },
   BadMembership: {
     code: InvalidArgument,
-    message: 'quorate: a membership needs voters, names no place twice and has a bounded size',
+    message:
+      'quorate: invalid membership; it must have at least one voter, no duplicate IDs and not too many members',
   },
   Unhealthy: { code: Unavailable, message: 'etcdserver: unhealthy cluster' },
   Corrupt: { code: GrpcCode.DataLoss, message: 'etcdserver: corrupt cluster' },
@@ -177,17 +181,18 @@ export const etcdErrors = {
   /** Ours: the key of a command that is to take effect once has been used for another one. */
   IdempotencyMismatch: {
     code: InvalidArgument,
-    message: 'quorate: this idempotency key has been used for another request',
+    message: 'quorate: this idempotency key was already used for a different request',
   },
   /** Ours: a serializable read asked for a newer state than this member can show to have. */
   TooStale: {
     code: Unavailable,
-    message: 'quorate: this member cannot show that its state is as new as was asked for',
+    message: 'quorate: this member cannot guarantee that its data is as recent as requested',
   },
   /** Ours: versions of older code have no time. */
   TimeUnknown: {
     code: OutOfRange,
-    message: 'quorate: the keys changed around that time before times were kept',
+    message:
+      'quorate: changes from that time have no recorded timestamps; specify a revision instead',
   },
   RootUserNotExist: {
     code: FailedPrecondition,
@@ -248,13 +253,13 @@ export const etcdErrors = {
   /** Ours: more than the operator allows the tenant (`requests_per_second`). */
   RateLimited: {
     code: ResourceExhausted,
-    message: 'quorate: the tenant has used up its requests of this second',
+    message: 'quorate: the tenant has exceeded its limit of requests per second',
   },
   /** Ours, as the next: about API tokens. */
-  TokenNotFound: { code: NotFound, message: 'quorate: there is no such token' },
+  TokenNotFound: { code: NotFound, message: 'quorate: token not found' },
   TooManyTokens: {
     code: ResourceExhausted,
-    message: 'quorate: a tenant has 1,000 tokens at most; revoke some',
+    message: 'quorate: the tenant has reached the limit of 1,000 tokens; revoke unused ones',
   },
   /** Ours: the tenant is gone, or about to be. */
   TenantDeleted: { code: NotFound, message: 'quorate: the tenant was deleted' },

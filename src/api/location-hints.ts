@@ -30,7 +30,7 @@ const withoutObjects = ['sam', 'afr', 'me'];
 export function warningOf(regions: readonly string[]): string | null {
   const empty = withoutObjects.filter((region) => regions.includes(region));
   if (empty.length === 0) return null;
-  return `Cloudflare has no objects in ${empty.join(', ')} and takes the nearest region that has them (for sam: enam), so a majority of the members may be in one region`;
+  return `Cloudflare has no Durable Objects in ${empty.join(', ')} and uses the nearest region instead (enam for sam), so a majority of the members may end up in one region`;
 }
 
 /** For the options of a stub. */

@@ -77,7 +77,7 @@ export interface OtherNode {
 /** Throws NotSent if no such node takes part. */
 export function otherNode(env: NodesEnv, number: number): OtherNode {
   const listed = nodeList(env)?.nodes.find((node) => node.number === number);
-  if (!listed || listed.name === '') throw new NotSent(`there is no node ${number}`);
+  if (!listed || listed.name === '') throw new NotSent(`node ${number} does not exist`);
   return {
     env,
     number,
@@ -141,7 +141,7 @@ async function greet(node: OtherNode): Promise<'with a list' | 'without a list'>
     clientUrls.set(number, answer.headers.get(nodeHeaders.clientUrl) ?? '');
     return list === null ? 'without a list' : 'with a list';
   } catch (cause) {
-    throw new NotSent(`node ${name} does not answer (${String(cause)})`, { cause });
+    throw new NotSent(`node ${name} is unreachable (${String(cause)})`, { cause });
   }
 }
 

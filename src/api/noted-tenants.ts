@@ -19,7 +19,7 @@ export async function noteTenant({ NOTES }: ListEnv, tenant: TenantId): Promise<
     if (!answer.ok) throw new Error(`status ${answer.status}`);
   } catch (error) {
     noted.delete(tenant);
-    console.error(`cannot note the tenant ${tenant}:`, error);
+    console.error(`cannot add tenant ${tenant} to this node's list of tenants:`, error);
   }
   return true;
 }

@@ -71,7 +71,7 @@ async function sendAll(env: OtlpEnv): Promise<void> {
     const fault = await post(env, batch).then(() => null, String);
     spanCounts[fault === null ? 'sent' : 'dropped'] += batch.length;
     // One line each time that the collector goes away.
-    if (fault !== null && !isAway) console.error(`The collector takes no spans: ${fault}`);
+    if (fault !== null && !isAway) console.error(`cannot export spans to the collector: ${fault}`);
     isAway = fault !== null;
   }
   sendingAtMs = null;
@@ -89,7 +89,7 @@ async function post(env: OtlpEnv, spans: readonly EndedSpan[]): Promise<void> {
     const init = { method: 'POST', headers, body, redirect: 'manual', signal } as const;
     const answer = await (env.OTEL_COLLECTOR ?? globalThis).fetch(url, init);
     await answer.body?.cancel();
-    if (!answer.ok) throw new Error(`status ${answer.status} of ${url}`);
+    if (!answer.ok) throw new Error(`${url} returned status ${answer.status}`);
   });
 }
 

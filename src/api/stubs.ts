@@ -58,7 +58,7 @@ function elsewhere(env: NodesEnv, number: number, member: string, makesSure: boo
       noteAnswer(node, null);
       throw error;
     }
-    throw new NotSent(`node ${node.name} says that ${member} does not live there`);
+    throw new NotSent(`node ${node.name} does not host ${member}`);
   };
   return { fetch: fetch as MemberStub['fetch'] };
 }

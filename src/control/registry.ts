@@ -61,7 +61,7 @@ export type AuditEvent = readonly [action: string, subject: string, detail: obje
 export class RegistryError extends Error {
   override readonly name: string = 'RegistryError';
   readonly refused: Refused;
-  constructor(refused: Refused, who = 'the registry of tenants') {
+  constructor(refused: Refused, who = 'the tenant registry') {
     super(`${who}: ${refused.detail || refused.error}`);
     this.refused = refused;
   }

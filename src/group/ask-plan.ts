@@ -56,9 +56,9 @@ function isUsual(deadline: Deadline, more: More): boolean {
 function unsent({ error, messageBytes }: Unsendable): Refused {
   const refused = { ok: false, error, outcomeUnknown: false, servedBy: undefined } as const;
   if (messageBytes !== undefined) {
-    const detail = `${messageBytes} bytes; at most ${maxMessageBytes} are taken`;
+    const detail = `the request has ${messageBytes} bytes; the limit is ${maxMessageBytes}`;
     return { ...refused, detail, messageBytes };
   }
-  const detail = error === 'RequestTooLarge' ? `at most ${maxRequestBytes} bytes` : '';
+  const detail = error === 'RequestTooLarge' ? `the limit is ${maxRequestBytes} bytes` : '';
   return { ...refused, detail };
 }

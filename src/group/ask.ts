@@ -28,7 +28,7 @@ async function askVia(ask: Ask, group: Group, via: Via | number): Promise<Answer
   const near = await askNear(ask, group);
   if (near !== null) return near;
   if (typeof via === 'number')
-    return refused('Stopped', false, `no member at place ${via} can serve it`);
+    return refused('Stopped', false, `member ${via} cannot serve the request`);
   const answer = await askLeader(ask, group);
   return answer.ok ? { ...answer, membersMs: steadyMs() - startedMs } : answer;
 }
@@ -38,7 +38,7 @@ async function askLeader(ask: Ask, group: Group, begun?: Begun): Promise<Answer>
   const isDoubtful = !begun && (group.hint?.suspect ?? wasCutOff());
   const inVain = isDoubtful && isInVain(ask);
   if (inVain && (await inVain))
-    return refused('NoLeader', false, 'no other node answers; nothing was proposed');
+    return refused('NoLeader', false, 'all other nodes are unreachable; nothing was proposed');
   return new Search(ask, group, begun).answer();
 }
 

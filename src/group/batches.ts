@@ -139,7 +139,7 @@ export class Batches {
     const nowMs = steadyMs();
     const isLate = ({ untilMs }: Waiting) => untilMs <= nowMs;
     for (const { reject } of batch.requests.filter(isLate))
-      reject(new Error('too late to be sent'));
+      reject(new Error('the deadline passed before the request was sent'));
     const waiting = batch.requests.filter((request) => !isLate(request));
     const [first] = waiting;
     if (first === undefined) return;
@@ -151,7 +151,7 @@ export class Batches {
       );
       for (const [at, { resolve, reject }] of waiting.entries()) {
         const reply = replies[at];
-        if (reply === undefined) reject(new Error('member answered with too few replies'));
+        if (reply === undefined) reject(new Error('the member returned too few replies'));
         else resolve(reply);
       }
     } catch (error) {

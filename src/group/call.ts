@@ -236,7 +236,7 @@ function answerOf(reply: MemberReply): MemberAnswer {
     case 'redirect':
       return { kind: 'redirect', redirect: outcome.value };
     case undefined:
-      throw new Error('member answered with an empty reply');
+      throw new Error('the member returned an empty reply');
     default:
       return outcome satisfies never;
   }

@@ -66,5 +66,5 @@ async function lateAnswer(
   coming: Promise<MemberAnswer>,
 ): Promise<MemberAnswer> {
   const answer = isOver(deadline) ? null : await timer.wait(remainingMs(deadline), coming);
-  return answer ?? { kind: 'timeout', reason: 'no answer before the deadline' };
+  return answer ?? { kind: 'timeout', reason: 'no response before the deadline' };
 }

@@ -54,5 +54,5 @@ async function post(
   if (reply.status === 200) return messageIn(reply);
   // An answer that nobody reads keeps the member's object in memory.
   await reply.body?.cancel();
-  throw new Error(`member answered with status ${reply.status}`);
+  throw new Error(`the member returned status ${reply.status}`);
 }

@@ -29,7 +29,7 @@ export class RequestTimer {
   /** As `within` of deadline.ts. The timer goes on for what the request waits for next. */
   within<T>(ms: number, work: Promise<T>): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    this.start(ms, () => reject(new TimeIsUp(`no answer within ${Math.round(ms)} ms`)));
+    this.start(ms, () => reject(new TimeIsUp(`no response within ${Math.round(ms)} ms`)));
     work.then(resolve, reject);
     return promise;
   }

@@ -226,7 +226,7 @@ export class Search {
     if (news.suspect || write === undefined || news.term <= write.term) return null;
     this.supersededMs ??= steadyMs();
     if (steadyMs() - this.supersededMs < graceMs) return null;
-    return this.once.unknown('another member leads by now');
+    return this.once.unknown('another member has become the leader');
   }
 
   /** The end of the search; null: it goes on. */

@@ -102,7 +102,7 @@ export async function memberStatus(
   try {
     return await within(answerWithinMs, async () => {
       const reply = await memberStub(env, tenant, place).fetch(memberPaths.status, { headers });
-      if (reply.status !== 200) throw new Error(`member answered with status ${reply.status}`);
+      if (reply.status !== 200) throw new Error(`the member returned status ${reply.status}`);
       return (await reply.json()) as MemberStatus;
     });
   } catch (error) {

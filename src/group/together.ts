@@ -29,7 +29,7 @@ export class Together {
     const at = call.bodies.push(body) - 1;
     call.bytes += body.length;
     const reply = (await replies)[at];
-    if (reply === undefined) throw new Error('member answered with too few replies');
+    if (reply === undefined) throw new Error('the member returned too few replies');
     return reply;
   }
 

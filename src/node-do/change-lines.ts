@@ -15,7 +15,7 @@ export function logChange(tenant: string, change: string): void {
   changes.set(change, seen);
   seen.tenants += 1;
   if (seen.tenants > namedMax + 1) return;
-  const name = tenant === systemTenant ? 'The registry of tenants' : `Tenant ${tenant}`;
-  const who = seen.tenants > namedMax ? 'Further tenants' : name;
+  const name = tenant === systemTenant ? 'Tenant registry' : `Tenant ${tenant}`;
+  const who = seen.tenants > namedMax ? 'Other tenants' : name;
   console.log(`${new Date(dateMs()).toISOString()} ${who}: ${change}`);
 }

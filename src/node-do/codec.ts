@@ -346,7 +346,7 @@ type WireSnapshot = Extract<WireMessage['body'], { case: 'snapshot' }>['value'];
 /** The chunk has been read before the message is sent (peers/chunk-sender.ts). */
 function toWireSnapshot(message: Snapshot): WireSnapshot {
   const { snapshot, cursor, chunk } = message;
-  if (!chunk) throw new Error('a snapshot message is filled before it is sent');
+  if (!chunk) throw new Error('cannot send a snapshot message without its chunk');
   return {
     $typeName: 'quorate.v1.Snapshot',
     id: snapshot.id,

@@ -43,7 +43,8 @@ const emptyRange = 'mvcc: watcher range is empty';
 const duplicateId = 'mvcc: duplicate watch ID provided on the WatchStream';
 const compacted = 'etcdserver: mvcc: required revision has been compacted';
 const tooMany = 'quorate: too many watches on one stream';
-const tooLarge = 'quorate: one revision has more events than a stream holds; watch smaller ranges';
+const tooLarge =
+  'quorate: one revision has more events than a stream can buffer; watch smaller ranges';
 
 export class EtcdWatchStream {
   private readonly session: Session;

@@ -121,7 +121,7 @@ export class Session {
 
   /** Begins a watch; `slot` must be free. Answered by `created`. */
   watch(slot: number, spec: WatchSpec): void {
-    if (this.watches.has(slot)) throw new Error(`slot ${slot} is taken`);
+    if (this.watches.has(slot)) throw new Error(`slot ${slot} is already in use`);
     const watch = new Watch(slot, spec, this.held);
     this.watches.set(slot, watch);
     this.keyBytes += keyBytesOf(spec);

@@ -89,5 +89,5 @@ test.each([[{}], [{ scope: 'admin' }], [{ scope: 'tenants:read', prefixes: [] }]
 test('a deployment without API_TOKEN says that it needs one', async () => {
   const withoutSecret = asker(() => ({ ...here.fake.env, API_TOKEN: '', OPEN_DEFAULT: 'true' }));
   const { status, json } = await withoutSecret('PUT', path);
-  expect([status, json.detail]).toEqual([401, expect.stringContaining('has none yet')]);
+  expect([status, json.detail]).toEqual([401, expect.stringContaining('is not set yet')]);
 });

@@ -155,7 +155,9 @@ it('a lost node is removed, and another one takes its place in all tenants', {
     const refused = await fetch(`${known[0]?.url}/joining`, init);
     expect([refused.status, await refused.json()]).toEqual([
       409,
-      { detail: `no node at ${stranger.url} is expected; first: etcdctl member add` },
+      {
+        detail: `the cluster does not expect a node at ${stranger.url}; run etcdctl member add first`,
+      },
     ]);
     expect(await nodesAt(first)).toMatchObject({ redundant: false });
     const joined = await add(second, 'd');

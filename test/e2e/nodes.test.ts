@@ -108,7 +108,9 @@ it('a node that is cut off soon refuses what needs a leader, and serves at once 
       // Nobody has asked for anything since.
       expect(await watch.text()).toContain('etcdserver: no leader');
       expect((await ask('/v1/kv/a')).ok).toBe(false);
-      const detail = expect.stringContaining('no other node answers; nothing was proposed');
+      const detail = expect.stringContaining(
+        'all other nodes are unreachable; nothing was proposed',
+      );
       const refused = { code: 'no-leader', outcome: 'not-applied', detail };
       expect(await refusal(ask('/v1/kv/a'))).toMatchObject(refused);
       expect(await refusal(put())).toMatchObject(refused);

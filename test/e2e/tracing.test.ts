@@ -115,7 +115,7 @@ it('a collector that fails disturbs no request, and lost spans are counted', asy
         return /^quorate_router_spans_dropped_total\S* (\d+)$/m.exec(await page.text())?.[1];
       };
       while ((await lost()) === '0') await put(server, traceparent(1));
-      expect(server.log().match(/The collector takes no spans/g)).toHaveLength(1);
+      expect(server.log().match(/cannot export spans to the collector/g)).toHaveLength(1);
     });
   });
 });

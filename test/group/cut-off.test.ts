@@ -40,7 +40,7 @@ async function write(
 test('is sent to no member while no other node answers', async () => {
   const { status, body, sent } = await write([1, 2, 3], () => false);
   expect([status, JSON.parse(body)]).toMatchObject([503, { outcome: 'not-applied' }]);
-  expect(body).toContain('no other node answers; nothing was proposed');
+  expect(body).toContain('all other nodes are unreachable; nothing was proposed');
   expect(sent).toEqual([]);
 });
 

@@ -151,9 +151,9 @@ describe('calls of one batch', () => {
       '8 etcdserver: mvcc: database space exceeded',
       '3 grpc: error unmarshalling request',
     ]);
-    expect(answers[5]).toBe('12 quorate: watch is no call for a batch');
-    expect(answers[6]).toBe('12 quorate: auth/authenticate is no call for a batch');
-    expect(answers[7]).toBe('12 quorate: constructor is no call for a batch');
+    expect(answers[5]).toBe('12 quorate: watch cannot be part of a batch');
+    expect(answers[6]).toBe('12 quorate: auth/authenticate cannot be part of a batch');
+    expect(answers[7]).toBe('12 quorate: constructor cannot be part of a batch');
   });
 
   test('have each its own deadline', async () => {

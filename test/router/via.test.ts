@@ -70,7 +70,10 @@ describe('KV-Via on /v3', () => {
     const { answer, fake } = await post('/v3/kv/range', range, 'place=0');
     expect([answer.status, await answer.json(), places(fake)]).toMatchObject([
       400,
-      { code: 3, message: 'KV-Via must be one of leader, nearest, follower, or place=1 and so on' },
+      {
+        code: 3,
+        message: 'KV-Via must be one of leader, nearest, follower, or a member ID such as place=1',
+      },
       [],
     ]);
   });

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { born, getOp, persist, putOp } from './support.ts';
 
-const noLeader = 'no leader is found, so writes and linearizable reads wait';
+const noLeader = 'no leader; writes and linearizable reads are blocked until one is elected';
 
 it('a new leader says that it leads, and no other member does', async () => {
   const cluster = await born();
@@ -10,7 +10,7 @@ it('a new leader says that it leads, and no other member does', async () => {
   cluster.drop = ({ from, to }) => from === 1 || to === 1;
   await persist(cluster, putOp('a', '2'), [2, 3]);
   const [line = ''] = cluster.log;
-  expect(line).toMatch(/^([23]): the member at place \1 leads now$/);
+  expect(line).toMatch(/^([23]): member \1 is now the leader$/);
   cluster.drop = () => false;
   await persist(cluster, putOp('a', '3'), [2, 3]);
   await cluster.world.pass(60_000);
@@ -30,5 +30,5 @@ it('a member that finds no leader says so once, and when there is one again', as
   await persist(cluster, putOp('a', '2'), [2]);
   await cluster.world.pass(10_000);
   const [, ...later] = cluster.log.filter((line) => line.startsWith('2'));
-  expect(later).toEqual([expect.stringMatching(/^2: the member at place [123] leads now$/)]);
+  expect(later).toEqual([expect.stringMatching(/^2: member [123] is now the leader$/)]);
 });

@@ -47,7 +47,8 @@ async function readNodes(context: ControlContext) {
 export async function refuseUnready(context: ControlContext): Promise<void> {
   await readNodes(context);
   const { areMost, areAllNew } = await greetAll(context.env);
-  if (!areMost) throw new RegistryError(refused('Unhealthy', false, 'most nodes are silent'));
+  if (!areMost)
+    throw new RegistryError(refused('Unhealthy', false, 'a majority of the nodes is unreachable'));
   if (!areAllNew)
     throw new RegistryError(refused('NotCapable', false, 'some nodes run an older version'));
 }

@@ -33,7 +33,11 @@ async function addNode(ask: Ask, urls: readonly string[]): Promise<Answer> {
   if (!named || named.place !== null || url === '') return askGroup(ask);
   const { nodes } = nodeList(ask.env) as NodeList;
   if (nodes.some((node) => new URL(node.url).protocol !== new URL(url).protocol))
-    return refused('MemberBadURLs', false, 'nodes talk either all in http, or all in https');
+    return refused(
+      'MemberBadURLs',
+      false,
+      'all peer URLs must use the same scheme, either http or https',
+    );
   const taken = nodes.find((node) => node.url === url);
   const members = await listedMembers(ask);
   if (taken && members?.some((member) => nodeOfMember(ask, member) === taken))

@@ -19,13 +19,12 @@ export async function needOf(
   deadline: Deadline,
 ): Promise<string | null> {
   const tenants = await tenantsOf(env);
-  if (tenants === null) return 'no node says which tenants it has';
+  if (tenants === null) return 'no node has listed its tenants';
   let need: string | null = null;
   await forEachOf(tenants, tenantsMax, async (tenant) => {
     if (need !== null) return;
-    if (isOver(deadline)) need = 'there was no time to ask all tenants';
-    else if (!(await goesOn(env, tenant, node)))
-      need = `the tenant ${tenant} would lose its quorum`;
+    if (isOver(deadline)) need = 'timed out before all tenants were checked';
+    else if (!(await goesOn(env, tenant, node))) need = `tenant ${tenant} would lose its quorum`;
   });
   return need;
 }

@@ -77,15 +77,15 @@ export async function standingOf(env: ControlEnv): Promise<Standing> {
   const inState = (state: NodeState) =>
     nodes.filter((node) => node.state === state).map(({ name, url }) => name || url);
   const risks: readonly (readonly [string, readonly string[]])[] = [
-    [`${areMost ? '' : 'there is no majority, and '}no answer from`, inState('silent')],
-    ['nobody has started the new node at', inState('expected')],
-    ['some tenants have no vote yet at', inState('joining')],
+    [`${areMost ? '' : 'there is no majority, and '}no response from`, inState('silent')],
+    ['the new node has not been started at', inState('expected')],
+    ['some tenants do not have a voting member yet on', inState('joining')],
     [
-      'a cluster can lose a node once it has three; so far it has',
+      'a cluster needs three nodes to tolerate a failure, and this one has only',
       nodes.length < nodesMin ? inState('ready') : [],
     ],
-    ['a majority would be lost with one node, for the tenant', fragile.sort()],
-    ['there was no time to ask', isWhole ? [] : ['all tenants']],
+    ['one node failure would break the quorum of tenant', fragile.sort()],
+    ['timed out before checking', isWhole ? [] : ['all tenants']],
   ];
   const [what, names = []] = risks.find(([, found]) => found.length > 0) ?? [];
   const more = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';

@@ -30,7 +30,10 @@ export async function changeTenant(
     if (before === null) throw noSuchTenant(context.env, name);
     check(before.tenant);
     if (before.tenant.state === 'creating')
-      throw new TenantError('not-ready', `${name} is being created; repeat its PUT to finish that`);
+      throw new TenantError(
+        'not-ready',
+        `${name} is still being created; repeat the PUT request to complete it`,
+      );
     return save(context, before, patched(before.tenant, patch), patch);
   });
   if (record.due === null) return { tenant: record.tenant, isFinished: true };
@@ -72,7 +75,10 @@ function patched(tenant: Tenant, patch: TenantPatch): Tenant {
   const merged = { ...(labels !== null && tenant.labels), ...labels };
   const entries = Object.entries(merged).filter((one): one is [string, string] => one[1] !== null);
   if (entries.length > labelsMax)
-    throw new TenantError('invalid', `labels: ${entries.length} are more than ${labelsMax}`);
+    throw new TenantError(
+      'invalid',
+      `labels: ${entries.length} labels exceed the limit of ${labelsMax}`,
+    );
   const settings = { size, state, quota_bytes, requests_per_second };
   const next = { ...tenant, ...settings, labels: Object.fromEntries(entries) };
   if (JSON.stringify(next) === JSON.stringify(tenant)) return tenant;

@@ -35,7 +35,11 @@ export async function cloneTenant(
     // An earlier attempt of this request has started the copy.
     if (known?.copy?.from === source.id && known.copy.revision === revision) return known;
     if (known !== null)
-      throw new TenantError('exists', `${as} exists; clone under another name`, known.tenant);
+      throw new TenantError(
+        'exists',
+        `${as} already exists; choose a different name for the clone`,
+        known.tenant,
+      );
     const retired = await readRow(context, retiredKey(as));
     const spec = {
       ...source,

@@ -89,7 +89,7 @@ function checkSameSettings(record: TenantRecord, spec: TenantSpec): TenantRecord
   const { tenant } = record;
   const other = differences(tenant, spec);
   if (other.length === 0) return record;
-  const message = `${tenant.name} exists with other settings: ${other.join(' and ')}`;
+  const message = `${tenant.name} already exists with different settings: ${other.join(' and ')}`;
   throw new TenantError('exists', message, tenant);
 }
 
@@ -123,7 +123,10 @@ export async function newTenant(
   const inside: readonly string[] = jurisdiction === null ? [] : jurisdictions[jurisdiction];
   const { regions = inside.slice(0, size) } = spec;
   if (regions.length > size)
-    throw new TenantError('invalid', `regions: ${regions.length} for ${size} places`);
+    throw new TenantError(
+      'invalid',
+      `regions: ${regions.length} regions were given for ${size} members`,
+    );
   if (adopt && (spec.size !== undefined || regions.length > 0))
     throw new TenantError('invalid', 'adopt: an adopted tenant keeps its size and regions');
   const outside = jurisdiction && regions.find((region) => !inside.includes(region));
@@ -147,20 +150,20 @@ export async function newTenant(
   if (jurisdiction !== null) checkJurisdiction(env, tenant.id);
   const voters = await countVoters(envFor(env, tenant), tenant.id);
   if (adopt && voters === 0)
-    throw new TenantError('not-found', `adopt: there is no tenant ${name} with data`);
+    throw new TenantError('not-found', `adopt: no tenant named ${name} has any data`);
   if (!adopt && voters > 0)
-    throw new TenantError('exists', `${name} has data already; to keep them, send "adopt": true`);
+    throw new TenantError('exists', `${name} already has data; to keep it, send "adopt": true`);
   return adopt ? { ...tenant, size: voters } : tenant;
 }
 
 function checkJurisdiction(env: ControlEnv, id: TenantId): void {
   // Then a name is taken for an id without asking the registry, and that id names no jurisdiction.
   if (env.OPEN_TENANTS === 'true')
-    throw new TenantError('invalid', 'jurisdiction: not while OPEN_TENANTS is "true"');
+    throw new TenantError('invalid', 'jurisdiction: not available while OPEN_TENANTS is "true"');
   try {
     objectsOf(env.RAFT_NODE, id);
   } catch {
-    throw new TenantError('invalid', 'jurisdiction: this platform has none; Cloudflare has');
+    throw new TenantError('invalid', 'jurisdiction: only available on Cloudflare');
   }
 }
 
@@ -172,8 +175,11 @@ export async function countVoters(env: ControlEnv, id: TenantId): Promise<number
   if (said !== undefined) return said.voters.length;
   const silent = members.filter((member) => 'error' in member).map(({ place }) => place);
   if (silent.length > 0) {
-    const who = `place ${silent.join(' and ')}`;
-    throw new TenantError('not-ready', `${who} does not say whether ${id} has data already`);
+    const who = `member ${silent.join(' and ')}`;
+    throw new TenantError(
+      'not-ready',
+      `cannot check whether ${id} already has data: no response from ${who}`,
+    );
   }
   return 0;
 }

@@ -21,7 +21,7 @@ export async function deleteTenant(
   { purge, id }: { readonly purge: boolean; readonly id: string | null },
   check: Precondition,
 ): Promise<Progress> {
-  if (id !== null && !purge) throw new TenantError('invalid', 'id: needs purge=1');
+  if (id !== null && !purge) throw new TenantError('invalid', 'id: requires purge=1');
   const gone = await retryOnConflict(async () => {
     const present = await readRecord(context, tenantKey(name));
     const isPresent = id === null || present?.tenant.id === id;

@@ -61,7 +61,9 @@ export async function standsFor(env: ControlEnv, name: string, id: TenantId): Pr
 }
 
 function tooManyNames(): RegistryError {
-  return new RegistryError(refused('TooManyRequests', false, 'too many names are asked for'));
+  return new RegistryError(
+    refused('TooManyRequests', false, 'too many lookups of unknown tenant names'),
+  );
 }
 
 /** The tenant that the name stood for here was deleted. Another one may have the name by now. */

@@ -72,7 +72,7 @@ export class RestoredName {
       put: retired === null ? [[retiredKey(name), '']] : [],
     }).catch((error) => {
       if (!(error instanceof Conflict)) throw error;
-      throw new TenantError('exists', `${name} was created or changed meanwhile`);
+      throw new TenantError('exists', `${name} was created or changed during the restore`);
     });
   }
 
@@ -88,8 +88,11 @@ export class RestoredName {
     const purging = nameless && (await beginPurge(this.context(), nameless).catch(ignoreConflict));
     if (purging) await tryStep(this.context(), purging, finishPurge);
     throw present === null
-      ? new TenantError('exists', `${name} was created meanwhile`)
-      : new TenantError('not-ready', `${name} was written to meanwhile, or is unavailable`);
+      ? new TenantError('exists', `${name} was created during the restore`)
+      : new TenantError(
+          'not-ready',
+          `${name} was written to during the restore, or is unavailable`,
+        );
   }
 
   /** Once the empty tenant is closed, nobody can write to it after it was found empty. */
@@ -110,7 +113,7 @@ export class RestoredName {
         state: 'suspended',
       });
       if (!(await this.isEmpty(tenant).catch(() => false)))
-        throw new Unfinished(`${tenant.name} is not known to be empty`);
+        throw new Unfinished(`cannot confirm that ${tenant.name} is empty`);
       await this.takeName(record, context);
     } catch (error) {
       // After any other error, the name may have been taken all the same.

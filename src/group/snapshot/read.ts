@@ -68,7 +68,11 @@ export async function openSnapshot(
   if (!answer.ok) return answer;
   const opened = fromBinary(BackupOpenedSchema, answer.response);
   if (revision === 0 || opened.revision === BigInt(revision)) return { ok: true, ...opened };
-  return refused('NotCapable', false, 'the leader runs older code, which has no snapshots of then');
+  return refused(
+    'NotCapable',
+    false,
+    'the leader runs an older version that cannot take snapshots of past revisions',
+  );
 }
 
 export async function openBackup(call: BackupCall, past = 0): Promise<OpenBackup | Refused> {
@@ -115,11 +119,11 @@ export async function readPart(
       // A chunk is empty if all its rows are newer than the snapshot.
       const chunks = part.chunks.filter(({ length }) => length > 0);
       if (part.open) return { ...part, chunks };
-      throw new BackupLost('the member has given the snapshot up');
+      throw new BackupLost('the member has discarded the snapshot');
     }
     const mayCome = answer.kind === 'timeout' || answer.kind === 'fault';
     if (!mayCome || attempt >= readAttempts)
-      throw new BackupLost('the member that had the snapshot does not answer');
+      throw new BackupLost('the member that holds the snapshot is unreachable');
     await new Promise((resolve) => setTimeout(resolve, attempt * pauseMs));
   }
 }

@@ -107,7 +107,7 @@ export async function sendStep(
       return await within(stepTimeoutMs, async () => {
         const stub = memberStub(env, tenant, foundingPlaces[0]);
         const reply = await stub.fetch(memberPaths.restore, init);
-        if (reply.status !== 200) throw new Error(`place 1 answered with status ${reply.status}`);
+        if (reply.status !== 200) throw new Error(`member 1 returned status ${reply.status}`);
         return fromBinary(RestoreReplySchema, new Uint8Array(await reply.arrayBuffer()));
       });
     } catch (error) {

@@ -143,7 +143,7 @@ export class LeaseClock {
 
   /** Within a transaction. */
   private save(kept: Kept, at: number): void {
-    if (!this.tenure) throw new Error('only a leader keeps leases alive');
+    if (!this.tenure) throw new Error('only the leader can renew leases');
     const { id, grant } = kept;
     this.rows.save({ id, grant, at, term: this.tenure.term });
     kept.writtenTo = at;
@@ -164,7 +164,7 @@ export class LeaseClock {
     try {
       await inPages(this.platform, afterPause(loading), isWanted);
     } catch (error) {
-      this.platform.abort(`deadlines of leases: ${String(error)}`);
+      this.platform.abort(`lease deadlines: ${String(error)}`);
       return;
     }
     if (!isWanted()) return;

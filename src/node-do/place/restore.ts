@@ -136,7 +136,11 @@ export class Restore {
     if (number < expected) return answer(Outcome.DONE);
     if (number !== expected) return answer(Outcome.FORGOTTEN);
     const chunk = installable(data, this.code.rules);
-    if (!chunk) return answer(Outcome.UNREADABLE, `chunk ${number} needs other code`);
+    if (!chunk)
+      return answer(
+        Outcome.UNREADABLE,
+        `chunk ${number} is in a format that this version cannot read`,
+      );
     return this.attempt(() => {
       const receipt = machine.receiveChunk(id, cursor, chunk, String(number + 1));
       if (receipt !== 'received') throw new Error(`chunk ${number}: ${receipt}`);
@@ -146,7 +150,7 @@ export class Restore {
   private async commit(id: string, { chunks, bumpRevision }: RestoreCommit): Promise<RestoreReply> {
     const obstacle = await this.obstacle(id);
     if (obstacle) return obstacle;
-    if (chunks === 0) return answer(Outcome.UNREADABLE, 'there is nothing in it');
+    if (chunks === 0) return answer(Outcome.UNREADABLE, 'the snapshot is empty');
     const machine = this.staged();
     const isComplete = machine?.receiving?.id === id && machine.receiving.cursor === String(chunks);
     if (!machine || !isComplete) return answer(Outcome.FORGOTTEN);

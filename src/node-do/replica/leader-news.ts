@@ -18,7 +18,7 @@ export class LeaderNews {
   look(core: Pick<RaftCore, 'leader' | 'isSuspecting'>, isLeaderless: boolean): string | null {
     if (isLeaderless && !this.isMissed) {
       this.isMissed = true;
-      return 'no leader is found, so writes and linearizable reads wait';
+      return 'no leader; writes and linearizable reads are blocked until one is elected';
     }
     const leader = core.isSuspecting ? null : core.leader;
     if (leader === null) return null;
@@ -27,6 +27,6 @@ export class LeaderNews {
     this.isMissed = false;
     // Only the new leader says it, unless this member has said that there is none.
     const isNews = isMissed || (leader === this.self && known !== null && known !== leader);
-    return isNews ? `the member at place ${placeOf(leader)} leads now` : null;
+    return isNews ? `member ${placeOf(leader)} is now the leader` : null;
   }
 }

@@ -208,7 +208,7 @@ export class ReadService {
       case 'cluster':
         return this.listMembers();
       default:
-        return failure('NotCapable', false, 'this member does not know the operation');
+        return failure('NotCapable', false, 'this member does not support the operation');
     }
   }
 

@@ -33,18 +33,21 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
   const { name, url, token, takesToken = false, secret, isReady } = asked;
   const own = env.CLUSTER_SECRET ?? '';
   const isKnown = equalBytes(encoder.encode(secret), encoder.encode(own));
-  if (secret !== '' && !isKnown) return refusal(403, 'the secret is another one');
+  if (secret !== '' && !isKnown) return refusal(403, 'the cluster secret does not match');
   if (token !== env.CLUSTER_TOKEN && !takesToken)
-    return refusal(409, 'it has another --initial-cluster-token');
+    return refusal(409, "--initial-cluster-token does not match the cluster's");
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   try {
     let list = await newestNodes(context);
     const node = list.nodes.find((one) => one.url === url);
     const hasJoined = node !== undefined && node.name !== '';
     if (!node || (hasJoined && !(isKnown && node.name === name)))
-      return refusal(409, `no node at ${url} is expected; first: etcdctl member add`);
+      return refusal(
+        409,
+        `the cluster does not expect a node at ${url}; run etcdctl member add first`,
+      );
     if (list.nodes.some((one) => one.name === name && one !== node))
-      return refusal(409, `another node has the name ${name}`);
+      return refusal(409, `another node is already named ${name}`);
     if (isReady && isKnown && !hasJoined) list = await changeNodes(context, joining(node, name));
     const { CLUSTER_ID: id, CLUSTER_TOKEN: known } = env;
     return Response.json({ id, token: known, secret: own, number: node.number, ...list });

@@ -24,7 +24,7 @@ export async function followMembers(
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
     // The members are as the caller wants them. Only the record is behind.
-    console.error(`the size of ${name} is not in the registry:`, error.message);
+    console.error(`cannot record the new size of tenant ${name} in the registry:`, error.message);
   }
   return answer;
 }

@@ -11,7 +11,8 @@ export const tokenKeysSchema = v.strictObject({ keys: v.array(number), signs: v.
 
 export async function addTokenKey(call: Call): Promise<Response> {
   const added = await rotateKeys(call);
-  if (added === null) return problem('bad-request', 'there are too many keys; drop old ones');
+  if (added === null)
+    return problem('bad-request', 'there are too many signing keys; delete old ones first');
   return shown(call, 201);
 }
 
@@ -23,9 +24,12 @@ export async function dropTokenKey(call: Call, named: string): Promise<Response>
   const keys = (await exists(call)) ? await keyNumbers(call) : [];
   const id = /^\d{1,9}$/.test(named) ? Number(named) : Number.NaN;
   if (!keys.includes(id))
-    return problem('token-not-found', `there is no key ${named.slice(0, 80)}`);
+    return problem('token-not-found', `signing key ${named.slice(0, 80)} does not exist`);
   if (id === keys.at(-1))
-    throw new Refusal('bad-request', `key ${id} signs new tokens; add another one first`);
+    throw new Refusal(
+      'bad-request',
+      `key ${id} is the current signing key; add a new key before deleting it`,
+    );
   await dropKey(call, id);
   return shown(call, 200);
 }

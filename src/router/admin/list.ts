@@ -28,14 +28,14 @@ const pageMax = 1_000;
 const looksMax = 5_000;
 /** Records that an overview looks at: some seconds. */
 const overviewMax = 20_000;
-const otherList = 'the cursor belongs to another list';
+const otherList = 'the cursor belongs to a different query';
 const noStore = { 'cache-control': 'no-store' };
 
 export const tenantsQuery = {
   label: param(
     { type: 'string' },
     (given) => (given === '' || given.startsWith('=') ? null : given),
-    'a label, or label=value',
+    'a label name, or name=value',
   ),
   state: choice(...tenantStates),
   attention: flag,
@@ -44,7 +44,7 @@ export const tenantsQuery = {
   cursor: param(
     { type: 'string' },
     (given) => (/^(\d{1,16}\.)?[a-z0-9_-]{1,63}$/.test(given) ? given : null),
-    'the next_cursor of the page before',
+    'the next_cursor of the previous page',
   ),
   timeout,
 };

@@ -110,7 +110,7 @@ export async function listOperatorTokens(call: Call): Promise<Response> {
 }
 
 export async function revokeOperatorToken(call: Call, id: string): Promise<Response> {
-  if (!(await exists(call))) return problem('token-not-found', `there is no token ${id}`);
+  if (!(await exists(call))) return problem('token-not-found', `token ${id} does not exist`);
   const { token, headers } = await revoke(call, id);
   return json(shown(token), headers);
 }

@@ -194,14 +194,17 @@ export async function serveAdmin(
     return problem(
       'unauthenticated',
       env.API_TOKEN
-        ? "this takes API_TOKEN or an operator's token, in an open deployment too"
-        : 'this takes API_TOKEN, and this deployment has none yet: set the secret API_TOKEN and send it as Authorization: Bearer',
+        ? 'this requires API_TOKEN or an operator token, even if the deployment allows anonymous access'
+        : 'this requires API_TOKEN, which is not set yet: set the secret API_TOKEN and send it as Authorization: Bearer',
     );
   const found = find(request, site.path);
   if (found.kind === 'route' && !mayUse(rights, found.route.who)) {
     const { who } = found.route;
-    const needed = who === 'operator' ? 'API_TOKEN' : `API_TOKEN or a token for ${who}`;
-    return problem('permission-denied', `this takes ${needed}, not a token for ${rights}`);
+    const needed = who === 'operator' ? 'API_TOKEN' : `API_TOKEN or a token with the scope ${who}`;
+    return problem(
+      'permission-denied',
+      `this requires ${needed}; your token has the scope ${rights}`,
+    );
   }
   return serveTable(find, request, env, systemTenant, site, life);
 }

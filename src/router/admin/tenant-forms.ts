@@ -13,11 +13,14 @@ const sizes = [1, 3, 5] as const;
 
 const region = v.pipe(
   v.string(),
-  v.check(isLocationHint, 'must be a location hint of Cloudflare, such as weur or enam'),
+  v.check(isLocationHint, 'must be a Cloudflare location hint, such as weur or enam'),
 );
 const labelName = v.pipe(
   v.string(),
-  v.regex(/^[A-Za-z0-9._/-]{1,63}$/, 'a label has 1 to 63 letters, digits and any of . _ / -'),
+  v.regex(
+    /^[A-Za-z0-9._/-]{1,63}$/,
+    'a label name must be 1 to 63 letters, digits or any of . _ / -',
+  ),
 );
 const labelValue = v.pipe(v.string(), v.maxLength(255));
 const labels = v.pipe(
@@ -103,7 +106,7 @@ export function tenantResponse(tenant: Tenant, status = 200): Response {
 
 /** What `undelete` takes. */
 export const undeleteBody = v.strictObject({
-  id: v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the id of a deleted tenant')),
+  id: v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the ID of a deleted tenant')),
 });
 
 /** Throws Refusal for what is no name of a tenant. `raw`: as it stands in the path. */
@@ -112,5 +115,5 @@ export function tenantNameOf(raw: string): string {
   const name = bytes === null ? null : utf8Text(bytes);
   if (name !== null && tenantPattern.test(name)) return name;
   const shown = JSON.stringify((name ?? raw).slice(0, 80));
-  throw new Refusal('bad-request', `${shown} is no name of a tenant: ${tenantRule}`);
+  throw new Refusal('bad-request', `invalid tenant name ${shown}: ${tenantRule}`);
 }

@@ -20,7 +20,7 @@ export const deleteQuery = { purge: flag, id: text, timeout };
 export async function serveCreate(call: Call, name: string, spec: TenantSpec): Promise<Response> {
   const { tenant, isFinished, isNew } = await createTenant(call, name, spec);
   if (isFinished) return tenantResponse(tenant, isNew ? 201 : 200);
-  const detail = `${name} is being created and does not serve requests yet; repeat this request`;
+  const detail = `${name} is still being created and cannot serve requests yet; retry this request`;
   return problem('not-ready', detail, { outcome: 'unknown' });
 }
 

@@ -49,7 +49,7 @@ class BatchSocket {
     const all = { ...this.asking, sent, deadline: startDeadline(null, steadyMs()) };
     const batch = beginBatch(all, this.serve);
     if (batch instanceof Response) {
-      this.close('notUnderstood', 'not a batch');
+      this.close('notUnderstood', 'invalid batch');
       return;
     }
     const first = this.calls;

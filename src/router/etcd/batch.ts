@@ -33,7 +33,10 @@ export type ServeOne = (rpc: string, call: GatewayCall) => Promise<Uint8Array | 
 
 export async function serveBatch(all: GatewayCall, serve: ServeOne): Promise<Response> {
   if (all.sent.form !== protobufForm)
-    return gatewayError(GrpcCode.InvalidArgument, 'quorate: a batch is application/protobuf');
+    return gatewayError(
+      GrpcCode.InvalidArgument,
+      'quorate: a batch must have the content type application/protobuf',
+    );
   const batch = beginBatch(all, serve);
   if (batch instanceof Response) return batch;
   const { value: first } = await batch.groups.next();

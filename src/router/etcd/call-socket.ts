@@ -74,8 +74,8 @@ class CallSocket {
     this.waiting += 1;
     const size = typeof data === 'string' ? data.length : data.byteLength;
     this.waitingBytes += size;
-    if (this.waitingBytes > waitingBytesMax) this.close('tooMuch', 'too large');
-    else if (this.waiting > waitingMax) this.close('tryAgainLater', 'too many requests wait');
+    if (this.waitingBytes > waitingBytesMax) this.close('tooMuch', 'message too large');
+    else if (this.waiting > waitingMax) this.close('tryAgainLater', 'too many pending requests');
     else this.turn = this.turn.then(() => this.answer(data, size));
   }
 
@@ -93,7 +93,7 @@ class CallSocket {
       this.client.bounded.sendAnyway(
         badStreamBody(error instanceof BadMessage ? error.message : 'internal error'),
       );
-      this.close('notUnderstood', 'not understood');
+      this.close('notUnderstood', 'invalid message');
     }
   }
 

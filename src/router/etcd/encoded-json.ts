@@ -64,7 +64,7 @@ function writeMessage(writers: FieldWriters, source: Source, end: number): strin
       text += `${before}${field.name}${field.isList ? '[' : ''}${field.write(source)}`;
     }
   }
-  if (source.at > end) throw new RangeError('an encoded message is cut off');
+  if (source.at > end) throw new RangeError('an encoded message is truncated');
   return `{${text}${openList === 0 ? '' : ']'}}`;
 }
 
@@ -100,7 +100,7 @@ function valueWriter(field: DescField): WriteValue {
     case ScalarType.BOOL:
       return (source) => String(uint32(source) !== 0);
     default:
-      throw new Error(`no answer of etcd has a field like ${field}`);
+      throw new Error(`unsupported field in an etcd response: ${field}`);
   }
 }
 

@@ -123,7 +123,7 @@ async function serveMany(request: Request, from: From): Promise<Response> {
 async function serveOfMany(path: string, call: GatewayCall): Promise<Uint8Array | Response> {
   const rpc = rpcAt(path);
   if (rpc === undefined || !isPlanned(rpc) || rpc.traits.time !== Time.USUAL)
-    return gatewayError(GrpcCode.Unimplemented, `quorate: ${path} is no call for a batch`);
+    return gatewayError(GrpcCode.Unimplemented, `quorate: ${path} cannot be part of a batch`);
   if (rpc.traits.operatorOnly && isCustomer(call.credentials))
     return namedError('PermissionDenied');
   const end = countRpc(call.tenant, rpc);
@@ -231,6 +231,6 @@ function viaOf(request: Request): Via | number | null | Response {
   if (text === null) return null;
   const [, place] = /^place=([1-9]\d{0,3})$/.exec(text) ?? [];
   if (place !== undefined) return Number(place);
-  const refusal = `KV-Via must be one of ${vias.join(', ')}, or place=1 and so on`;
+  const refusal = `KV-Via must be one of ${vias.join(', ')}, or a member ID such as place=1`;
   return vias.find((one) => one === text) ?? gatewayError(GrpcCode.InvalidArgument, refusal);
 }

@@ -52,6 +52,6 @@ export function getOnly(): Response {
  */
 export function elsewhere(path: string, query: string): Response {
   const location = path + (query === '' ? '' : `?${query}`);
-  const why = `empty, . and .. segments are taken out of the path; send the request to ${location}\n`;
+  const why = `the path contains empty, . or .. segments; send the request to ${location}\n`;
   return new Response(why, { status: 308, headers: { ...corsHeaders, location } });
 }

@@ -47,7 +47,7 @@ class SharedWatches {
       lost: () => this.lose(),
       gaveUp: (why) => {
         if (why === 'noLeader') this.client.bounded.sendAnyway(streamError('NoLeader').trimEnd());
-        const reason = why === 'noLeader' ? 'no leader' : 'no member serves watches';
+        const reason = why === 'noLeader' ? 'no leader' : 'no member is available to serve watches';
         this.client.close(closeCodes.tryAgainLater, reason);
       },
     });
@@ -71,10 +71,10 @@ class SharedWatches {
 
   private take(data: Uint8Array): void {
     const ask = decodeAsk(data);
-    if (ask === null) this.client.close(closeCodes.notUnderstood, 'not understood');
+    if (ask === null) this.client.close(closeCodes.notUnderstood, 'invalid message');
     else if (this.state === 'open') this.ask(ask);
     else if (this.early.push(ask) > streamRequestsMax)
-      this.client.close(closeCodes.tryAgainLater, 'too many requests wait');
+      this.client.close(closeCodes.tryAgainLater, 'too many pending requests');
   }
 
   private ask({ ask, stream }: WatchAsk): void {

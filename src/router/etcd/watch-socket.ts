@@ -57,7 +57,7 @@ const jsonWire: Wire = {
 
 const protobufWire: Wire = {
   read(data) {
-    if (typeof data === 'string') throw new BadMessage('a request is a binary message');
+    if (typeof data === 'string') throw new BadMessage('requests must be binary messages');
     if (data.byteLength > maxMessageBytes) throw new BadMessage('message larger than max');
     return [new SentProtobuf(new Uint8Array(data)).message(WatchRequestSchema)];
   },
@@ -115,7 +115,7 @@ function serve(
     }
     unanswered += 1;
     if (unanswered > streamRequestsMax) {
-      client.close(closeCodes.tryAgainLater, 'too many requests wait');
+      client.close(closeCodes.tryAgainLater, 'too many pending requests');
       return;
     }
     try {
@@ -134,7 +134,7 @@ function serve(
   const closed = () => paced?.closed();
   const client = new ClientSocket(server, abort, { hear, gone, closed });
   const { bounded } = client;
-  void paced?.cutOff.then(() => client.cutOff('a client does not close'));
+  void paced?.cutOff.then(() => client.cutOff('the client did not close the connection'));
   const run = async () => {
     for await (const message of session) {
       if (message.type === 'noLeader') {
@@ -151,7 +151,7 @@ function serve(
         return;
       }
     }
-    client.close(closeCodes.tryAgainLater, 'no member serves watches');
+    client.close(closeCodes.tryAgainLater, 'no member is available to serve watches');
   };
   void run().catch((error: unknown) => {
     // Only a bug gets here. A client with an open socket would wait for ever.

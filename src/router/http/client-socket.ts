@@ -21,7 +21,7 @@ const lateMax = 1_000;
 const closedWithinMs = 10_000;
 
 const closeCodes = { failed: 1011, tryAgainLater: 1013 } as const;
-export const tooMuch = 'so much is sent on one socket';
+export const tooMuch = 'too much unacknowledged data on this WebSocket';
 
 type Data = string | ArrayBuffer;
 
@@ -59,7 +59,7 @@ export class ClientSocket {
     const crowdOut = () => this.close(closeCodes.tryAgainLater, tooMuch);
     void this.bounded.crowdedOut.then(() => (user.crowdedOut ? user.crowdedOut() : crowdOut()));
     void this.bounded.cutOff.then(() =>
-      this.cutOff('a client does not close, and others need the memory'),
+      this.cutOff('the client did not close the connection, and its buffers are needed'),
     );
     const closed = () => {
       this.end();
@@ -77,7 +77,10 @@ export class ClientSocket {
   close(code: number, reason: string): void {
     if (this.isOver) return;
     this.end();
-    this.closing = setTimeout(() => this.cutOff('a client does not close'), closedWithinMs);
+    this.closing = setTimeout(
+      () => this.cutOff('the client did not close the connection'),
+      closedWithinMs,
+    );
     try {
       this.socket.close(code, reason);
     } catch {
@@ -110,13 +113,14 @@ export class ClientSocket {
   private take(data: Data): void {
     if (this.isOver) {
       this.late += 1;
-      if (this.late === lateMax) this.cutOff('a client sends on after its end');
+      if (this.late === lateMax)
+        this.cutOff('the client kept sending after the connection was closed');
       return;
     }
     this.waiting.push(data);
     this.waitingBytes += sizeOf(data);
     if (this.waiting.length > waitingMax || this.waitingBytes > waitingBytesMax)
-      this.close(closeCodes.tryAgainLater, 'too many requests wait');
+      this.close(closeCodes.tryAgainLater, 'too many pending requests');
     else if (!this.isWorking) void this.work();
   }
 

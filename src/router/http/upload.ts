@@ -67,7 +67,7 @@ export class Upload {
     } catch (error) {
       this.isOver = true;
       this.reader.cancel().catch(() => {});
-      throw error instanceof TimeIsUp ? error : new BrokenOff('the client broke off');
+      throw error instanceof TimeIsUp ? error : new BrokenOff('the client aborted the upload');
     }
   }
 }

@@ -115,7 +115,7 @@ export async function waiting<T>(
       if (signal?.aborted) return new WaitOver('gone');
       return isLate
         ? new WaitOver('late')
-        : new Unanswered('Timeout', false, 'no member serves it');
+        : new Unanswered('Timeout', false, 'no member is available');
     });
   } finally {
     clearTimeout(timer);
