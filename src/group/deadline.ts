@@ -73,7 +73,7 @@ export async function within<T>(ms: number, start: () => Promise<T>, early?: Exp
     const first = await Promise.race([start(), expiry]);
     // The error is made only here, because most requests end their expiry after it has lost the
     // race.
-    if (first === expired) throw new TimeIsUp(`no answer within ${Math.round(ms)} ms`);
+    if (first === expired) throw new TimeIsUp(`no response within ${Math.round(ms)} ms`);
     return first;
   } finally {
     clearTimeout(timer);

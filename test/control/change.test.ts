@@ -108,7 +108,7 @@ describe('PATCH /admin/tenants/{name}', () => {
     [{ quota_bytes: '1GB' }, 'quota_bytes: must be a whole number'],
     [{ requests_per_second: 0 }, 'requests_per_second: must be a whole number from 1'],
     [{ requests_per_second: 1.5 }, 'requests_per_second: must be'],
-    [{ labels: { 'a b': '' } }, 'a label has'],
+    [{ labels: { 'a b': '' } }, 'a label name must'],
     [{ labels: Object.fromEntries([...Array(33)].map((_, at) => [`l${at}`, ''])) }, 'labels: 33'],
     [{ regions: ['weur'] }, 'regions: unknown field'],
     [{ name: 'other' }, 'name: unknown field'],

@@ -32,7 +32,7 @@ describe('PUT /admin/tenants/{name}', () => {
     });
     const other = await ask('PUT', '/admin/tenants/acme', { ...body, size: 5, labels: {} });
     expect(other).toMatchObject({ status: 409, json: { code: 'tenant-exists' } });
-    expect(other.json.detail).toContain('other settings: size and labels');
+    expect(other.json.detail).toContain('different settings: size and labels');
     expect((await ask('GET', '/admin/tenants/acme')).json).toEqual(made.json);
   });
 
@@ -55,7 +55,7 @@ describe('PUT /admin/tenants/{name}', () => {
   test('warns of regions that have no objects', async () => {
     const regions = ['enam', 'sam', 'weur'];
     const { json } = await ask('PUT', '/admin/tenants/acme', { regions });
-    expect(json).toMatchObject({ regions, warning: expect.stringContaining('in sam and takes') });
+    expect(json).toMatchObject({ regions, warning: expect.stringContaining('in sam and uses') });
     expect((await ask('GET', '/admin/tenants/acme')).json.warning).toBe(json.warning);
     const other = await ask('PUT', '/admin/tenants/other', { regions: ['enam', 'weur', 'apac'] });
     expect(other.json).not.toHaveProperty('warning');
@@ -108,9 +108,9 @@ describe('PUT /admin/tenants/{name}', () => {
     ['x'.repeat(64), {}, 'lower-case'],
     ['default', {}, 'default'],
     ['acme', { size: 4 }, 'size: must be 1, 3 or 5'],
-    ['acme', { regions: ['mars'] }, 'regions.0: must be a location hint'],
-    ['acme', { size: 1, regions: ['weur', 'enam'] }, 'regions: 2 for 1 places'],
-    ['acme', { labels: { 'a b': '' } }, 'a label has'],
+    ['acme', { regions: ['mars'] }, 'regions.0: must be a Cloudflare location hint'],
+    ['acme', { size: 1, regions: ['weur', 'enam'] }, 'regions: 2 regions were given for 1 members'],
+    ['acme', { labels: { 'a b': '' } }, 'a label name must'],
     ['acme', { labels: { a: 1 } }, 'labels.a'],
     ['acme', { labels: [] }, 'labels: must be an object'],
     ['acme', { sise: 3 }, 'sise'],

@@ -40,9 +40,9 @@ const tenantId = (expected: string) =>
 export const billQuery = {
   from: day,
   to: day,
-  id: tenantId('the id of a tenant'),
+  id: tenantId('a tenant ID'),
   as: choice('json', 'csv'),
-  cursor: tenantId('the next_cursor of the page before'),
+  cursor: tenantId('the next_cursor of the previous page'),
   timeout,
 };
 
@@ -70,9 +70,9 @@ export async function readBill(call: Call, query: QueryOf<typeof billQuery>): Pr
   const today = dayOf(dateMs());
   const to = query.to ?? Math.max(today, query.from ?? today);
   const from = query.from ?? to;
-  if (from > to) throw new Refusal('bad-request', 'from is after to');
+  if (from > to) throw new Refusal('bad-request', 'from must not be after to');
   if (to - from >= keptDays)
-    throw new Refusal('bad-request', `from and to are at most ${keptDays} days apart`);
+    throw new Refusal('bad-request', `from and to must be at most ${keptDays} days apart`);
   const last = Math.min(to, today);
   if (query.id !== null) {
     const row = await readRow(call, usedKey(query.id));

@@ -17,7 +17,8 @@ export async function revisionOf(
   options?: ReadOptions,
 ): Promise<number | null> {
   if (at === null) return revision;
-  if (revision !== null) throw new Refusal('bad-request', 'give at or revision, not both');
+  if (revision !== null)
+    throw new Refusal('bad-request', 'specify either at or revision, not both');
   if ('revision' in at) return at.revision;
   refuseFuture(at.timeMs);
   const value = { timeMs: BigInt(at.timeMs) };
@@ -36,7 +37,7 @@ export async function revisionToTake(call: Call, at: Moment | null): Promise<num
     const asked = new Date(at.timeMs).toISOString();
     throw new Refusal(
       'bad-request',
-      `the tenant had no keys before ${asked}; revision 1 means none`,
+      `the tenant had no keys at ${asked}; to select that empty state, use revision 1`,
     );
   }
   return revision;

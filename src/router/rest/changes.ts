@@ -57,7 +57,7 @@ const cursor: Param<ChangesCursor | null> = {
 function readCursor(text: string): ChangesCursor {
   const [, order, ...numbers] = cursorForm.exec(text) ?? [];
   if (order === undefined)
-    throw new Refusal('bad-request', 'cursor is none that this service gave out');
+    throw new Refusal('bad-request', 'invalid cursor; pass next_cursor from the previous page');
   const [from = 0, to = 0, revision = 0, sub = 0] = numbers.map(Number);
   return { descending: order === 'desc', from, to, revision, sub };
 }
@@ -143,7 +143,7 @@ interface Change {
 function changesIn({ changes }: KeyChanges, keysOnly: boolean): Change[] {
   const found: Change[] = [];
   for (const { kv, timeMs, who } of changes) {
-    if (!kv) throw new Error('a change has its key');
+    if (!kv) throw new Error('a change is missing its key');
     const type = kv.version === 0n ? Event_EventType.DELETE : Event_EventType.PUT;
     const event = eventOf(create(EventSchema, { type, kv }), keysOnly);
     const revision = safeNumber(kv.modRevision);

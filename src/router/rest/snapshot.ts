@@ -67,7 +67,8 @@ export interface Source {
 
 /** Throws Refusal if there is no body. */
 export function uploadOf({ body }: Request): Source {
-  if (body === null) throw new Refusal('bad-snapshot', 'the body is the snapshot');
+  if (body === null)
+    throw new Refusal('bad-snapshot', 'send the snapshot file as the request body');
   const upload = new Upload(body);
   return { frames: framesOf(upload.pieces()), refuse: (refusal) => upload.refuse(refusal) };
 }
@@ -102,7 +103,7 @@ export async function restoreTenant(
 }
 
 function faultOf(error: unknown): Response {
-  if (error instanceof TimeIsUp) return problem('request-timeout', 'the body stopped coming');
+  if (error instanceof TimeIsUp) return problem('request-timeout', 'the upload stalled');
   if (error instanceof BadSnapshot || error instanceof BrokenOff)
     return problem('bad-snapshot', error.message);
   throw error;
@@ -122,7 +123,7 @@ async function grown(call: Call, group: string, revision: number): Promise<Respo
 async function grow(call: Call, voters: number[]): Promise<string | null> {
   const { env, tenant, request } = call;
   const value = create(ChangeMembershipSchema, { voters, stepwise: true });
-  let why = 'the client has gone';
+  let why = 'the client disconnected';
   for (let attempt = 0; attempt < growAttempts && !request.signal?.aborted; attempt += 1) {
     const deadline = startDeadline(growTimeoutMs, steadyMs());
     // The users of the snapshot are in force already, but the caller needs no right of theirs.
@@ -144,15 +145,18 @@ function refusal(restored: Exclude<Restored, { kind: 'done' }>): Response {
     case Outcome.BORN:
       return problem(
         'tenant-exists',
-        'a snapshot becomes a new tenant, and even a read creates one; restore under another name',
+        'the tenant already exists (even a read can create it); restore the snapshot under a different name',
       );
     case Outcome.UNREACHABLE:
-      return problem('not-ready', `a founding place does not answer. ${detail}`.trimEnd());
+      return problem('not-ready', `one of the initial members is unreachable. ${detail}`.trimEnd());
     case Outcome.FORGOTTEN:
-      return problem('precondition-failed', 'another attempt has begun, or what was sent is gone');
+      return problem(
+        'precondition-failed',
+        'another restore has started, or the uploaded data was lost; retry the restore',
+      );
     case Outcome.UNREADABLE:
       return problem('bad-snapshot', detail);
     default:
-      return problem('internal-error', 'place 1 runs other code');
+      return problem('internal-error', 'member 1 runs an incompatible version');
   }
 }

@@ -39,7 +39,7 @@ export const tokenBody = v.strictObject({
     v.pipe(
       v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(prefixLengthMax))),
       // A program that has computed an empty list must not give away all keys.
-      v.minLength(1, 'must not be empty; leave prefixes out for all keys'),
+      v.minLength(1, 'must not be empty; omit prefixes to allow all keys'),
       v.maxLength(prefixesMax),
     ),
   ),
@@ -49,7 +49,7 @@ export const tokenBody = v.strictObject({
       v.transform(secondsOf),
       v.check(
         (ttl) => Number.isInteger(ttl) && ttl >= 1 && ttl <= ttlMaxSeconds,
-        'must be like "30d" or "12h", or whole seconds, and at most ten years',
+        'must be a duration such as "30d" or "12h", or a whole number of seconds, up to ten years',
       ),
     ),
     ttlDefaultSeconds,
@@ -62,7 +62,10 @@ export async function createToken(
 ): Promise<Response> {
   const { scope, prefixes = [] } = body;
   if (scope === 'admin' && prefixes.length > 0)
-    throw new Refusal('bad-request', 'prefixes: an admin reaches all keys');
+    throw new Refusal(
+      'bad-request',
+      'prefixes: not allowed with the scope admin, which has access to all keys',
+    );
   const issued = await issueToken(call, body.link ? 'link' : 'quorate', {
     ...{ ...body, scope: scopes[scope] },
     prefixes: prefixes.map((one) => encoder.encode(one)),
@@ -131,7 +134,7 @@ export async function revoke(call: Call, id: string): Promise<Omit<Issued, 'text
   const plan = planTenantChange({ case: 'revokeToken', value: { id } });
   const { message, headers } = await ask(call, plan, TenantChangedSchema);
   const { result } = message;
-  if (result.case !== 'token') throw new Error('a revoked token is answered with the token');
+  if (result.case !== 'token') throw new Error('the response to a revocation is missing the token');
   return { token: result.value, headers };
 }
 
