@@ -28,7 +28,7 @@ export function Frame(): JSX.Element {
   const offered = pages.filter((one) => one.about === 'tenant' || tenant === null || isOperator);
   useShortcuts([
     ...offered.map((one) => ({ key: one.shortcut, what: one.title, run: () => go(open(one)) })),
-    { key: '?', what: 'This list', run: () => (isHelpOpen.value = true) },
+    { key: '?', what: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
   ]);
   useEffect(() => {
     const title = path.replace(/[\ud800-\udfff]/g, '') || shown?.title;
@@ -119,7 +119,7 @@ function Connection(): JSX.Element {
   const since = lostSinceMs.value;
   return (
     <span class="connection" role="status">
-      {since !== null && `No connection for ${ago(since)}. What you see may be old.`}
+      {since !== null && `No connection for ${ago(since)}. This page may be out of date.`}
     </span>
   );
 }

@@ -11,7 +11,7 @@ import { signOut } from './sign-in.tsx';
 export const isHelpOpen = signal(false);
 
 const themes: readonly (readonly [Theme, string])[] = [
-  ['system', 'As the system'],
+  ['system', 'System'],
   ['light', 'Light'],
   ['dark', 'Dark'],
 ];
@@ -22,8 +22,8 @@ export function HelpButton(): JSX.Element {
     <button
       type="button"
       class="plain help-button"
-      aria-label="Keyboard and colours"
-      title="Keyboard and colours (?)"
+      aria-label="Shortcuts and theme"
+      title="Shortcuts and theme (?)"
       onClick={() => (isHelpOpen.value = true)}
     >
       ?
@@ -33,7 +33,7 @@ export function HelpButton(): JSX.Element {
 
 export function Help(): JSX.Element {
   return (
-    <Dialog title="Keyboard" onClose={() => (isHelpOpen.value = false)}>
+    <Dialog title="Keyboard shortcuts" onClose={() => (isHelpOpen.value = false)}>
       <dl class="shortcuts">
         {allShortcuts().map(({ key, what }) => (
           <div key={key}>
@@ -44,9 +44,9 @@ export function Help(): JSX.Element {
           </div>
         ))}
       </dl>
-      <h2>Colours</h2>
+      <h2>Theme</h2>
       <Choice
-        name="Colours"
+        name="Theme"
         options={themes}
         value={theme.value}
         onChange={(next) => (theme.value = next)}

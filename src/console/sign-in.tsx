@@ -35,7 +35,8 @@ export async function followLink(): Promise<void> {
     keepToken(token, false);
   } catch (error) {
     const { code, message } = error as Refusal;
-    const text = code === 'unauthenticated' ? 'This link was used before, or has ended.' : message;
+    const text =
+      code === 'unauthenticated' ? 'This link has expired or has already been used.' : message;
     // Whoever has signed in already goes on so.
     wantsToken.value = token.peek() === '';
     if (wantsToken.value) linkFault.value = text;
@@ -74,13 +75,13 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
     <main class="page sign-in">
       {tenant === null ? (
         <>
-          <h1>The list of tenants is for operators</h1>
-          <p class="lead">It takes the deployment’s API_TOKEN, or an operator’s token.</p>
+          <h1>Sign in as an operator</h1>
+          <p class="lead">Enter an operator token or the deployment’s API_TOKEN.</p>
         </>
       ) : (
         <>
-          <h1>{tenant === defaultTenant ? 'This service' : tenant} asks for a token</h1>
-          <p class="lead">An API token of this tenant, or the deployment’s own.</p>
+          <h1>Sign in to {tenant === defaultTenant ? 'Quorate' : tenant}</h1>
+          <p class="lead">Enter the tenant’s API token or the deployment’s API_TOKEN.</p>
         </>
       )}
       <form
@@ -100,7 +101,7 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
             ref={focused}
           />
           <button type="submit" class="is-main" disabled={!text.trim()}>
-            Open
+            Sign in
           </button>
         </div>
         <label class="check">
@@ -109,12 +110,12 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
             checked={isLasting}
             onInput={(event) => setLasting(event.currentTarget.checked)}
           />
-          Keep it in this browser. Otherwise it is gone when you close the tab.
+          Stay signed in after I close this tab
         </label>
       </form>
       {(wasRefused || linkFault.value) && (
         <p class="fault" role="alert">
-          {linkFault.value || 'This token is wrong, has ended, or is for another tenant.'}
+          {linkFault.value || 'This token is invalid, has expired, or belongs to another tenant.'}
         </p>
       )}
     </main>

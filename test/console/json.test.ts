@@ -1,6 +1,6 @@
 /** Values as the console shows, compares and merges them. */
 import { describe, expect, it } from 'vitest';
-import { common, pairs, withLineEndsOf } from '../../src/console/pages/keys/diff.ts';
+import { common, pairs } from '../../src/console/pages/keys/diff.ts';
 import {
   compact,
   differences,
@@ -67,13 +67,4 @@ describe('texts side by side', () => {
     const { head, tail } = common('"port": 8080,', '"port": 8090,');
     expect('"port": 8080,'.slice(head, -tail)).toBe('8080');
   });
-});
-
-it.each([
-  ['a\r\nb', 'a\nc\n', 'a\r\nc\r\n'],
-  ['a\r\nb', 'a\r\nc', 'a\r\nc'],
-  ['a\r\nb\nc', 'a\nb', 'a\nb'],
-  ['a\nb', 'a\nc', 'a\nc'],
-])('after %j, the edit %j is stored as %j', (before, text, stored) => {
-  expect(withLineEndsOf(before, text)).toBe(stored);
 });

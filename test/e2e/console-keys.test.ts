@@ -21,6 +21,9 @@ const clientOf = (tenant: string): Client => connect(`${server.url}/t/${tenant}`
 
 const row = (page: Page, name: string) => page.getByRole('treeitem').filter({ hasText: name });
 
+const confirm = (page: Page, name: string) =>
+  page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
+
 /** What the page's main thread has worked since the last call. */
 async function secondsOfWork(page: Page): Promise<number> {
   const session = await page.context().newCDPSession(page);
@@ -84,6 +87,25 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     });
   });
 
+  it('keeps mixed line endings when a value is edited and duplicated', async () => {
+    const db = clientOf('endings');
+    await db.put('a', '\ufeffone\r\ntwo\nthree\r');
+    await withPage(browser, at('endings', 'a'), async (page) => {
+      await page.getByRole('button', { name: 'Edit' }).click();
+      await page.getByRole('textbox', { name: 'Value' }).press('Control+End');
+      await page.keyboard.type('x');
+      await page.getByRole('button', { name: 'Save' }).click();
+      await page.getByText('written 2 times').waitFor();
+      await page.getByRole('button', { name: 'Duplicate' }).click();
+      await page.getByLabel('Name').fill('b');
+      await page.getByRole('textbox', { name: 'Value' }).press('Control+End');
+      await page.keyboard.type('y');
+      await page.getByRole('button', { name: 'Create', exact: true }).click();
+      await page.getByText('Created.').waitFor();
+    });
+    expect((await db.get('b'))?.text()).toBe('\ufeffone\r\ntwo\nthree\rxy');
+  });
+
   it('shows the store as it was, and puts a folder back, by the keyboard alone', async () => {
     const db = clientOf('past');
     await db.put('flags/a', 'one');
@@ -98,16 +120,26 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       expect(await obstaclesIn(page)).toEqual([]);
       await page.keyboard.press('/');
       await page.keyboard.press('ArrowDown');
-      await page.getByText('5 changes of flags/').waitFor();
+      await page.getByText('5 changes to flags/').waitFor();
       for (let i = 0; i < 3; i++) await page.keyboard.press('[');
-      await page.getByText(`As it was at revision ${revision}`).waitFor();
+      await page.getByText(`Viewing revision ${revision}`).waitFor();
       await page.getByText('3 keys differ from now').waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
-      const button = page.getByRole('button', { name: 'Put all 3 back' });
+      const button = page.getByRole('button', { name: 'Revert: delete 1 key, restore 2' });
       while ((await button.and(page.locator(':focus')).count()) === 0)
         await page.keyboard.press('Tab');
+      await page.getByRole('button', { name: 'flags/c will be deleted' }).waitFor();
       await page.keyboard.press('Enter');
-      await page.getByText('Put back as it was').waitFor();
+      await page.getByRole('dialog').waitFor();
+      // The focus is on Cancel, so a second Enter deletes nothing.
+      await page.keyboard.press('Enter');
+      await page.getByRole('dialog').waitFor({ state: 'detached' });
+      expect((await db.get('flags/c'))?.text()).toBe('new');
+      await button.press('Enter');
+      await page.getByRole('dialog').waitFor();
+      await page.keyboard.press('Tab');
+      await page.keyboard.press('Enter');
+      await page.getByText('Reverted to revision').waitFor();
     });
     const { items } = await db.list({ prefix: '' });
     expect(items.map((item) => [item.key, item.text()])).toEqual([
@@ -133,8 +165,10 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     const { revision } = await db.list({ prefix: 'many/' });
     await putAll('after');
     await withPage(browser, at('past-large', `many/?at=${revision}`), async (page) => {
-      const look = page.getByRole('button', { name: 'Put all 300 back' });
-      const write = page.getByRole('button', { name: 'Write 300 changes' });
+      const look = page.getByRole('main').getByRole('button', { name: 'Revert: restore 300 keys' });
+      const write = page
+        .getByRole('dialog')
+        .getByRole('button', { name: 'Revert: restore 300 keys' });
       const interfere = [() => db.put('many/299', 'somebody else'), () => db.delete('many/7')];
       for (const [at, step] of interfere.entries()) {
         await look.click();
@@ -148,7 +182,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       }
       await look.click();
       await write.click();
-      await page.getByText('Put back as it was').waitFor();
+      await page.getByText('Reverted to revision').waitFor();
     });
     const { items } = await db.list({ prefix: 'many/' });
     expect(new Set(items.map((item) => item.text()))).toEqual(new Set(['before']));
@@ -197,7 +231,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.goto(at('files', 'copy/'));
       await page.getByRole('button', { name: 'Copy, move, import…' }).click();
       await page.getByRole('button', { name: 'Import a file' }).click();
-      await page.getByLabel('A file that').setInputFiles(path);
+      await page.getByLabel('JSON file').setInputFiles(path);
       await page.getByRole('button', { name: 'Look at the changes' }).click();
       await page.getByRole('button', { name: 'Write 3 changes' }).click();
       await page.getByText('Imported.').waitFor();
@@ -205,14 +239,15 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
 
       await page.goto(at('files', 'app/'));
       await page.getByRole('button', { name: 'Copy, move, import…' }).click();
-      await page.getByRole('button', { name: 'Compare and bring over' }).click();
-      await page.getByLabel('From the tenant').fill('others');
+      await page.getByRole('button', { name: 'Sync from a tenant' }).click();
+      await page.getByLabel('Source tenant').fill('others');
       await page.getByLabel('Also delete').check();
       await page.getByRole('button', { name: 'Look at the changes' }).click();
-      await page.getByText('What app/ of others has differently').waitFor();
+      await page.getByText('Sync from app/ in others').waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
-      await page.getByRole('button', { name: 'Write 4 changes' }).click();
-      await page.getByText('Brought over from others.').waitFor();
+      await page.getByRole('button', { name: 'Delete 2 keys, write 2' }).click();
+      await confirm(page, 'Delete 2 keys, write 2');
+      await page.getByText('Synced from others.').waitFor();
       expect(await contents(db, 'app/')).toEqual(await contents(other, 'app/'));
     });
   });
@@ -227,26 +262,29 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     await withPage(browser, at('together', 'old/'), async (page) => {
       await page.getByRole('button', { name: 'Copy, move, import…' }).click();
       await page.getByRole('button', { name: 'Move or rename' }).click();
-      await page.getByLabel('To the folder').fill('new');
+      await page.getByLabel('Destination folder').fill('new');
       await page.keyboard.press('Enter');
-      await page.getByRole('button', { name: 'Write 4 changes' }).click();
+      await page.getByRole('button', { name: 'Delete 2 keys, write 2' }).click();
+      await confirm(page, 'Delete 2 keys, write 2');
       await page.getByText('Moved.').waitFor();
       await page.getByRole('button', { name: 'Undo' }).click();
+      await confirm(page, 'Delete 2 keys, write 2');
       await page.getByText('Undone.').waitFor();
       expect((await db.get('old/leased'))?.lease).toBe(lease);
       for (const name of ['a', 'old/leased']) {
         await page.goto(at('together', name));
         await page.getByRole('button', { name: 'Edit' }).click();
         await page.getByLabel('Value', { exact: true }).fill('2');
-        await page.getByRole('button', { name: 'Save later' }).click();
+        await page.getByRole('button', { name: 'Stage change' }).click();
       }
       await page.goto(at('together', 'old/b'));
-      await page.getByRole('button', { name: 'Delete later' }).click();
+      await page.getByRole('button', { name: 'Stage deletion' }).click();
       await page.keyboard.press('n');
       await page.getByLabel('Name').fill('c');
-      await page.getByRole('button', { name: 'Save later' }).click();
-      await page.getByRole('button', { name: 'Look at them' }).click();
-      await page.getByRole('button', { name: 'Write 4 changes' }).click();
+      await page.getByRole('button', { name: 'Stage change' }).click();
+      await page.getByRole('button', { name: 'Review and save' }).click();
+      await page.getByRole('button', { name: 'Delete 1 key, write 3' }).click();
+      await confirm(page, 'Delete 1 key, write 3');
       await page.getByText('4 changes saved.').waitFor();
     });
     const { items } = await db.list({ prefix: '' });

@@ -60,7 +60,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
     const take = (name: string, owner: string) =>
       ask('POST', `/t/acme/v1/locks/${encodeURIComponent(name)}`, { ttl: '60m', owner });
     await open('t/acme/locks/', async (page) => {
-      await page.getByText('Nobody holds one').waitFor();
+      await page.getByText('No locks are held').waitFor();
       await take(markup, '<b>me</b>');
       const row = page.getByRole('row').filter({ hasText: markup });
       await row.getByText('<b>me</b>').waitFor();
@@ -72,8 +72,8 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       await page.getByText('job/nightly').waitFor({ state: 'detached' });
       await row.getByRole('button', { name: 'Release' }).focus();
       await page.keyboard.press('Enter');
-      await page.keyboard.press('Enter');
-      await page.getByText('No lock that is held begins so').waitFor();
+      await button(page, 'Release lock').click();
+      await page.getByText('No locks match').waitFor();
     });
     const look = async (page: Page) => {
       await page.getByText('job/nightly').waitFor();
@@ -93,17 +93,17 @@ describe.skipIf(isBrowserMissing)('the console', () => {
         if (request.url().endsWith('/v1/status')) questions++;
       });
       await page.keyboard.press('3');
-      const leader = page.getByRole('heading', { name: /Member \d leads/ });
+      const leader = page.getByRole('heading', { name: /Member \d is the leader/ });
       const before = await leader.textContent();
-      await page.getByText('until a majority agrees').waitFor();
-      await page.getByRole('button', { name: 'Let it lead' }).first().click();
+      await page.getByText('Quorum confirmation').waitFor();
+      await page.getByRole('button', { name: 'Transfer leadership' }).first().click();
       await page
         .getByRole('status')
-        .getByText(/^Member \d leads/)
+        .getByText(/^Member \d is now the leader/)
         .waitFor();
       await expect.poll(() => leader.textContent()).not.toBe(before);
       expect(await obstaclesIn(page)).toEqual([]);
-      const rest = page.getByText('the members may sleep');
+      const rest = page.getByText('Updates are paused');
       await expect
         .poll(async () => {
           await page.clock.fastForward(3_000);
@@ -115,8 +115,8 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       expect(questions).toBe(asked);
     });
     const look = async (page: Page) => {
-      await page.getByText('until a majority agrees').waitFor();
-      expect(await page.getByRole('button', { name: 'Let it lead' }).count()).toBe(0);
+      await page.getByText('Quorum confirmation').waitFor();
+      expect(await page.getByRole('button', { name: 'Transfer leadership' }).count()).toBe(0);
       expect([await isTooWide(page), await obstaclesIn(page)]).toEqual([false, []]);
     };
     await open('t/acme/members/', look, { ...phone, ...dark }, await issue({ scope: 'admin' }));
@@ -130,46 +130,46 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       const row = page.getByRole('row').filter({ hasText: markup });
       await page.getByRole('button', { name: 'New token' }).waitFor();
       await page.keyboard.press('n');
-      await page.getByLabel('For whom').fill(markup);
-      await page.getByLabel('May').selectOption('read and write');
-      await page.getByLabel('Keys').fill('orders/\nstock/');
+      await page.getByLabel('Name').fill(markup);
+      await page.getByLabel('Permissions').selectOption('read and write');
+      await page.getByLabel('Key prefixes').fill('orders/\nstock/');
       expect(await obstaclesIn(page)).toEqual([]);
       await page.getByRole('button', { name: 'Create' }).click();
-      token = await page.getByLabel('What to copy').inputValue();
+      token = await page.getByLabel('Secret').inputValue();
       await row.getByText('orders/… stock/…').waitFor();
       await page.getByRole('button', { name: 'Done' }).click();
-      expect(await page.getByLabel('What to copy').count()).toBe(0);
+      expect(await page.getByLabel('Secret').count()).toBe(0);
 
       await page.getByRole('button', { name: 'Users and roles' }).click();
       await page.getByRole('button', { name: 'New role' }).click();
       await page.getByLabel('Name').fill('editor');
-      await page.getByLabel('Keys from').fill('config/');
+      await page.getByLabel('Key prefix').fill('config/');
       await page.keyboard.press('Enter');
       await page.getByText('read config/…').waitFor();
       await page.getByRole('button', { name: 'New user' }).click();
       await page.getByLabel('Name').fill('ann');
       await page.getByLabel('Password').fill('secret');
       await page.keyboard.press('Enter');
-      await page.getByLabel('Give ann a role').selectOption('editor');
-      await page.getByRole('button', { name: 'Take editor from ann' }).waitFor();
+      await page.getByLabel('Grant a role to ann').selectOption('editor');
+      await page.getByRole('button', { name: 'Revoke role editor from ann' }).waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       expect(await ask('POST', '/t/acme/v3/auth/user/get', { name: 'ann' })).toMatchObject({
         roles: ['editor'],
       });
 
-      await page.getByRole('button', { name: 'Log' }).click();
-      await page.getByRole('row', { name: /user grant role ann role editor/ }).waitFor();
+      await page.getByRole('button', { name: 'Audit log' }).click();
+      await page.getByRole('row', { name: /Granted role editor to user ann/ }).waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       await page.goBack();
       await page.goBack();
       await row.getByRole('button', { name: 'Revoke' }).click();
-      await row.getByRole('button', { name: 'Revoke it' }).click();
+      await button(page, 'Revoke token').click();
       await row.waitFor({ state: 'detached' });
     });
     const headers = { authorization: `Bearer ${token}` };
     expect((await fetch(`${server.url}/v1/me`, { headers })).status).toBe(401);
     const look = async (page: Page) => {
-      await page.getByText('Your token shop may read a/…, b/… until').waitFor();
+      await page.getByText('Your token shop can read a/…, b/… until').waitFor();
       expect(await page.getByRole('button', { name: /New|Revoke|Users/ }).count()).toBe(0);
       expect([await isTooWide(page), await obstaclesIn(page)]).toEqual([false, []]);
     };
@@ -190,7 +190,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       const state = (text: string) =>
         page.getByRole('row').filter({ hasText: 'shop' }).getByText(text, { exact: true });
       const nameIt = async (what: string) => {
-        await page.getByLabel('The tenant’s name').fill('shop');
+        await page.getByLabel('Tenant name').fill('shop');
         await page.keyboard.press('Enter');
         await page.getByRole('status').getByText(what).waitFor();
       };
@@ -198,54 +198,58 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       expect(await page.getByRole('row').nth(1).textContent()).toMatch(/^packednearly full/);
       await page.getByRole('link', { name: 'acme' }).click();
       await page.getByText('This month').waitFor();
-      await button(page, 'Copy as it was…').click();
+      await button(page, 'Copy tenant…').click();
       expect(await obstaclesIn(page)).toEqual([]);
       await button(page, 'Copy').click();
       await page.getByRole('heading', { name: 'acme-copy' }).waitFor();
       await button(page, 'Close').click();
       await page.keyboard.press('n');
       await page.getByLabel('Name', { exact: true }).fill('shop');
-      await page.getByRole('combobox', { name: 'Members' }).selectOption('1, one copy');
+      await page.getByRole('combobox', { name: 'Members' }).selectOption('1 (no redundancy)');
       await page
         .getByRole('textbox', { name: 'Labels' })
         .fill('stage=production\nplan=<b>gold</b>');
       expect(await obstaclesIn(page)).toEqual([]);
       await button(page, 'Create').click();
-      await page.getByLabel('Requests a second').fill('500');
+      await page.getByRole('heading', { name: 'shop' }).waitFor();
+      await ask('PATCH', '/admin/tenants/shop', { quota_bytes: 500_000_000 });
+      await page.reload();
+      expect(await page.getByLabel('Quota').inputValue()).toBe('476.8');
+      await page.getByLabel('Requests per second').fill('500');
       await button(page, 'Save').click();
-      await page.getByText('shop is changed').waitFor();
+      await page.getByText('Saved the settings of shop').waitFor();
       expect(await ask('GET', '/admin/tenants/shop')).toMatchObject({
-        ...{ size: 1, requests_per_second: 500, quota_bytes: null },
+        ...{ size: 1, requests_per_second: 500, quota_bytes: 500_000_000 },
         labels: { stage: 'production', plan: '<b>gold</b>' },
       });
-      await button(page, 'Let somebody in…').click();
+      await button(page, 'Grant access…').click();
       await button(page, 'Create').click();
-      link = await page.getByLabel('What to copy').inputValue();
+      link = await page.getByLabel('Secret').inputValue();
       expect(await obstaclesIn(page)).toEqual([]);
 
       await button(page, 'Suspend').click();
-      await button(page, 'Refuse all its requests').click();
-      await nameIt('shop is suspended');
+
+      await nameIt('Suspended shop');
       await state('suspended').waitFor();
       await button(page, 'Resume').click();
       await state('active').waitFor();
       await button(page, 'Delete').click();
-      await button(page, 'Delete it').click();
-      await nameIt('shop is deleted');
+
+      await nameIt('Deleted shop');
       await state('active').waitFor({ state: 'detached' });
       await page.getByRole('button', { name: 'Deleted 1' }).click();
       await page.keyboard.press('ArrowDown');
-      await button(page, 'Bring it back').click();
+      await button(page, 'Restore tenant').click();
       await page.getByRole('button', { name: 'Deleted 0' }).waitFor();
     });
     await withPage(browser, link, async (page) => {
-      await page.getByText('Nothing is stored here yet').waitFor();
+      await page.getByText('No keys yet').waitFor();
       expect(await page.getByRole('link', { name: 'Tenants' }).count()).toBe(0);
     });
     const look = async (page: Page) => {
       await page.getByRole('link', { name: 'shop' }).click();
       await page.getByRole('heading', { name: 'shop' }).waitFor();
-      expect(await page.getByRole('button', { name: /New|Save|Delete$|Let/ }).count()).toBe(0);
+      expect(await page.getByRole('button', { name: /New|Save|Delete$|Grant/ }).count()).toBe(0);
       expect(await obstaclesIn(page)).toEqual([]);
       await button(page, 'Close').click();
       expect([await isTooWide(page), await obstaclesIn(page)]).toEqual([false, []]);

@@ -42,7 +42,7 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
     const { id, token } = await issue({ scope: 'read', name: 'ann' });
     await withPage(browser, `${server.url}/console/`, async (page) => {
       await signIn(page, 'wrong');
-      await page.getByText('This token is wrong').waitFor();
+      await page.getByText('This token is invalid').waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       await signIn(page, token);
       await page.getByRole('treeitem').filter({ hasText: 'secret' }).click();
@@ -52,7 +52,7 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
       await page.reload();
       await page.getByText('read only').waitFor();
       await ask('DELETE', `/t/acme/v1/tokens/${id}`);
-      await page.getByText('asks for a token').waitFor();
+      await page.getByText('Sign in to acme').waitFor();
       await signIn(page, env.API_TOKEN);
       await page.getByRole('button', { name: 'Edit' }).waitFor();
     });
@@ -73,7 +73,7 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
         await page.getByLabel('Name', { exact: true }).fill('begun');
         await page.keyboard.press('Enter');
         await page.getByText('begun has data already').waitFor();
-        await page.getByLabel('It has data already').check();
+        await page.getByLabel('Adopt an existing tenant').check();
         await page.getByRole('button', { name: 'Create' }).click();
         await page.getByRole('link', { name: 'begun' }).waitFor();
         expect(await obstaclesIn(page)).toEqual([]);
@@ -89,10 +89,10 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
       expect(page.url()).not.toContain('link');
       await page.getByRole('button', { name: 'New key' }).waitFor();
       await page.goto(`${server.url}/console/#/t/acme/keys/secret`);
-      await page.getByText('You may not read this').waitFor();
+      await page.getByText('You do not have permission').waitFor();
     });
     await withPage(browser, link, async (page) => {
-      await page.getByText('This link was used before').waitFor();
+      await page.getByText('already been used').waitFor();
     });
     const headers = { authorization: `Bearer ${token}` };
     expect((await fetch(`${server.url}/t/acme/v1/kv/orders/1`, { headers })).status).toBe(401);
@@ -106,11 +106,11 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
     await withPage(browser, `${server.url}/console/#/t/shop/keys/old/`, async (page) => {
       await signIn(page, env.API_TOKEN);
       await page.getByRole('button', { name: 'Delete…' }).click();
-      await page.getByRole('button', { name: 'Write 10 changes' }).click();
-      const sure = page.getByRole('dialog').getByRole('button', { name: 'Change 10 keys' });
+      await page.getByRole('button', { name: 'Delete 10 keys' }).click();
+      const sure = page.getByRole('dialog').getByRole('button', { name: 'Delete 10 keys' });
       expect(await sure.isDisabled()).toBe(true);
       expect(await obstaclesIn(page)).toEqual([]);
-      await page.getByLabel('The tenant’s name').fill('shop');
+      await page.getByLabel('Tenant name').fill('shop');
       await sure.click();
       await page.getByText('Deleted.').waitFor();
       await ask('PATCH', '/admin/tenants/shop', { state: 'suspended' });

@@ -31,7 +31,7 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
       await page.getByLabel('key', { exact: true }).fill('a b/c');
       await page.getByRole('textbox', { name: 'Body' }).fill('from the reference');
 
-      const answer = page.getByRole('status', { name: 'Answer' });
+      const answer = page.getByRole('status', { name: 'Response' });
       const send = page.getByRole('button', { name: 'Send' });
       await send.click();
       await answer.getByText('unauthenticated').waitFor();
@@ -88,7 +88,7 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
         await page.getByLabel('from').fill('');
         await page.getByLabel('progress').selectOption('true');
         await page.getByRole('button', { name: 'Send' }).click();
-        await page.getByRole('status', { name: 'Answer' }).getByText('event: progress').waitFor();
+        await page.getByRole('status', { name: 'Response' }).getByText('event: progress').waitFor();
         await page.getByRole('button', { name: 'Stop' }).click();
         await page.getByRole('button', { name: 'Send' }).waitFor();
         const split = page.locator('.ref-split');

@@ -101,9 +101,9 @@ export async function call<T>(url: string, asked: Asked = {}): Promise<T> {
     answer = await fetch(url, { method, headers, body: sent, signal: until ?? null });
     text = await answer.text();
   } catch {
-    if (until?.aborted) throw new Refusal(0, 'aborted', 'Nobody waits for this any more.');
+    if (until?.aborted) throw new Refusal(0, 'aborted', 'The request was canceled.');
     noteReached(false);
-    throw new Refusal(0, 'unreachable', 'The service does not answer.');
+    throw new Refusal(0, 'unreachable', 'The service is unreachable.');
   }
   noteReached(true);
   // Another token may have been given meanwhile.

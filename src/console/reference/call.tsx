@@ -53,12 +53,12 @@ export function CallPage({ call, tenant, problems }: CallProps): JSX.Element {
         {answers.map(([status, { description, content = {} }]) => (
           <section key={status}>
             <h2>
-              Answer {status} <span class="ref-about">{description}</span>
+              Response {status} <span class="ref-about">{description}</span>
             </h2>
             {Object.entries(content).map(([type, { schema }]) => (
               <div key={type}>
                 <p class="ref-type">{type}</p>
-                {schema && <Fields name={`Answer ${status} ${type}`} schema={schema} />}
+                {schema && <Fields name={`Response ${status} ${type}`} schema={schema} />}
               </div>
             ))}
           </section>
@@ -67,7 +67,7 @@ export function CallPage({ call, tenant, problems }: CallProps): JSX.Element {
           <h2>Errors</h2>
           <Problems codes={call['x-problems']} problems={problems} />
           <details>
-            <summary>Errors that every call may answer</summary>
+            <summary>Errors that any request can return</summary>
             <Problems codes={problems.everywhere} problems={problems} />
           </details>
         </section>
@@ -84,7 +84,12 @@ export function Method({ children }: { readonly children: string }): JSX.Element
 function parametersOf(call: Call): Parameter[] {
   const forms = formsOf(call);
   const accept: Parameter = {
-    ...{ name: 'accept', in: 'header', required: false, description: 'The form of the answer' },
+    ...{
+      name: 'accept',
+      in: 'header',
+      required: false,
+      description: 'The media type of the response',
+    },
     schema: { enum: forms },
   };
   const rankOf = ({ in: place, name }: Parameter) =>
@@ -99,7 +104,7 @@ interface DraftProps {
   readonly change: (next: Partial<Draft>) => void;
 }
 
-const places: Readonly<Record<string, string>> = { path: 'in the path', header: 'header' };
+const places: Readonly<Record<string, string>> = { path: 'path', header: 'header' };
 
 function Parameters(
   props: DraftProps & { readonly name: string; readonly all: readonly Parameter[] },

@@ -6,6 +6,7 @@ import { defaultTenant, go, hrefOf, route } from '../core/route.ts';
 import { forgetToken, hostTenant, token, wantsToken } from '../core/service.ts';
 import { Help, HelpButton, isHelpOpen } from '../help.tsx';
 import { useAnswer, Waiting } from '../shared/answer.tsx';
+import { Confirm } from '../shared/confirm.tsx';
 import { Mark } from '../shared/mark.tsx';
 import { SignIn } from '../sign-in.tsx';
 import { readBook } from './book.ts';
@@ -35,7 +36,9 @@ export function Reference(): JSX.Element {
   const isKnown = call ?? chapters ?? bookFault;
   // A phone has room for one of them: the contents, or what was chosen there.
   const isChosen = page !== 'start' && page !== 'guide';
-  useShortcuts([{ key: '?', what: 'This list', run: () => (isHelpOpen.value = true) }]);
+  useShortcuts([
+    { key: '?', what: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
+  ]);
   useEffect(() => {
     document.title = [title, 'Quorate'].filter(Boolean).join(' · ');
   }, [title]);
@@ -104,6 +107,7 @@ export function Reference(): JSX.Element {
       ) : (
         <Waiting fault={fault} />
       )}
+      <Confirm />
       {isHelpOpen.value && <Help />}
     </div>
   );

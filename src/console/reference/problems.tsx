@@ -21,7 +21,7 @@ export function Problems({ codes, problems }: ProblemsProps): JSX.Element | null
               </th>
               <td>
                 {title}
-                {retryable && <span class="soft"> · a retry may succeed</span>}
+                {retryable && <span class="soft"> · retryable</span>}
               </td>
             </tr>
           );

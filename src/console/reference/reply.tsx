@@ -9,9 +9,9 @@ import type { Reply } from './send.ts';
 export function Answered({ reply }: { readonly reply: Reply }): JSX.Element {
   const { status, statusText, ms, headers, body } = reply;
   return (
-    <div role="status" aria-label="Answer">
+    <div role="status" aria-label="Response">
       <h2 class={status < 400 ? 'ref-good' : 'ref-bad'}>
-        {status} {statusText} <span class="soft">after {Math.round(ms)} ms</span>
+        {status} {statusText} <span class="soft">in {Math.round(ms)} ms</span>
       </h2>
       {body.length > 0 && <Body body={body} />}
       {status === 401 && (
@@ -44,10 +44,10 @@ function Body({ body }: { readonly body: Uint8Array<ArrayBuffer> }): JSX.Element
   return (
     <div class="after">
       <span>
-        {size(body.length)} {text === null ? 'that are no text' : 'of text'}
+        {size(body.length)} {text === null ? 'of binary data' : 'of text'}
       </span>
       <button type="button" onClick={() => save(body)}>
-        Save
+        Download
       </button>
     </div>
   );
@@ -67,7 +67,7 @@ function textOf(body: Uint8Array): string | null {
 function save(body: Uint8Array<ArrayBuffer>): void {
   const link = document.createElement('a');
   link.href = URL.createObjectURL(new Blob([body]));
-  link.download = 'answer';
+  link.download = 'response';
   link.click();
   URL.revokeObjectURL(link.href);
 }

@@ -3,6 +3,7 @@ import { defaultTenant } from '../core/route.ts';
 import { baseOf, root, token } from '../core/service.ts';
 import { pretty } from '../pages/keys/json.ts';
 import type { Call } from './document.ts';
+import { jsonSource } from './json-source.ts';
 
 export interface Draft {
   /** By `nameIn`; empty: not sent. */
@@ -15,6 +16,8 @@ export interface Request {
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string | File | null;
+  /** The body is JSON that the service parses, not a value that it stores byte for byte. */
+  readonly isJson: boolean;
   /** It needs a token, or has one. */
   readonly isSigned: boolean;
   /** The answer is a file. */
@@ -75,6 +78,7 @@ export function requestOf(call: Call, { values, body }: Draft, tenant: string): 
     url: `${path.startsWith('/v1/') ? serviceOf(tenant) : root}${path}${query.length > 0 ? `?${query.join('&')}` : ''}`,
     headers: Object.fromEntries(headers.map(({ name, value }) => [name, value])),
     body,
+    isJson: 'application/json' in (call.requestBody?.content ?? {}),
     isSigned: token.value !== '' || path.startsWith('/admin/'),
     isSaved: formsOf(call).join() === 'application/octet-stream',
   };
@@ -101,7 +105,7 @@ export function curlOf({ method, url, headers, body, isSigned, isSaved }: Reques
       : body
         ? [`${body.startsWith('@') ? '--data-raw' : '-d'} ${quoted(body)}`]
         : []),
-    ...(isSaved ? ['-o answer'] : []),
+    ...(isSaved ? ['-o response'] : []),
   ];
   return lines.join(' \\\n  ');
 }
@@ -113,22 +117,20 @@ const db = connect('${serviceOf(tenant)}'${token.value && ', { token }'});
 
 ${source}`;
 
-export function fetchOf({ method, url, headers, body, isSigned }: Request): string {
+export function fetchOf({ method, url, headers, body, isJson, isSigned }: Request): string {
   const sent = Object.entries(headers).map(
     ([name, value]) => `${/^\w+$/.test(name) ? name : `'${name}'`}: ${JSON.stringify(value)}`,
   );
   if (isSigned) sent.unshift(`authorization: \`Bearer \${token}\``);
-  const isJson = typeof body === 'string' && /^[[{]/.test(body);
+
   const options = [
     ...(method === 'GET' ? [] : [`method: '${method}'`]),
     ...(sent.length > 0 ? [`headers: { ${sent.join(', ')} }`] : []),
     ...(body instanceof File ? ['body: file'] : []),
     ...(typeof body === 'string' && body !== ''
-      ? [
-          `body: ${isJson ? `JSON.stringify(${body.replaceAll('\n', '\n  ')})` : JSON.stringify(body)}`,
-        ]
+      ? [`body: ${isJson ? jsonSource(body) : JSON.stringify(body)}`]
       : []),
   ];
   const more = options.length > 0 ? `, {\n${options.map((one) => `  ${one},\n`).join('')}}` : '';
-  return `const answer = await fetch('${url}'${more});`;
+  return `const response = await fetch('${url}'${more});`;
 }

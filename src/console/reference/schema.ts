@@ -25,13 +25,13 @@ export function shapesOf(schema: Schema): readonly Schema[] {
   return [...choicesOf(schema), ...(schema.items ? [schema.items] : [])].flatMap(shapesOf);
 }
 
-/** "integer", "list of string", "object or null". */
+/** "integer", "array of string", "object or null". */
 export function typeOf(schema: Schema): string {
   if ('const' in schema) return String(schema.const);
   if (schema.enum) return schema.enum.join(' | ');
   const choices = [...new Set(choicesOf(schema).map(typeOf))];
   if (choices.length > 0) return choices.join(' or ');
-  if (schema.items) return `list of ${typeOf(schema.items)}`;
+  if (schema.items) return `array of ${typeOf(schema.items)}`;
   if (typeof schema.additionalProperties === 'object')
     return `object of ${typeOf(schema.additionalProperties)}`;
   return schema.type ?? 'any';
@@ -42,7 +42,7 @@ export function limitsOf({ minimum = 0, maximum, maxLength, ...rest }: Schema): 
   const limits: string[] = [];
   if (maximum !== undefined && maximum < Number.MAX_SAFE_INTEGER)
     limits.push(`${minimum.toLocaleString('en')} to ${maximum.toLocaleString('en')}`);
-  if (maxLength !== undefined) limits.push(`${maxLength} characters at most`);
+  if (maxLength !== undefined) limits.push(`at most ${maxLength} characters`);
   if (/^(string|number|boolean)$/.test(typeof rest.default) && rest.default !== '')
     limits.push(`${JSON.stringify(rest.default)} by default`);
   return limits.join(', ');

@@ -52,7 +52,9 @@ export async function send(
       length += part.value.length;
       if (length > keptMax) {
         void reader?.cancel();
-        throw new Error('The answer is too large for this page. Send it from a shell.');
+        throw new Error(
+          'The response is too large to show here. Send the request with curl instead.',
+        );
       }
       parts.push(part.value);
       step ??= setTimeout(show, stepMs);

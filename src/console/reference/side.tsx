@@ -42,7 +42,7 @@ export function Side({ groups, chapters, call, chapter }: SideProps): JSX.Elemen
             id="search"
             type="search"
             aria-label="Search"
-            placeholder="Search calls, errors, the guide"
+            placeholder="Search the guide and the API"
             autocomplete="off"
             spellcheck={false}
             value={text}
@@ -50,9 +50,7 @@ export function Side({ groups, chapters, call, chapter }: SideProps): JSX.Elemen
           />
         </form>
       </search>
-      {isSearching && calls.length + hits.length === 0 && (
-        <p class="hint">Nothing here has all of these words.</p>
-      )}
+      {isSearching && calls.length + hits.length === 0 && <p class="hint">No results.</p>}
       {calls.map(({ name, calls }) => (
         <Group key={name} name={name}>
           {calls.map((one) => (

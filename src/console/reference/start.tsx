@@ -15,15 +15,15 @@ export function Start({ description }: { readonly description: Description }): J
         <Text>{about}</Text>
       </p>
       <Example>{`curl -X PUT ${root}/v1/kv/greeting -d hello\ncurl ${root}/v1/kv/greeting`}</Example>
-      <h2>Token</h2>
+      <h2>Authentication</h2>
       <p>
-        A closed deployment asks for one: <code>authorization: Bearer …</code>. This page sends the
-        one that you sign in with, here or in the console.
+        If the deployment requires a token, send it as <code>authorization: Bearer …</code>.
+        Requests from this page use the token that you signed in with, here or in the console.
       </p>
-      <h2>For programs</h2>
+      <h2>Machine-readable formats</h2>
       <p>
-        <a href="../openapi.json">openapi.json</a> describes the same calls in OpenAPI 3.1, and{' '}
-        <a href="../llms.txt">llms.txt</a> is for assistants.
+        <a href="../openapi.json">openapi.json</a> describes this API in OpenAPI 3.1, and{' '}
+        <a href="../llms.txt">llms.txt</a> summarizes it for AI assistants.
       </p>
       <h2>Errors</h2>
       <Problems codes={Object.keys(problems.codes)} problems={problems} />

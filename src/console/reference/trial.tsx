@@ -4,6 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { hrefOf } from '../core/route.ts';
 import { pretty } from '../pages/keys/json.ts';
 import { Choice } from '../shared/choice.tsx';
+import { confirmAction } from '../shared/confirm.tsx';
 import { Example } from '../shared/example.tsx';
 import type { Call } from './document.ts';
 import { Answered } from './reply.tsx';
@@ -27,6 +28,8 @@ export function Trial({ call, tenant, request }: TrialProps): JSX.Element {
   const [isBusy, setBusy] = useState(false);
   useEffect(() => () => under.current?.abort(), []);
   const run = async () => {
+    const detail = `This sends a real request, which can delete data: ${request.method} ${request.url}`;
+    if (isDestructive(call) && !(await confirmAction({ action: 'Send request', detail }))) return;
     const over = new AbortController();
     under.current = over;
     setBusy(true);
@@ -37,13 +40,12 @@ export function Trial({ call, tenant, request }: TrialProps): JSX.Element {
     } catch (error) {
       if (!over.signal.aborted)
         setFault(
-          error instanceof TypeError ? 'The service does not answer.' : (error as Error).message,
+          error instanceof TypeError ? 'The service is unreachable.' : (error as Error).message,
         );
     }
     setBusy(false);
   };
-  const isJson = 'application/json' in (call.requestBody?.content ?? {});
-  const shown = isJson ? narrow(request) : request;
+  const shown = request.isJson ? narrow(request) : request;
   const inClient = call['x-codeSamples'].find(({ lang }) => lang === 'JavaScript');
   const languages = [
     ['curl', 'curl'],
@@ -51,14 +53,15 @@ export function Trial({ call, tenant, request }: TrialProps): JSX.Element {
     ['fetch', 'fetch'],
   ] as const;
   return (
-    <section class="ref-trial" aria-label="Request and answer">
+    <section class="ref-trial" aria-label="Request and response">
       <Choice name="Language" options={languages} value={language} onChange={setLanguage} />
       {language === 'client' && inClient ? (
         <>
           <Example>{clientOf(tenant, inClient.source)}</Example>
           <p class="hint">
-            An example. <a href={hrefOf(placeOf('client'))}>The client library</a> also sends again
-            what it may.
+            This example does not use the values in the form. The{' '}
+            <a href={hrefOf(placeOf('client'))}>client library</a> retries requests when that is
+            safe.
           </p>
         </>
       ) : (
@@ -85,6 +88,10 @@ export function Trial({ call, tenant, request }: TrialProps): JSX.Element {
   );
 }
 
+const isDestructive = ({ method, path }: Call): boolean =>
+  method === 'DELETE' ||
+  (method !== 'GET' && /\/(txn|revert|compact|recover|restore|purge|snapshot)$/.test(path));
+
 /** JSON in lines that fit beside the description. */
 const narrow = (request: Request): Request => ({
   ...request,
@@ -98,7 +105,7 @@ function Expected({ call }: { readonly call: Call }): JSX.Element | null {
       if (example !== undefined)
         return (
           <>
-            <h2>Answers {status}, for example</h2>
+            <h2>Example response ({status})</h2>
             <Example>
               {typeof example === 'string' ? example.trim() : pretty(JSON.stringify(example))}
             </Example>

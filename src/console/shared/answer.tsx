@@ -58,7 +58,7 @@ export function useAnswer<T>(
 /** For a page that has nothing to show yet: why, or an empty frame while it loads. */
 export function Waiting({ fault }: { readonly fault: Refusal | null }): JSX.Element {
   if (!fault || fault.code === 'unreachable') return <p class="hint is-loading">Loading…</p>;
-  const [title, text] = reasons[fault.code] ?? ['That is not possible', fault.message];
+  const [title, text] = reasons[fault.code] ?? ['Could not load this page', fault.message];
   return (
     <div class="reason">
       <h1>{title}</h1>
@@ -72,26 +72,23 @@ export function Stale({ fault }: { readonly fault: Refusal | null }): JSX.Elemen
   if (!fault || fault.code === 'unreachable') return null;
   return (
     <p class="fault" role="status">
-      This may be old: {fault.message}.
+      This page may be out of date: {fault.message}
     </p>
   );
 }
 
 const reasons: Readonly<Record<string, readonly [string, string]>> = {
   'permission-denied': [
-    'Your token does not open this page',
-    'Ask whoever gave it to you for one that does.',
+    'Permission denied',
+    'Your token does not have access to this page. Ask an administrator for a token that does.',
   ],
   'no-leader': [
-    'This tenant has no leader at the moment',
-    'The page Members shows why. What you look for appears as soon as a member leads.',
+    'This tenant has no leader',
+    'See the Members page for the cause. This page loads as soon as a leader is elected.',
   ],
   'tenant-suspended': [
     'This tenant is suspended',
-    'Its keys are safe. Nobody can read them until an operator resumes it.',
+    'Its data is kept, but cannot be accessed until an operator resumes the tenant.',
   ],
-  'tenant-not-found': [
-    'There is no such tenant',
-    'Check the name, or ask an operator to create it.',
-  ],
+  'tenant-not-found': ['Tenant not found', 'Check the name, or ask an operator to create it.'],
 };

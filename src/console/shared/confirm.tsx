@@ -1,77 +1,101 @@
-/** Before something large is changed in a tenant that is labelled `production`, its name is typed. */
+/** The dialog that every destructive action shows before it runs. */
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { baseOf, call } from '../core/service.ts';
 import { Dialog } from './dialog.tsx';
-import { focused } from './focus.ts';
 
-interface Question {
-  readonly tenant: string;
-  readonly what: string;
-  readonly answer: (isSure: boolean) => void;
+export interface Confirmation {
+  /** The title and the button: "Delete 120 keys". */
+  readonly action: string;
+  /** The consequences, in a sentence or two. */
+  readonly detail: string;
+  /** A tenant's name, which the user must type first. */
+  readonly nameToType?: string | undefined;
 }
 
-const question = signal<Question | null>(null);
+type Pending = Confirmation & { readonly resolve: (isConfirmed: boolean) => void };
 
-/**
- * `what`: "Delete 120 keys". True at once for a tenant that is not labelled so. `isHidden`: its user may
- * not ask the tenant whether it is.
- */
-export async function isSure(tenant: string, what: string, isHidden = false): Promise<boolean> {
-  const url = `${baseOf(tenant)}/v1/me?production=1`;
-  // Whoever cannot find out asks.
-  const unknown = { production: true };
-  const { production } = isHidden
-    ? unknown
-    : await call<{ production: boolean }>(url).catch(() => unknown);
-  if (!production) return true;
+const pending = signal<Pending | null>(null);
+
+export function confirmAction(confirmation: Confirmation): Promise<boolean> {
+  pending.peek()?.resolve(false);
   return new Promise((resolve) => {
-    const answer = (isSure: boolean) => {
-      question.value = null;
-      resolve(isSure);
-    };
-    question.value = { tenant, what, answer };
+    pending.value = { ...confirmation, resolve };
   });
+}
+
+/** The tenant's name if it is labeled `production`, or if that cannot be determined. */
+export async function productionName(tenant: string): Promise<string | undefined> {
+  const url = `${baseOf(tenant)}/v1/me?production=1`;
+  const me = await call<{ production: boolean }>(url).catch(() => null);
+  return me && !me.production ? undefined : tenant;
 }
 
 export function Confirm(): JSX.Element | null {
   const [text, setText] = useState('');
-  if (!question.value) return null;
-  const { tenant, what, answer } = question.value;
-  const end = (isSure: boolean) => {
+  if (!pending.value) return null;
+  const { action, detail, nameToType = '', resolve } = pending.value;
+  const close = (isConfirmed: boolean) => {
     setText('');
-    answer(isSure);
+    pending.value = null;
+    resolve(isConfirmed);
   };
   return (
-    <Dialog title={`${what}?`} onClose={() => end(false)}>
+    <Dialog title={`${action}?`} onClose={() => close(false)}>
       <form
+        class="confirm"
         onSubmit={(event) => {
           event.preventDefault();
-          if (text === tenant) end(true);
+          if (text === nameToType) close(true);
         }}
       >
-        <p class="lead">
-          Tenants in production ask for their name. Type <b>{tenant}</b> to go on.
-        </p>
-        <input
-          class="mono"
-          aria-label="The tenant’s name"
-          autocomplete="off"
-          spellcheck={false}
-          value={text}
-          onInput={(event) => setText(event.currentTarget.value.trim())}
-          ref={focused}
-        />
+        <p class="lead">{detail}</p>
+        {nameToType && (
+          <>
+            <p class="lead">
+              Type <b>{nameToType}</b> to confirm.
+            </p>
+            <input
+              class="mono"
+              aria-label="Tenant name"
+              autocomplete="off"
+              spellcheck={false}
+              value={text}
+              onInput={(event) => setText(event.currentTarget.value.trim())}
+            />
+          </>
+        )}
         <div class="after">
-          <button type="submit" class="is-main" disabled={text !== tenant}>
-            {what}
-          </button>
-          <button type="button" onClick={() => end(false)}>
+          {/* First, so that it gets the focus and a repeated Enter deletes nothing. */}
+          <button type="button" onClick={() => close(false)}>
             Cancel
+          </button>
+          <button type="submit" class="is-bad" disabled={text !== nameToType}>
+            {action}
           </button>
         </div>
       </form>
     </Dialog>
+  );
+}
+
+interface ConfirmButtonProps extends Confirmation {
+  readonly label: string;
+  readonly onConfirm: () => unknown;
+}
+
+export function ConfirmButton({
+  label,
+  onConfirm,
+  ...confirmation
+}: ConfirmButtonProps): JSX.Element {
+  const run = async () => {
+    if (await confirmAction(confirmation)) onConfirm();
+  };
+  return (
+    <button type="button" onClick={() => void run()}>
+      {label}
+    </button>
   );
 }

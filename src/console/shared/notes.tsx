@@ -19,7 +19,7 @@ export function tell(note: Note | null): void {
   timer = setTimeout(() => (shown.value = null), note?.undo ? undoMs : shownMs);
 }
 
-export const tellFault = (error: unknown, what = 'That did not work'): void =>
+export const tellFault = (error: unknown, what = 'The request failed'): void =>
   tell({ text: `${what}: ${error instanceof Error ? error.message : String(error)}`, isBad: true });
 
 export function Notes(): JSX.Element {

@@ -15,11 +15,11 @@ export function Secret({ what, text, onDone }: SecretProps): JSX.Element {
   const copy = () => navigator.clipboard.writeText(text).then(() => tell({ text: 'Copied.' }));
   return (
     <section class="secret" aria-label="Shown once">
-      <p>{what} It is shown once, so copy it now.</p>
+      <p>{what} Copy it now, because it will not be shown again.</p>
       <input
         class="mono"
         readonly
-        aria-label="What to copy"
+        aria-label="Secret"
         value={text}
         onFocus={(event) => event.currentTarget.select()}
       />

@@ -16,7 +16,7 @@ import { Users } from './users.tsx';
 const parts = [
   ['', 'Tokens', Tokens],
   ['users', 'Users and roles', Users],
-  ['log', 'Log', AuditLog],
+  ['log', 'Audit log', AuditLog],
 ] as const;
 
 type Part = (typeof parts)[number][0];
@@ -48,16 +48,16 @@ export function Access({ tenant, caller }: PageProps): JSX.Element {
 function rightsOf({ who, scope, read, write, expires_at: end }: Caller): string {
   const until = end === null ? '' : ` until ${moment(Date.parse(end))}`;
   const [kind, name = ''] = who.split(/:(.*)/);
-  const yous = { token: `Your token ${name}`, user: `You are the user ${name}, and` };
+  const yous = { token: `Your token ${name}`, user: `You are signed in as ${name} and` };
   const you = yous[kind as keyof typeof yous]?.trim() ?? 'You';
-  if (scope === 'operator') return `${you} may do everything.`;
-  if (scope === 'admin') return `${you} may read, write and manage this tenant${until}.`;
-  if (read.length + write.length === 0) return `${you} may neither read nor write a key.`;
+  if (scope === 'operator') return `${you} have full operator access.`;
+  if (scope === 'admin') return `${you} can read, write and manage this tenant${until}.`;
+  if (read.length + write.length === 0) return `${you} cannot read or write any keys.`;
   const both = JSON.stringify(read) === JSON.stringify(write);
   const deeds = both
     ? [`read and write ${shown(read)}`]
     : [read.length > 0 && `read ${shown(read)}`, write.length > 0 && `write ${shown(write)}`];
-  return `${you} may ${deeds.filter(Boolean).join(', and ')}${until}.`;
+  return `${you} can ${deeds.filter(Boolean).join(', and ')}${until}.`;
 }
 
 const shown = (ranges: readonly KeyRange[]): string =>

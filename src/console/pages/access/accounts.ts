@@ -82,7 +82,7 @@ export const rightWord = ({ permType = 'READ' }: Right): string => words[permTyp
 export function shownRight({ key, range_end: end }: Right): string {
   const name = shownName(nameOf(decode(key)));
   if (!end) return name;
-  if (end === everything) return key === everything ? 'all keys' : `${name} and all after it`;
+  if (end === everything) return key === everything ? 'all keys' : `keys from ${name}`;
   if (end === rangeEndOf(decode(key))) return `${name}…`;
   return `${name} to ${shownName(nameOf(decode(end)))}`;
 }

@@ -1,20 +1,17 @@
 /** Who has changed tokens, users, roles and members, a page at a time. */
 import type { JSX } from 'preact';
-import { shownName } from '../../core/names.ts';
 import { hrefOf, route } from '../../core/route.ts';
 import { baseOf, call } from '../../core/service.ts';
 import { useAnswer, Waiting } from '../../shared/answer.tsx';
 import { Table } from '../../shared/table.tsx';
 import { moment } from '../../shared/text.ts';
+import { type AuditEvent, describeEvent } from './audit-text.ts';
 
-interface Entry {
+interface Entry extends AuditEvent {
   readonly number: number;
   readonly time: string;
   readonly who: string;
   readonly client: string;
-  readonly action: string;
-  readonly subject: string;
-  readonly detail: Readonly<Record<string, unknown>>;
 }
 
 interface Log {
@@ -33,26 +30,20 @@ export function AuditLog({ tenant }: { readonly tenant: string }): JSX.Element {
   const toPage = (options: Record<string, string>) => hrefOf({ ...route.value, options });
   return (
     <>
-      <Table name="log" heads={['When', 'Who', 'From', 'Did', 'What', 'How']}>
+      <Table name="log" heads={['Time', 'Actor', 'IP address', 'Event']}>
         {data.entries.map((entry) => (
           <tr key={entry.number}>
             <td class="number">{moment(Date.parse(entry.time))}</td>
-            <td>{entry.who ? <bdi>{entry.who}</bdi> : <span class="soft">anybody</span>}</td>
+            <td>{entry.who ? <bdi>{entry.who}</bdi> : <span class="soft">anonymous</span>}</td>
             <td class="soft is-wide">{entry.client}</td>
-            <td>{entry.action.replaceAll('-', ' ')}</td>
-            <td>
-              <bdi title={entry.subject}>
-                {shownName(String(entry.detail.name || entry.subject))}
-              </bdi>
-            </td>
-            <td class="access-detail" title={textOf(entry.detail)}>
-              {textOf(entry.detail)}
+            <td class="access-event">
+              <bdi>{describeEvent(entry)}</bdi>
             </td>
           </tr>
         ))}
       </Table>
-      {data.entries.length === 0 && <p class="hint">Nothing was changed yet.</p>}
-      <nav class="after" aria-label="Pages of the log">
+      {data.entries.length === 0 && <p class="hint">The audit log is empty.</p>}
+      <nav class="after" aria-label="Audit log pages">
         {before && (
           <a class="access-page" href={toPage({})}>
             Newest
@@ -67,14 +58,3 @@ export function AuditLog({ tenant }: { readonly tenant: string }): JSX.Element {
     </>
   );
 }
-
-/** "scope write, prefixes orders/", without the name. */
-const textOf = (detail: Entry['detail']): string =>
-  Object.entries({ ...detail, name: '' })
-    .map(([name, value]) => [
-      name.replaceAll('_', ' '),
-      Array.isArray(value) ? value.join(' ') : value,
-    ])
-    .filter(([, value]) => value !== '')
-    .map((pair) => shownName(pair.join(' ')))
-    .join(', ');

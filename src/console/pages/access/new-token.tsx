@@ -24,49 +24,52 @@ export function NewToken({ tenant, isLink, onMade, onClose }: NewTokenProps): JS
   const [scope, setScope] = useState('read');
   const create = async (fields: Readonly<Record<string, string>>) => {
     const { name = '', form = '', prefixes = '', ttl = '' } = fields;
-    const named = prefixes.split('\n').filter(Boolean);
+    const named = prefixes.split(/\r?\n/).filter(Boolean);
     const link = form === 'link';
     const body = { name, scope, ttl, link, ...(named.length > 0 && { prefixes: named }) };
     const url = `${baseOf(tenant)}/v1/tokens`;
     const { token } = await call<{ token: string }>(url, { method: 'POST', body });
-    if (!link) return onMade({ what: `This token opens ${tenant}.`, text: token });
+    if (!link) return onMade({ what: `This token grants access to ${tenant}.`, text: token });
     const place = hrefOf({ tenant, page: 'keys', path: '', options: { link: token } });
-    onMade({ what: `This link opens ${tenant} once.`, text: `${root}/console/${place}` });
+    onMade({
+      what: `This link signs one person in to ${tenant}.`,
+      text: `${root}/console/${place}`,
+    });
   };
   return (
-    <Dialog title={`Let somebody into ${tenant}`} onClose={onClose}>
+    <Dialog title={`Grant access to ${tenant}`} onClose={onClose}>
       <Form word="Create" onSubmit={create} onCancel={onClose}>
-        <Field name="For whom">
+        <Field name="Name">
           <input name="name" maxLength={64} autocomplete="off" spellcheck={false} ref={focused} />
         </Field>
-        <Field name="By">
+        <Field name="Type">
           <select name="form">
-            <option value="token">a token</option>
+            <option value="token">API token</option>
             <option value="link" selected={isLink}>
-              a link to this console
+              One-time sign-in link
             </option>
           </select>
         </Field>
-        <Field name="May">
+        <Field name="Permissions">
           <select value={scope} onChange={(event) => setScope(event.currentTarget.value)}>
             <option value="read">read</option>
             <option value="write">read and write</option>
-            <option value="admin">manage the tenant</option>
+            <option value="admin">admin</option>
           </select>
         </Field>
         {scope !== 'admin' && (
-          <Field name="Keys" hint="All that begin with one of these lines">
+          <Field name="Key prefixes" hint="One per line. Leave empty to allow all keys.">
             <textarea name="prefixes" rows={2} placeholder="all keys" spellcheck={false} />
           </Field>
         )}
-        <Field name="Ends after">
+        <Field name="Expires after">
           <select name="ttl">
             <option value="12h">12 hours</option>
             <option value="30d" selected={!isLink}>
               30 days
             </option>
             <option value="90d">90 days</option>
-            <option value="365d">a year</option>
+            <option value="365d">1 year</option>
           </select>
         </Field>
       </Form>

@@ -5,9 +5,9 @@ import { useShortcuts } from '../../core/keyboard.ts';
 import { shownName } from '../../core/names.ts';
 import { baseOf, call } from '../../core/service.ts';
 import { useAnswer, Waiting } from '../../shared/answer.tsx';
+import { ConfirmButton } from '../../shared/confirm.tsx';
 import { tell, tellFault } from '../../shared/notes.tsx';
 import { Secret } from '../../shared/secret.tsx';
-import { SureButton } from '../../shared/sure-button.tsx';
 import { Table } from '../../shared/table.tsx';
 import { ago, left, moment, useClock } from '../../shared/text.ts';
 import { type Made, NewToken } from './new-token.tsx';
@@ -21,8 +21,8 @@ interface Token {
   readonly expires_at: string;
 }
 
-const deeds = { read: 'read', write: 'read and write', admin: 'manage the tenant' } as const;
-const heads = ['Name', 'May', 'Keys', 'Made', 'Ends', ''];
+const deeds = { read: 'read', write: 'read and write', admin: 'admin' } as const;
+const heads = ['Name', 'Permissions', 'Keys', 'Created', 'Expires', ''];
 
 export function Tokens({ tenant }: { readonly tenant: string }): JSX.Element {
   const url = `${baseOf(tenant)}/v1/tokens`;
@@ -38,9 +38,9 @@ export function Tokens({ tenant }: { readonly tenant: string }): JSX.Element {
   const revoke = async ({ id, name }: Token) => {
     try {
       await call(`${url}/${id}`, { method: 'DELETE' });
-      tell({ text: `${name || id} opens nothing any more.` });
+      tell({ text: `Revoked token ${name || id}.` });
     } catch (error) {
-      tellFault(error, 'Not revoked');
+      tellFault(error, 'Could not revoke the token');
     }
     again();
   };
@@ -53,7 +53,7 @@ export function Tokens({ tenant }: { readonly tenant: string }): JSX.Element {
       </div>
       {made && <Secret {...made} onDone={() => setMade(null)} />}
       {data.tokens.length === 0 ? (
-        <p class="hint">Nobody has a token of this tenant.</p>
+        <p class="hint">This tenant has no tokens.</p>
       ) : (
         <Table name="tokens" heads={heads}>
           {data.tokens.map((token) => (
@@ -72,11 +72,16 @@ export function Tokens({ tenant }: { readonly tenant: string }): JSX.Element {
                 {ago(Date.parse(token.created_at))} ago
               </td>
               <td class="number" title={moment(Date.parse(token.expires_at))}>
-                <span class="soft is-narrow">ends </span>
+                <span class="soft is-narrow">expires </span>
                 {leftOf(token)}
               </td>
               <td>
-                <SureButton word="Revoke" sure="Revoke it" onSure={() => void revoke(token)} />
+                <ConfirmButton
+                  label="Revoke"
+                  action="Revoke token"
+                  detail={`Clients that use ${token.name || token.id} will lose access. This cannot be undone.`}
+                  onConfirm={() => revoke(token)}
+                />
               </td>
             </tr>
           ))}
@@ -99,5 +104,5 @@ export function Tokens({ tenant }: { readonly tenant: string }): JSX.Element {
 
 function leftOf({ expires_at: end }: Token): string {
   const seconds = (Date.parse(end) - Date.now()) / 1_000;
-  return seconds > 0 ? `in ${left(seconds)}` : 'now';
+  return seconds > 0 ? `in ${left(seconds)}` : 'expired';
 }

@@ -35,11 +35,15 @@ export function UserForm({ tenant, asked, onDone, onClose }: UserFormProps): JSX
   const titles = {
     user: 'New user',
     password: `New password for ${known}`,
-    role: known === undefined ? 'New role' : `More keys for ${known}`,
+    role: known === undefined ? 'New role' : `Add a permission to ${known}`,
   };
   return (
     <Dialog title={titles[kind]} onClose={onClose}>
-      <Form word={kind === 'password' ? 'Change' : 'Create'} onSubmit={submit} onCancel={onClose}>
+      <Form
+        word={kind === 'password' ? 'Change password' : known === undefined ? 'Create' : 'Add'}
+        onSubmit={submit}
+        onCancel={onClose}
+      >
         {known === undefined && (
           <Field name="Name">
             <input name="name" required autocomplete="off" spellcheck={false} ref={focused} />
@@ -52,14 +56,14 @@ export function UserForm({ tenant, asked, onDone, onClose }: UserFormProps): JSX
         )}
         {kind === 'role' && (
           <>
-            <Field name="May">
+            <Field name="Permissions">
               <select name="permType">
                 <option value="READ">read</option>
                 <option value="READWRITE">read and write</option>
                 <option value="WRITE">write</option>
               </select>
             </Field>
-            <Field name="Keys from">
+            <Field name="Key prefix">
               <input name="prefix" class="mono" placeholder="all keys" spellcheck={false} />
             </Field>
           </>

@@ -2,10 +2,10 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { useAnswer, Waiting } from '../../shared/answer.tsx';
+import { ConfirmButton, confirmAction } from '../../shared/confirm.tsx';
 import { tellFault } from '../../shared/notes.tsx';
-import { SureButton } from '../../shared/sure-button.tsx';
 import { Table } from '../../shared/table.tsx';
-import { count } from '../../shared/text.ts';
+import { many } from '../../shared/text.ts';
 import {
   askAccounts,
   changeAuth,
@@ -29,8 +29,8 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
     <>
       <p class="hint">
         {isEnabled
-          ? 'Auth is enabled: users may do what their roles say.'
-          : 'Auth is not enabled, so nobody has to be a user yet. Enable it with etcdctl auth enable.'}
+          ? 'Authentication is enabled. Each user has the permissions of their roles.'
+          : 'Authentication is disabled, so roles are not enforced. To enable it, run etcdctl auth enable.'}
       </p>
       <div class="after">
         <button type="button" onClick={() => ask({ kind: 'user' })}>
@@ -47,9 +47,9 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
           ))}
         </Table>
       )}
-      {others > 0 && <p class="hint">There are {count(others)} more.</p>}
+      {others > 0 && <p class="hint">{many(others, 'more user')} not shown.</p>}
       {roles.length > 0 && (
-        <Table name="roles" heads={['Role', 'May', '']}>
+        <Table name="roles" heads={['Role', 'Permissions', '']}>
           {roles.map((role) => (
             <RoleRow key={role.name} role={role} change={change} ask={ask} />
           ))}
@@ -89,34 +89,37 @@ function UserRow({ user: { name, roles: own }, roles, change, ask }: UserRowProp
           <Chip
             key={role}
             text={role}
-            without={`Take ${role} from ${name}`}
+            without={`Revoke role ${role} from ${name}`}
             onDrop={() => void change('user/revoke', { name, role })}
           />
         ))}
         {others.length > 0 && (
           <select
             class="access-add"
-            aria-label={`Give ${name} a role`}
+            aria-label={`Grant a role to ${name}`}
             value=""
             onChange={({ currentTarget: { value: role } }) =>
               void change('user/grant', { user: name, role })
             }
           >
-            <option value="">+ role</option>
+            <option value="">Add role</option>
             {others.map((role) => (
-              <option key={role.name}>{role.name}</option>
+              <option key={role.name} value={role.name}>
+                {role.name}
+              </option>
             ))}
           </select>
         )}
       </td>
       <td>
-        <SureButton
-          word="Delete"
-          sure="Delete it"
-          onSure={() => void change('user/delete', { name })}
+        <ConfirmButton
+          label="Delete"
+          action="Delete user"
+          detail={`${name} will no longer be able to sign in. This cannot be undone.`}
+          onConfirm={() => change('user/delete', { name })}
         />
         <button type="button" onClick={() => ask({ kind: 'password', name })}>
-          Password
+          Change password
         </button>
       </td>
     </tr>
@@ -132,12 +135,12 @@ function RoleRow({ role: { name, rights }, change, ask }: RoleRowProps): JSX.Ele
         <bdi>{name}</bdi>
       </td>
       <td>
-        {name === 'root' && <span class="soft">everything</span>}
+        {name === 'root' && <span class="soft">full access</span>}
         {rights.map((right) => (
           <Chip
             key={`${right.key} ${right.range_end}`}
             text={`${rightWord(right)} ${shownRight(right)}`}
-            without={`Take ${shownRight(right)} from ${name}`}
+            without={`Revoke access to ${shownRight(right)} from ${name}`}
             onDrop={() =>
               void change('role/revoke', {
                 ...{ role: name, key: right.key, range_end: right.range_end ?? '' },
@@ -147,15 +150,16 @@ function RoleRow({ role: { name, rights }, change, ask }: RoleRowProps): JSX.Ele
         ))}
         {name !== 'root' && (
           <button type="button" class="plain" onClick={() => ask({ kind: 'role', name })}>
-            + keys
+            Add permission
           </button>
         )}
       </td>
       <td>
-        <SureButton
-          word="Delete"
-          sure="Delete it"
-          onSure={() => void change('role/delete', { role: name })}
+        <ConfirmButton
+          label="Delete"
+          action="Delete role"
+          detail={`Users with the role ${name} will lose its permissions. This cannot be undone.`}
+          onConfirm={() => change('role/delete', { role: name })}
         />
       </td>
     </tr>
@@ -169,10 +173,14 @@ interface ChipProps {
 }
 
 function Chip({ text, without, onDrop }: ChipProps): JSX.Element {
+  const drop = async () => {
+    if (await confirmAction({ action: without, detail: 'The change takes effect immediately.' }))
+      onDrop();
+  };
   return (
     <span class="access-chip">
       <bdi>{text}</bdi>
-      <button type="button" aria-label={without} title={without} onClick={onDrop}>
+      <button type="button" aria-label={without} title={without} onClick={() => void drop()}>
         ×
       </button>
     </span>

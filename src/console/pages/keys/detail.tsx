@@ -25,7 +25,7 @@ export function Detail({ store }: { readonly store: Store }): JSX.Element {
         (!store.mayRead(path) ? (
           <>
             <Title path={path} />
-            <p class="hint">You may not read this. Ask for a token that reaches it.</p>
+            <p class="hint">You do not have permission to read this key or folder.</p>
           </>
         ) : path === '' || path.endsWith('/') ? (
           <FolderView store={store} path={path} />

@@ -80,9 +80,3 @@ export function common(a: string, b: string): { readonly head: number; readonly 
 /** Halves of a surrogate pair count, so that no letter is cut in two. */
 const isWord = (letter: string | undefined): boolean =>
   letter !== undefined && /[\p{L}\p{N}\p{Cs}_.-]/u.test(letter);
-
-/** A browser's field turns each CR LF into LF. A text that had no other ends of lines gets them back. */
-export const withLineEndsOf = (before: string, text: string): string =>
-  before.includes('\r\n') && !/(?<!\r)\n|\r(?!\n)/.test(before)
-    ? text.replace(/\r?\n/g, '\r\n')
-    : text;

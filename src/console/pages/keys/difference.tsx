@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { many } from '../../shared/text.ts';
-import { type Difference, differences, unquoted } from './json.ts';
+import { compact, type Difference, differences, unquoted } from './json.ts';
 
 const fieldsMax = 3;
 const shortMax = 60;
@@ -11,9 +11,12 @@ const partMax = 40;
 export function DifferenceText(props: { from: string | null; to: string | null }): JSX.Element {
   const { from, to } = props;
   const fields = useMemo(() => (from && to ? differences(from, to) : null), [from, to]);
-  if (from === null || to === null) return <span>other bytes</span>;
-  if (from === to) return <span class="soft">the same value again</span>;
-  if (fields?.length === 0) return <span class="soft">only spaces</span>;
+  if (from === null || to === null) return <span>binary value changed</span>;
+  if (from === to) return <span class="soft">value unchanged</span>;
+  if (fields?.length === 0)
+    return (
+      <span class="soft">{compact(from) === compact(to) ? 'whitespace' : 'structure'} changed</span>
+    );
   if (fields) {
     return (
       <>
@@ -28,7 +31,7 @@ export function DifferenceText(props: { from: string | null; to: string | null }
   }
   const isShort = [from, to].every((text) => text.length < shortMax && !text.includes('\n'));
   if (isShort) return <Step from={from} to={to} />;
-  return <span>{many(otherLines(from, to), 'other line')}</span>;
+  return <span>{many(otherLines(from, to), 'line')} changed</span>;
 }
 
 function otherLines(from: string, to: string): number {
@@ -47,7 +50,7 @@ function Field({ path, from, to, items }: Difference): JSX.Element {
 }
 
 function Items({ gone, added }: NonNullable<Difference['items']>): JSX.Element {
-  if (gone.length + added.length === 0) return <span>in another order</span>;
+  if (gone.length + added.length === 0) return <span>reordered</span>;
   const list = (items: readonly string[]) => items.map(unquoted).join(', ');
   return (
     <>
@@ -69,7 +72,7 @@ function Step({
     <>
       {from !== null && <del>{short(from)}</del>}
       {from !== null && to !== null && <span class="soft"> → </span>}
-      {to === null ? <span class="soft"> gone</span> : <ins>{short(to)}</ins>}
+      {to === null ? <span class="soft"> removed</span> : <ins>{short(to)}</ins>}
     </>
   );
 }

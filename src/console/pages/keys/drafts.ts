@@ -1,8 +1,8 @@
 /** Texts under way. They outlast a look at other keys, and a lost connection. */
 import { signal } from '@preact/signals';
 import { route } from '../../core/route.ts';
-import { withLineEndsOf } from './diff.ts';
 import { compact, isJson, pretty } from './json.ts';
+import { withLineEndsOf } from './layout.ts';
 import type { Store } from './store.ts';
 import { span } from './view.ts';
 import type { Item } from './wire.ts';
@@ -42,7 +42,7 @@ export function edit(store: Store): void {
 
 /** What would be stored. */
 export const storedText = ({ text, isCompact, seen }: Draft): string =>
-  isCompact && isJson(text) ? compact(text) : withLineEndsOf(seen.text ?? '', text);
+  isCompact ? compact(text) : withLineEndsOf(seen.text ?? '', text);
 
 addEventListener('beforeunload', (event) => {
   const isUnsaved = (draft: Draft) => storedText(draft) !== draft.seen.text;

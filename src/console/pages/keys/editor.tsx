@@ -5,7 +5,8 @@ import { focused } from '../../shared/focus.ts';
 import { count } from '../../shared/text.ts';
 import { DifferenceText } from './difference.tsx';
 import { type Draft, edit, keepDraft, storedText } from './drafts.ts';
-import { compact, isJson, merge, pretty } from './json.ts';
+import { isJson, merge, pretty } from './json.ts';
+import { withSpacingOf } from './layout.ts';
 import { carryOut } from './plan.ts';
 import { stage } from './staged.tsx';
 import type { Wish } from './steps.ts';
@@ -81,11 +82,11 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
       )}
       {isOvertaken && now && (
         <div class="theirs">
-          <h2>Theirs, revision {count(now.revision)}</h2>
+          <h2>Their version, revision {count(now.revision)}</h2>
           <Marked text={shown(now.text ?? '')} other={shown(text)} />
         </div>
       )}
-      {isOvertaken && <h2 class="yours">Yours</h2>}
+      {isOvertaken && <h2 class="yours">Your version</h2>}
       <textarea
         aria-label="Value"
         spellcheck={false}
@@ -101,13 +102,13 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
             Save <kbd>{/Mac|iP/.test(navigator.platform) ? '⌘' : 'Ctrl'} ↵</kbd>
           </button>
           <button type="button" disabled={isSaving || isUnchanged} onClick={later}>
-            Save later, with others
+            Stage change
           </button>
           <button type="button" onClick={leave}>
             {isUnchanged ? 'Close' : 'Discard'}
           </button>
           <span class="will-change">
-            {isUnchanged ? 'Nothing changed yet.' : <DifferenceText from={before} to={stored} />}
+            {isUnchanged ? 'No changes yet.' : <DifferenceText from={before} to={stored} />}
           </span>
         </div>
       )}
@@ -133,15 +134,15 @@ function Overtaken({ draft, now, isSaving, onSave, onLeave }: OvertakenProps): J
       <p>
         <b>
           {now
-            ? `Somebody saved revision ${count(now.revision)} while you were editing.`
-            : 'Somebody deleted this key while you were editing.'}
+            ? `Someone saved revision ${count(now.revision)} while you were editing.`
+            : 'Someone deleted this key while you were editing.'}
         </b>{' '}
-        Yours is not written.
+        Your changes have not been saved.
       </p>
       <dl>
-        <dt>They changed</dt>
-        <dd>{now ? <DifferenceText from={before} to={now.text} /> : 'deleted it'}</dd>
-        <dt>You changed</dt>
+        <dt>Their changes</dt>
+        <dd>{now ? <DifferenceText from={before} to={now.text} /> : 'deleted the key'}</dd>
+        <dt>Your changes</dt>
         <dd>
           <DifferenceText from={before} to={mine} />
         </dd>
@@ -152,9 +153,9 @@ function Overtaken({ draft, now, isSaving, onSave, onLeave }: OvertakenProps): J
             type="button"
             class="is-main"
             disabled={isSaving}
-            onClick={() => onSave(draft.isCompact ? compact(both) : pretty(both))}
+            onClick={() => onSave(withSpacingOf(now?.text ?? '', mine, both))}
           >
-            Save both
+            Save both changes
           </button>
         )}
         <button
@@ -163,10 +164,10 @@ function Overtaken({ draft, now, isSaving, onSave, onLeave }: OvertakenProps): J
           disabled={isSaving}
           onClick={() => onSave()}
         >
-          Save mine only
+          {now ? 'Overwrite with mine' : 'Recreate the key'}
         </button>
         <button type="button" onClick={onLeave}>
-          Keep theirs
+          Discard mine
         </button>
       </div>
     </div>
@@ -176,10 +177,10 @@ function Overtaken({ draft, now, isSaving, onSave, onLeave }: OvertakenProps): J
 function faultOf(text: string): string {
   try {
     JSON.parse(text);
-    return 'This was an object or a list, and now it is neither.';
+    return 'The value is no longer a JSON object or array.';
   } catch (error) {
     const place = /position (\d+)/.exec((error as Error).message)?.[1];
     const line = place ? ` at line ${text.slice(0, Number(place)).split('\n').length}` : '';
-    return `This is no valid JSON${line}. You can save it nevertheless.`;
+    return `Invalid JSON${line}. You can still save it.`;
   }
 }

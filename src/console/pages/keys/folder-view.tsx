@@ -54,7 +54,7 @@ export async function look(making: Promise<Plan>): Promise<void> {
   try {
     task.value = { kind: 'plan', plan: await making };
   } catch (error) {
-    tellFault(error, 'That cannot be done');
+    tellFault(error, 'Could not prepare the changes');
   }
 }
 
@@ -71,7 +71,9 @@ function Actions({ store, path }: { readonly store: Store; readonly path: string
       )}
       <button
         type="button"
-        onClick={() => void download(tenant, path, at).catch((error) => tellFault(error))}
+        onClick={() =>
+          void download(tenant, path, at).catch((error) => tellFault(error, 'Export failed'))
+        }
       >
         Export
       </button>
@@ -89,8 +91,8 @@ function Empty({ store }: { readonly store: Store }): JSX.Element {
   const url = baseOf(tenant).replace(/\/t\/default$/, '');
   return (
     <div class="empty">
-      <h1>Nothing is stored here yet</h1>
-      <p>Write a key, and it appears here at once.</p>
+      <h1>No keys yet</h1>
+      <p>Keys appear here as soon as they are written. Try this command:</p>
       <pre class="value">
         curl -X PUT {url}/v1/kv/{reach.begin}greeting -d hello
         {token.value && ' -H "authorization: Bearer $TOKEN"'}
@@ -104,7 +106,7 @@ function Empty({ store }: { readonly store: Store }): JSX.Element {
               (task.value = { kind: 'new', name: `${reach.begin}greeting`, text: 'hello' })
             }
           >
-            Make it here <kbd>N</kbd>
+            Create a key <kbd>N</kbd>
           </button>
           <button
             type="button"

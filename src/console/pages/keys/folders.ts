@@ -77,10 +77,10 @@ export async function planBring(here: Place, there: Place, isSame: boolean): Pro
   if (isSame) for (const name of own.items.keys()) wanted.set(name, null);
   for (const [name, item] of other.items)
     wanted.set(movedName(name, there.path, here.path), bytesIn(item));
-  const name = `${shownName(there.path) || 'all keys'} of ${there.tenant}`;
+  const name = `${shownName(there.path) || 'all keys'} in ${there.tenant}`;
   return {
-    title: `What ${name} has differently`,
-    done: `Brought over from ${there.tenant}`,
+    title: `Sync from ${name}`,
+    done: `Synced from ${there.tenant}`,
     wishes: wishesFor(wanted, own.items),
     seenAt: own.revision,
   };

@@ -19,13 +19,17 @@ const part = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 /** A longer text is shown and edited as it is. */
 const parsedMax = 100_000;
 
-function parse(text: string): Group | null {
-  if (text.length > parsedMax || !/^\s*[[{]/.test(text)) return null;
+function isValid(text: string): boolean {
   try {
     JSON.parse(text);
+    return /^\s*[[{]/.test(text);
   } catch {
-    return null;
+    return false;
   }
+}
+
+function parse(text: string): Group | null {
+  if (text.length > parsedMax || !isValid(text)) return null;
   const parts = text.match(part) ?? [];
   let at = 0;
   const next = (): string => parts[at++] ?? '';
@@ -59,7 +63,7 @@ export function pretty(text: string, width = 64): string {
 
 /** One line without spaces between its parts. */
 export const compact = (text: string): string =>
-  parse(text) ? (text.match(part) ?? []).join('') : text;
+  isValid(text) ? (text.match(part) ?? []).join('') : text;
 
 function spread(node: Node, width: number, indent: string, isRoot = false): string {
   if (typeof node === 'string' || node.items.length === 0) return flat(node);
@@ -175,6 +179,8 @@ function mergeNodes(old?: Node, one?: Node, other?: Node): Merged {
   const [was, mine, theirs] = [old, one, other].map(
     ({ items }) => new Map(items.map(({ name, node }) => [name, node])),
   );
+  // Merging by name would drop a field that occurs twice.
+  if (mine?.size !== one.items.length || theirs?.size !== other.items.length) return 'conflict';
   const items: { name: string | null; node: Node }[] = [];
   for (const name of new Set([...(theirs?.keys() ?? []), ...(mine?.keys() ?? [])])) {
     const field = mergeNodes(was?.get(name), mine?.get(name), theirs?.get(name));

@@ -25,7 +25,7 @@ import type { Item } from './wire.ts';
 const orders: readonly (readonly [Order, string])[] = [
   ['tree', 'Tree'],
   ['names', 'List'],
-  ['latest', 'Latest'],
+  ['latest', 'Recent'],
 ];
 /** Time to type on before the service searches. */
 const typingMs = 250;
@@ -75,7 +75,7 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
         />
         {onLeave && (
           <button type="button" class="plain" onClick={onLeave}>
-            Other keys
+            Change key range
           </button>
         )}
         {at !== null ? (
@@ -86,7 +86,7 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
             onClick={() => (onlyChanged.value = !onlyChanged.value)}
           >
             {many(compare(store, at, to).marks.size, 'differs', 'differ')} from{' '}
-            {to === null ? 'now' : count(to)}
+            {to === null ? 'now' : `revision ${count(to)}`}
           </button>
         ) : (
           store.mayWriteAny && (
@@ -98,7 +98,7 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
       </div>
       {rows.length === 0 && query.value && (
         <p class="hint">
-          Nothing contains “{query.value}”{at !== null && ` at revision ${count(at)}`}.
+          No keys or values contain “{query.value}”{at !== null && ` at revision ${count(at)}`}.
         </p>
       )}
       <Rows
@@ -144,7 +144,7 @@ function Search(props: { placeholder: string; onLeave: () => void }): JSX.Elemen
         type="search"
         value={text}
         placeholder={props.placeholder}
-        aria-label="Search in keys and values"
+        aria-label="Search keys and values"
         spellcheck={false}
         autocomplete="off"
         onInput={(event) => setText(event.currentTarget.value)}

@@ -2,7 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { folderOf, isBelow, shownName } from '../../core/names.ts';
 import { Glow } from '../../shared/glow.tsx';
-import { count, many } from '../../shared/text.ts';
+import { count } from '../../shared/text.ts';
 import { Brief } from './brief.tsx';
 import { compare, type Mark } from './compare.ts';
 import type { Store } from './store.ts';
@@ -10,9 +10,9 @@ import type { Row } from './tree.ts';
 import { query, select, span, toggle } from './view.ts';
 
 const meaning: Readonly<Record<Mark, string>> = {
-  changed: 'has changed since',
-  deleted: 'was deleted since',
-  created: 'did not exist yet',
+  changed: 'was changed later',
+  deleted: 'was deleted later',
+  created: 'was created later',
 };
 
 interface KeyRowProps {
@@ -50,7 +50,7 @@ export function KeyRow({ store, row, index, isSelected }: KeyRowProps): JSX.Elem
         </span>
         <span class="row-count">
           {at === null && !row.isOpen && <Glow at={newest(store, path)} />}
-          {marks > 0 && <b>{many(marks, 'differs', 'differ')}</b>}
+          {marks > 0 && <b>{`${count(marks)} changed`}</b>}
           {inside !== null && count(inside)}
         </span>
       </TreeItem>
@@ -73,7 +73,7 @@ export function KeyRow({ store, row, index, isSelected }: KeyRowProps): JSX.Elem
         </bdi>
       </span>
       <span class="row-value">
-        {mark === 'created' ? 'not yet' : <Brief store={store} item={row.item} at={at} />}
+        {mark === 'created' ? 'created later' : <Brief store={store} item={row.item} at={at} />}
       </span>
       {at === null && <Glow at={store.glow.get(name)} />}
     </TreeItem>

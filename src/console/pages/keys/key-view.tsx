@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { Glow } from '../../shared/glow.tsx';
 import { tell, tellFault } from '../../shared/notes.tsx';
-import { SureButton } from '../../shared/sure-button.tsx';
+
 import { count, size } from '../../shared/text.ts';
 import { draftOf, edit } from './drafts.ts';
 import { Editor } from './editor.tsx';
@@ -48,18 +48,15 @@ export function KeyView({
             >
               Duplicate
             </button>
-            <SureButton
-              word="Delete"
-              sure="Delete it"
-              disabled={!then}
-              onSure={() => then && void remove(store, then)}
-            />
+            <button type="button" disabled={!then} onClick={() => then && void remove(store, then)}>
+              Delete
+            </button>
             {then && hasStaged(store) && (
               <button
                 type="button"
                 onClick={() => stage(store, { name, before: then, after: null })}
               >
-                Delete later, with others
+                Stage deletion
               </button>
             )}
           </>
@@ -91,7 +88,7 @@ function Facts({ store, item }: { readonly store: Store; readonly item: Item }):
   const copy = (text: string) =>
     navigator.clipboard.writeText(text).then(
       () => tell({ text: 'Copied.' }),
-      (error) => tellFault(error, 'Not copied'),
+      (error) => tellFault(error, 'Could not copy the value'),
     );
   return (
     <p class="facts">
@@ -108,7 +105,7 @@ function Facts({ store, item }: { readonly store: Store; readonly item: Item }):
       {!store.mayWrite(item.name) && <span>read only</span>}
       {text && (
         <button type="button" class="plain" onClick={() => void copy(text)}>
-          Copy the value
+          Copy value{' '}
         </button>
       )}
     </p>
@@ -126,8 +123,8 @@ function Then({ store, then, now }: ThenProps): JSX.Element {
   const { at, to } = span();
   const putBack = async () => {
     const wishes = [{ name: then.name, before: now, after: then.bytes }];
-    const done = `Put back as it was at revision ${count(at ?? 0)}`;
-    if (await carryOut(store.tenant, { title: 'Put back', done, wishes }))
+    const done = `Restored the value from revision ${count(at ?? 0)}`;
+    if (await carryOut(store.tenant, { title: 'Restore', done, wishes }))
       goTo({ at: null, to: null });
   };
   const isText = then.text !== null && now !== null && now.text !== null;
@@ -138,8 +135,8 @@ function Then({ store, then, now }: ThenProps): JSX.Element {
           left={pretty(then.text, 0)}
           right={pretty(now.text, 0)}
           names={[
-            `Then, revision ${count(then.revision)}`,
-            `${to === null ? 'Now' : 'Later'}, revision ${count(now.revision)}`,
+            `Before, revision ${count(then.revision)}`,
+            `${to === null ? 'Now' : 'After'}, revision ${count(now.revision)}`,
           ]}
         />
       ) : (
@@ -148,12 +145,12 @@ function Then({ store, then, now }: ThenProps): JSX.Element {
       {store.mayWrite(then.name) && to === null && (
         <div class="after">
           <button type="button" class="is-main" onClick={() => void putBack()}>
-            Put this one back
+            {now ? 'Restore the old value' : 'Restore this key'}
           </button>
           <span>
             {now
-              ? `Only if the key is still at revision ${count(now.revision)}.`
-              : 'The key was deleted since.'}
+              ? `Overwrites the current value, unless the key changes first.`
+              : 'This key was deleted later.'}
           </span>
         </div>
       )}
@@ -176,15 +173,15 @@ function Absent({ store, name, now }: AbsentProps): JSX.Element {
       <Title path={name} />
       <p class="facts">
         {at !== null && now
-          ? `There was no such key at revision ${count(at)}.`
+          ? `This key did not exist at revision ${count(at)}.`
           : isGone
             ? `Deleted at revision ${count(deleted.revision)}.`
-            : 'There is no such key.'}
+            : 'This key does not exist.'}
       </p>
       {isGone && (
         <div class="after">
           <button type="button" onClick={() => goTo({ at: deleted.revision - 1, to: null })}>
-            See it before that
+            View its last value
           </button>
         </div>
       )}

@@ -27,7 +27,8 @@ export function Keys({ tenant, caller }: PageProps): JSX.Element {
   if (!caller) return <Waiting fault={null} />;
   const { read } = caller;
   const range = chosen ?? (read.length === 1 ? read[0] : null);
-  if (read.length === 0) return <p class="hint">Nobody has allowed you to read a key here.</p>;
+  if (read.length === 0)
+    return <p class="hint">You do not have permission to read any keys in this tenant.</p>;
   if (!range) return <ReachAsked ranges={read} onChosen={choose} />;
   const leave = read.length > 1 ? () => choose(null) : null;
   return (
@@ -78,10 +79,10 @@ function Opened({
   };
   useShortcuts([
     { key: '/', what: 'Search', run: () => document.getElementById('search')?.focus() },
-    { key: 'e', what: 'Edit the key', run: () => edit(store) },
+    { key: 'e', what: 'Edit the selected key', run: () => edit(store) },
     { key: 'n', what: 'New key', run: create },
-    { key: '[', what: 'Earlier change of what is selected', run: () => jump(store, -1) },
-    { key: ']', what: 'Later change', run: () => jump(store, 1) },
+    { key: '[', what: 'Previous change', run: () => jump(store, -1) },
+    { key: ']', what: 'Next change', run: () => jump(store, 1) },
     { key: 'Escape', what: 'Back to now', run: leave },
   ]);
   const isOther = path !== '' || task.value !== null;

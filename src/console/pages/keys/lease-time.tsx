@@ -32,5 +32,5 @@ export function LeaseTime({ tenant, id }: LeaseTimeProps): JSX.Element {
     return () => clearTimeout(timer);
   }, [data]);
   const seconds = data ? (data.endsMs - Date.now()) / 1_000 : 0;
-  return <span>ends with its lease{seconds >= 1 && `, in ${left(seconds)} unless renewed`}</span>;
+  return <span>expires with its lease{seconds >= 1 && ` in ${left(seconds)} unless renewed`}</span>;
 }

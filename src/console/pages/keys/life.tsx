@@ -29,7 +29,7 @@ export function Life({
   const isKey = path !== '' && !path.endsWith('/');
   const { moments, isWhole, compacted, fault, head } = feed;
   if (fault && moments.length === 0)
-    return <p class="hint">The history cannot be read: {fault.message}</p>;
+    return <p class="hint">Could not load the history: {fault.message}</p>;
   if (moments.length === 0)
     return head > 0 && isWhole && isKey ? <p class="hint">No history.</p> : null;
   const current = isKey ? moments.findLast(({ revision }) => revision <= (at ?? revision)) : null;
@@ -39,7 +39,7 @@ export function Life({
   };
   return (
     <section class="life">
-      <h2>{isKey ? 'History' : 'Latest changes'}</h2>
+      <h2>{isKey ? 'History' : 'Recent changes'}</h2>
       <ol class="feed">
         {moments
           .slice(-shown)
@@ -56,11 +56,11 @@ export function Life({
       </ol>
       {(moments.length > shown || !isWhole) && (
         <button type="button" class="plain" onClick={showMore}>
-          Show earlier ones
+          Show older changes
         </button>
       )}
       {isWhole && compacted > 0 && moments.length <= shown && (
-        <p class="hint">Older history was compacted, up to revision {count(compacted)}.</p>
+        <p class="hint">History before revision {count(compacted)} has been compacted.</p>
       )}
     </section>
   );
@@ -98,7 +98,7 @@ function MomentRow({ store, moment, isKey, isCurrent }: MomentProps): JSX.Elemen
         )}
         <span class="moment-text">
           {isMany && !isKey ? (
-            `${many(events.length, 'key')} at once`
+            `${many(events.length, 'key')} changed`
           ) : (
             <What store={store} event={first} revision={revision} />
           )}
@@ -113,9 +113,9 @@ function MomentRow({ store, moment, isKey, isCurrent }: MomentProps): JSX.Elemen
   );
 }
 
-/** "ann", "token shop", "its lease". */
+/** "ann", "token shop", "lease expiry". */
 export function shownWho(who: string): string {
-  if (who === 'lease') return 'its lease';
+  if (who === 'lease') return 'lease expiry';
   const [kind = '', name] = who.split(/:(.*)/s);
   if (name === undefined) return kind;
   return kind === 'user' ? name : `${kind} ${name}`;

@@ -65,8 +65,8 @@ export function RevisionLine({ store, at, to }: LineProps): JSX.Element {
         <button
           type="button"
           class="plain"
-          title="Earlier change ([)"
-          aria-label="Earlier change"
+          title="Previous change ([)"
+          aria-label="Previous change"
           onClick={() => jump(store, -1)}
         >
           ←
@@ -74,8 +74,8 @@ export function RevisionLine({ store, at, to }: LineProps): JSX.Element {
         <button
           type="button"
           class="plain"
-          title="Later change (])"
-          aria-label="Later change"
+          title="Next change (])"
+          aria-label="Next change"
           disabled={at === null}
           onClick={() => jump(store, 1)}
         >
@@ -89,7 +89,7 @@ export function RevisionLine({ store, at, to }: LineProps): JSX.Element {
             feed && (
               <>
                 {feed.isWhole ? '' : 'more than '}
-                {many(feed.moments.length, 'change')} of <bdi class="mono">{shownName(path)}</bdi>
+                {many(feed.moments.length, 'change')} to <bdi class="mono">{shownName(path)}</bdi>
               </>
             )
           )}
@@ -164,7 +164,7 @@ export function RevisionLine({ store, at, to }: LineProps): JSX.Element {
 
 function beginning({ all }: Store): string {
   const [oldest] = all.moments;
-  if (all.isWhole && all.compacted <= 1) return 'the beginning';
+  if (all.isWhole && all.compacted <= 1) return 'start';
   if (!oldest) return '';
   return oldest.timeMs === null ? `revision ${count(oldest.revision)}` : momentText(oldest.timeMs);
 }
@@ -178,16 +178,16 @@ function Here({ store, at, to, head, shown }: HereProps): JSX.Element {
   if (at === null)
     return (
       <span class={store.isLive.value ? 'is-live' : ''}>
-        {lostSinceMs.value === null ? 'Now,' : 'Last heard of at'} revision <b>{count(head)}</b>
+        {lostSinceMs.value === null ? 'Live at' : 'Disconnected at'} revision <b>{count(head)}</b>
       </span>
     );
   return (
     <>
       <span class="line-past">
-        As it was at revision <b>{count(at)}</b>
+        Viewing revision <b>{count(at)}</b>
         <span class="far">
           {shown?.timeMs && `, ${momentText(shown.timeMs)}`}, compared with{' '}
-          {to === null ? 'now' : <b>{count(to)}</b>}
+          {to === null ? 'now' : <b>revision {count(to)}</b>}
         </span>
       </span>
       <button type="button" class="framed" onClick={() => goTo({ at: null, to: null })}>
@@ -208,8 +208,8 @@ function Pointed({
   const [first] = events;
   return (
     <>
-      <b>{count(revision)}</b>
-      {timeMs !== null && ` ${ago(timeMs)} ago`}
+      Revision <b>{count(revision)}</b>
+      {timeMs !== null && `, ${ago(timeMs)} ago`}
       {who && ` by ${shownWho(who)}`}{' '}
       <span class="pointed mono">
         {first && <bdi>{shownName(first.name)}</bdi>}{' '}

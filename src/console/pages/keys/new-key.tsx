@@ -6,16 +6,17 @@ import { bytesOf, keyName, plainName } from '../../core/names.ts';
 import { clientOf, type Refusal } from '../../core/service.ts';
 import { focused } from '../../shared/focus.ts';
 import { tell, tellFault } from '../../shared/notes.tsx';
+import { withLineEndsOf } from './layout.ts';
 import { carryOut } from './plan.ts';
 import { stage } from './staged.tsx';
 import type { Store } from './store.ts';
 import { select, task } from './view.ts';
 
 const ends: readonly (readonly [Duration | '', string])[] = [
-  ['', 'never'],
-  ['60s', 'after a minute'],
-  ['1h', 'after an hour'],
-  ['24h', 'after a day'],
+  ['', 'Never'],
+  ['60s', 'After 1 minute'],
+  ['1h', 'After 1 hour'],
+  ['24h', 'After 1 day'],
 ];
 
 interface NewKeyProps {
@@ -29,8 +30,9 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
   const name = keyName(typed);
   const [ttl, setTtl] = useState<Duration | ''>('');
   const isTaken = store.now.item(name) !== null;
+  const encoded = () => new TextEncoder().encode(withLineEndsOf(first.text, text));
   const create = async () => {
-    const after = new TextEncoder().encode(text);
+    const after = encoded();
     const isDone = ttl
       ? await putFor(store.tenant, name, after, ttl)
       : await carryOut(store.tenant, {
@@ -40,7 +42,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
     if (isDone) select(name);
   };
   const later = () => {
-    stage(store, { name, before: null, after: new TextEncoder().encode(text) });
+    stage(store, { name, before: null, after: encoded() });
     task.value = null;
   };
   return (
@@ -68,7 +70,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
           onInput={(event) => setName(event.currentTarget.value)}
         />
       </label>
-      {isTaken && <p class="fault">This key exists already.</p>}
+      {isTaken && <p class="fault">This key already exists.</p>}
       <label>
         Value
         <textarea
@@ -79,7 +81,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
         />
       </label>
       <label class="short">
-        Ends
+        Expires{' '}
         <select
           value={ttl}
           onChange={(event) => setTtl(event.currentTarget.value as Duration | '')}
@@ -96,7 +98,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
           Create
         </button>
         <button type="button" disabled={!name || isTaken || ttl !== ''} onClick={later}>
-          Save later, with others
+          Stage change
         </button>
         <button type="button" onClick={() => (task.value = null)}>
           Cancel
@@ -119,8 +121,8 @@ async function putFor(
     return true;
   } catch (error) {
     if ((error as Refusal).code === 'precondition-failed')
-      tell({ text: 'This key exists already.', isBad: true });
-    else tellFault(error, 'Not created');
+      tell({ text: 'This key already exists.', isBad: true });
+    else tellFault(error, 'Could not create the key');
     return false;
   }
 }

@@ -5,6 +5,7 @@ import { shownName } from '../../core/names.ts';
 import { count, many } from '../../shared/text.ts';
 import { BriefText } from './brief.tsx';
 import { DifferenceText } from './difference.tsx';
+import { writeLabel } from './effects.ts';
 import { carryOut, type Plan } from './plan.ts';
 import { unstage } from './staged.tsx';
 import { stepsOf, type Wish } from './steps.ts';
@@ -50,12 +51,12 @@ export function PlanView({
         <h1>{plan.title}</h1>
       </header>
       {plan.wishes.length === 0 ? (
-        <p class="hint">There is nothing to change: all is as it shall be.</p>
+        <p class="hint">There is nothing to change.</p>
       ) : (
         <p class="lead">
           {steps <= 1
-            ? 'One transaction. If any of these keys changes meanwhile, nothing is written.'
-            : `${count(steps)} transactions, one after the other. They stop at a key that somebody changes meanwhile.`}
+            ? 'These changes are written in one transaction. If any of the keys changes first, nothing is written.'
+            : `These changes are written in ${count(steps)} transactions. If one of the keys changes first, the remaining transactions are skipped.`}
         </p>
       )}
       <div class="after">
@@ -65,7 +66,7 @@ export function PlanView({
           disabled={isBusy || wishes.length === 0}
           onClick={() => void run()}
         >
-          {isBusy ? 'Writing…' : `Write ${many(wishes.length, 'change')}`}
+          {isBusy ? 'Writing…' : writeLabel(wishes)}
         </button>
         <button type="button" disabled={isBusy} onClick={() => (task.value = null)}>
           Back
@@ -97,12 +98,13 @@ export function PlanView({
 }
 
 function WishText({ wish: { before, after } }: { readonly wish: Wish }): JSX.Element {
-  if (after === null) return <span class="is-deleted">deleted</span>;
+  if (after === null) return <span class="is-deleted">will be deleted</span>;
   const text = textOf(after);
   if (before) return <DifferenceText from={before.text} to={text} />;
   return (
     <>
-      <span class="is-created">created</span> <BriefText text={text} bytes={after.length} />
+      <span class="is-created">will be created:</span>{' '}
+      <BriefText text={text} bytes={after.length} />
     </>
   );
 }

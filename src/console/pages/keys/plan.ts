@@ -3,11 +3,12 @@
  * seen, and all of a transaction are made, or none.
  */
 import type { Operation } from '../../../client/index.ts';
-import { bytesOf } from '../../core/names.ts';
+import { bytesOf, shownName } from '../../core/names.ts';
 import { clientOf, type Refusal } from '../../core/service.ts';
-import { isSure } from '../../shared/confirm.tsx';
+import { confirmAction, productionName } from '../../shared/confirm.tsx';
 import { tell } from '../../shared/notes.tsx';
 import { many } from '../../shared/text.ts';
+import { largeFrom, writeLabel } from './effects.ts';
 import { writeLarge } from './large-txn.ts';
 import { type Changes, smallMax, stepsOf, type Wish } from './steps.ts';
 import { type Item, itemOf } from './wire.ts';
@@ -21,15 +22,12 @@ export interface Plan extends Changes {
   readonly target?: string;
 }
 
-/** Changes of so many keys are large. */
-const largeFrom = 10;
+const namesShownMax = 5;
 
 /** Whether all of it was made. What was made can be undone by the note that tells of it. */
 export async function carryOut(tenant: string, plan: Plan): Promise<boolean> {
-  const { length } = plan.wishes;
   const isUndo = plan.title === 'Undo';
-  if (length >= largeFrom && !isUndo && !(await isSure(tenant, `Change ${many(length, 'key')}`)))
-    return false;
+  if (!(await confirmWrite(tenant, plan.wishes, isUndo))) return false;
   const made: Wish[] = [];
   const steps = stepsOf(plan);
   let last = 0;
@@ -45,8 +43,8 @@ export async function carryOut(tenant: string, plan: Plan): Promise<boolean> {
         const rest =
           made.length === 0
             ? 'Nothing was written.'
-            : `${many(made.length, 'key')} were written before that.`;
-        const text = `Somebody has changed one of these keys since. ${rest}`;
+            : `${many(made.length, 'change was', 'changes were')} already written.`;
+        const text = `One of these keys changed in the meantime. ${rest}`;
         tell({ text, isBad: true, undo: made.length > 0 ? undo : undefined });
         return false;
       }
@@ -57,8 +55,8 @@ export async function carryOut(tenant: string, plan: Plan): Promise<boolean> {
     const { outcome, message } = error as Refusal & { outcome?: string };
     const text =
       outcome === 'unknown'
-        ? `Nobody knows whether it was written: ${message}`
-        : `Not written: ${message}`;
+        ? `The write may or may not have succeeded: ${message}`
+        : `${made.length > 0 ? `The write failed after ${many(made.length, 'change')}` : 'The write failed'}: ${message}`;
     tell({ text, isBad: true, undo: made.length > 0 ? undo : undefined });
     return false;
   }
@@ -66,7 +64,26 @@ export async function carryOut(tenant: string, plan: Plan): Promise<boolean> {
   return true;
 }
 
-/** The revision; null: one of the keys has changed. */
+/** Deletions need a confirmation, and so do large changes in a production tenant. */
+async function confirmWrite(
+  tenant: string,
+  wishes: readonly Wish[],
+  isUndo: boolean,
+): Promise<boolean> {
+  const deleted = wishes.filter(({ after }) => after === null);
+  const nameToType =
+    wishes.length >= largeFrom && !isUndo ? await productionName(tenant) : undefined;
+  if (deleted.length === 0 && !nameToType) return true;
+  const names = deleted.slice(0, namesShownMax).map(({ name }) => shownName(name));
+  const more = deleted.length - names.length;
+  const detail =
+    deleted.length === 0
+      ? `This changes ${many(wishes.length, 'key')} in ${tenant}.`
+      : `This deletes ${names.join(', ')}${more > 0 ? ` and ${many(more, 'more key')}` : ''}.`;
+  return confirmAction({ action: writeLabel(wishes), detail, nameToType });
+}
+
+/** Returns the new revision, or null if one of the keys has changed. */
 async function write(tenant: string, wishes: readonly Wish[], seenAt = 0): Promise<number | null> {
   if (wishes.length > smallMax) return writeLarge(tenant, wishes, seenAt);
   const client = clientOf(tenant);

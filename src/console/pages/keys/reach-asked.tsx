@@ -11,8 +11,8 @@ interface ReachAskedProps {
 export function ReachAsked({ ranges, onChosen }: ReachAskedProps): JSX.Element {
   return (
     <main class="page sign-in">
-      <h1>You may see some of the keys</h1>
-      <p class="lead">Which ones do you want to see now?</p>
+      <h1>Choose a key range</h1>
+      <p class="lead">You have access to several key ranges. The console shows one at a time.</p>
       <div class="after">
         {ranges.map((range) => (
           <button

@@ -1,19 +1,15 @@
-/** What differs in a folder between a revision and now, and the way back. */
+/** The keys of a folder that differ between two revisions, and what a revert would do to them. */
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
-import type { Reverted } from '../../../client/index.ts';
 import { isBelow, shownName } from '../../core/names.ts';
-import { tellFault } from '../../shared/notes.tsx';
 import { count, many } from '../../shared/text.ts';
 import { compare, type Mark } from './compare.ts';
 import { DifferenceText } from './difference.tsx';
-import { lookBack, putBack } from './put-back.ts';
+import { revertLabel } from './effects.ts';
+import { revert } from './revert.ts';
 import type { Store } from './store.ts';
 import { goTo, select, span } from './view.ts';
 
 const shownMax = 200;
-/** More are looked at before they are put back. */
-const atOnceMax = 100;
 
 export function Since({
   store,
@@ -22,56 +18,35 @@ export function Since({
   readonly store: Store;
   readonly path: string;
 }): JSX.Element {
-  const [seen, look] = useState<Reverted | null>(null);
   store.look();
   const { at, to } = span();
   const { marks, isWhole } = compare(store, at ?? store.head, to);
   const changed = [...marks].filter(([name]) => isBelow(path, name));
-  // Without the history nobody knows yet how many differ.
-  const isLarge = !isWhole || changed.length > atOnceMax;
   const other = to === null ? 'now' : `revision ${count(to)}`;
-  const back = { tenant: store.tenant, path: path || store.reach.begin, at: at ?? store.head };
-  const run = async (keys: number, seenAt: number) => {
-    if (await putBack(back, keys, seenAt)) goTo({ at: null, to: null });
-    look(null);
-  };
-  const ask = () => {
-    if (!isLarge) return run(changed.length, store.head);
-    return lookBack(back).then(look, (error) => tellFault(error, 'That cannot be done'));
+  const canRevert = to === null && (changed.length > 0 || !isWhole) && store.mayWrite(path);
+  const reverted = changed.filter(([name, mark]) => !isSkipped(store, name, mark));
+  const deleted = reverted.filter(([, mark]) => mark === 'created').length;
+  const run = async () => {
+    const target = { tenant: store.tenant, path: path || store.reach.begin, at: at ?? store.head };
+    if (await revert(target)) goTo({ at: null, to: null });
   };
   return (
     <section class="life">
       <h2>
         {!isWhole
-          ? `Reading the history, from revision ${count(store.all.first)} back…`
+          ? `Loading the history before revision ${count(store.all.first)}…`
           : changed.length === 0
-            ? `Nothing here differs from ${other}`
+            ? `No keys differ from ${other}`
             : `${many(changed.length, 'key differs', 'keys differ')} from ${other}`}
       </h2>
-      {to === null && (changed.length > 0 || !isWhole) && store.mayWrite(path) && (
+      {canRevert && (
         <div class="after">
-          {seen ? (
-            <button
-              type="button"
-              class="is-main"
-              onClick={() => void run(seen.restored + seen.deleted, seen.revision)}
-            >
-              Write {many(seen.restored + seen.deleted, 'change')}
-            </button>
-          ) : (
-            <button type="button" class="is-main" onClick={() => void ask()}>
-              {!isWhole
-                ? 'Compare and put back…'
-                : `Put ${changed.length === 1 ? 'it' : `all ${count(changed.length)}`} back`}
-            </button>
-          )}
-          <span>
-            {seen
-              ? effectOf(seen)
-              : isLarge
-                ? 'You see first how many keys that changes.'
-                : 'One transaction. If any of them changes meanwhile, nothing is written.'}
-          </span>
+          <button type="button" class="is-main" onClick={() => void run()}>
+            {isWhole && reverted.length > 0
+              ? revertLabel(deleted, reverted.length - deleted)
+              : 'Revert…'}
+          </button>
+          <span>Nothing is written until you confirm.</span>
         </div>
       )}
       <ol class="feed">
@@ -82,7 +57,7 @@ export function Since({
                 <bdi>{shownName(name)}</bdi>
               </span>
               <span class="moment-text">
-                <SinceText store={store} name={name} mark={mark} />
+                <SinceText store={store} name={name} mark={mark} isRevert={canRevert} />
               </span>
             </button>
           </li>
@@ -95,27 +70,36 @@ export function Since({
   );
 }
 
-function effectOf({ restored, deleted, leased }: Reverted): string {
-  const parts = [
-    [restored, 'as then'],
-    [deleted, 'deleted'],
-    [leased, 'left to their leases'],
-  ] as const;
-  const told = parts.flatMap(([keys, what]) => (keys > 0 ? [`${many(keys, 'key')} ${what}`] : []));
-  return told.join(', ') || 'Nothing differs any more.';
-}
+/** A revert keeps a new key that has a lease. The dry run finds the other keys that it skips. */
+const isSkipped = (store: Store, name: string, mark: Mark): boolean =>
+  mark === 'created' && Boolean(store.now.item(name)?.lease);
 
 interface SinceTextProps {
   readonly store: Store;
   readonly name: string;
   readonly mark: Mark;
+  /** Show what a revert would do, instead of what happened. */
+  readonly isRevert: boolean;
 }
 
-function SinceText({ store, name, mark }: SinceTextProps): JSX.Element | null {
+function SinceText({ store, name, mark, isRevert }: SinceTextProps): JSX.Element | null {
   const { at, to } = span();
-  if (mark !== 'changed') return <span class={`is-${mark}`}>{mark}</span>;
+  if (mark !== 'changed') {
+    if (!isRevert) return <span class={`is-${mark}`}>{mark} later</span>;
+    if (isSkipped(store, name, mark)) return <span class="soft">has a lease, will be kept</span>;
+    if (mark === 'created') return <span class="is-deleted">will be deleted</span>;
+    if (store.values.at(name, at ?? store.head)?.lease)
+      return <span class="soft">will be restored only if its lease still exists</span>;
+    return <span class="is-created">will be restored</span>;
+  }
   const now = to === null ? store.now.item(name) : null;
   const then = store.values.at(name, at ?? store.head);
   const later = now ? store.values.of(now) : store.values.at(name, to ?? store.head);
-  return then && later ? <DifferenceText from={then.text} to={later.text} /> : null;
+  if (!then || !later) return null;
+  if (!isRevert) return <DifferenceText from={then.text} to={later.text} />;
+  return (
+    <>
+      <span class="soft">will change:</span> <DifferenceText from={later.text} to={then.text} />
+    </>
+  );
 }

@@ -39,13 +39,13 @@ export function Staged({ store }: { readonly store: Store }): JSX.Element | null
   if (wishes.length === 0) return null;
   const look = () => {
     const done = `${many(wishes.length, 'change')} saved`;
-    task.value = { kind: 'plan', plan: { title: 'Changes to save together', done, wishes } };
+    task.value = { kind: 'plan', plan: { title: 'Staged changes', done, wishes } };
   };
   return (
     <div class="staged">
-      <span>{many(wishes.length, 'change waits', 'changes wait')} to be saved.</span>
+      <span>{many(wishes.length, 'staged change')}, not saved yet.</span>
       <button type="button" class="framed" onClick={look}>
-        Look at {wishes.length === 1 ? 'it' : 'them'}
+        Review and save
       </button>
     </div>
   );

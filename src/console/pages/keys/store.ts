@@ -49,8 +49,8 @@ const glowMs = 2_500;
 
 /** Why a revision cannot be shown. */
 const unreadable: Readonly<Record<string, string>> = {
-  compacted: 'is older than the history that is kept',
-  'future-revision': 'has not been written yet',
+  compacted: 'has been compacted',
+  'future-revision': 'does not exist yet',
 };
 
 export class Store {

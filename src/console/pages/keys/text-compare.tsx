@@ -28,7 +28,7 @@ export function TextCompare({ left, right, names }: CompareProps): JSX.Element {
       {folded.map((pair, at) =>
         typeof pair === 'number' ? (
           <div class="compare-skipped" key={at}>
-            {many(pair, 'equal line')}
+            {many(pair, 'unchanged line')}
           </div>
         ) : (
           <>

@@ -1,7 +1,7 @@
 /** Copies or moves a folder, brings one over from elsewhere, or from a file. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { shownName } from '../../core/names.ts';
+
 import { Choice } from '../../shared/choice.tsx';
 import { planImport } from './export.ts';
 import { look } from './folder-view.tsx';
@@ -15,7 +15,7 @@ type Way = 'copy' | 'move' | 'bring' | 'import';
 const ways: readonly (readonly [Way, string])[] = [
   ['copy', 'Copy'],
   ['move', 'Move or rename'],
-  ['bring', 'Compare and bring over'],
+  ['bring', 'Sync from a tenant'],
   ['import', 'Import a file'],
 ];
 
@@ -55,10 +55,10 @@ export function Transfer({
       }}
     >
       <Title path={path} />
-      <Choice name="What to do" options={ways} value={way} onChange={setWay} />
+      <Choice name="Action" options={ways} value={way} onChange={setWay} />
       {way === 'bring' && (
         <label>
-          From the tenant
+          Source tenant
           <input
             class="mono"
             value={tenant}
@@ -69,7 +69,7 @@ export function Transfer({
       )}
       {way === 'import' ? (
         <label>
-          A file that “Export” has made
+          JSON file created by Export
           <input
             type="file"
             accept=".json,application/json"
@@ -78,7 +78,7 @@ export function Transfer({
         </label>
       ) : (
         <label>
-          {way === 'bring' ? 'Its folder' : 'To the folder'}
+          {way === 'bring' ? 'Source folder' : 'Destination folder'}
           <input
             class="mono"
             value={folder}
@@ -95,17 +95,17 @@ export function Transfer({
             checked={isSame}
             onInput={(event) => setSame(event.currentTarget.checked)}
           />
-          Also delete what is only in {shownName(path) || 'this tenant'}
+          Also delete keys that are not in the source
         </label>
       )}
       <div class="after">
         <button type="submit" class="is-main" disabled={!isReady || isBusy}>
-          {isBusy ? 'Reading…' : 'Look at the changes'}
+          {isBusy ? 'Loading…' : 'Look at the changes'}
         </button>
         <button type="button" onClick={() => (task.value = null)}>
           Cancel
         </button>
-        <span>Nothing is written yet.</span>
+        <span>Nothing is written until you confirm.</span>
       </div>
     </form>
   );

@@ -25,7 +25,7 @@ export function ValueView({ item }: { readonly item: Item | null | undefined }):
           <button type="button" onClick={() => setWhole(true)}>
             Show all {size(item.size)}
           </button>
-          <span>This is the beginning.</span>
+          <span>Only the start of the value is shown.</span>
         </p>
       )}
     </>
@@ -61,6 +61,6 @@ function dump(bytes: Uint8Array): string {
       `${at.toString(16).padStart(6, '0')}  ${codes.padEnd(3 * bytesInLine - 1)}  ${text.join('')}`,
     );
   }
-  if (bytes.length > bytesMax) lines.push(`… ${size(bytes.length)} in all`);
+  if (bytes.length > bytesMax) lines.push(`… ${size(bytes.length)} in total`);
   return lines.join('\n');
 }

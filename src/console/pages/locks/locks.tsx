@@ -7,9 +7,9 @@ import { go, hrefOf, route } from '../../core/route.ts';
 import { baseOf, call } from '../../core/service.ts';
 import type { PageProps } from '../../pages.ts';
 import { Stale, useAnswer, Waiting } from '../../shared/answer.tsx';
+import { ConfirmButton } from '../../shared/confirm.tsx';
 import { Curl } from '../../shared/example.tsx';
 import { tell, tellFault } from '../../shared/notes.tsx';
-import { SureButton } from '../../shared/sure-button.tsx';
 import { Table } from '../../shared/table.tsx';
 import { ago, count, moment, span, useClock } from '../../shared/text.ts';
 import { covers } from '../keys/reach.ts';
@@ -82,8 +82,8 @@ export function Locks({ tenant, caller }: PageProps): JSX.Element {
             id="search"
             class="locks-search mono"
             type="search"
-            aria-label="Beginning of the name"
-            placeholder="Names that begin with…"
+            aria-label="Name prefix"
+            placeholder="Filter by name prefix"
             spellcheck={false}
             value={prefix}
             onInput={({ currentTarget: { value } }) =>
@@ -92,7 +92,7 @@ export function Locks({ tenant, caller }: PageProps): JSX.Element {
           />
           <Table
             name="locks"
-            heads={['Name', 'Held by', 'For', 'Ends unless renewed', 'Waiting', 'Token', '']}
+            heads={['Name', 'Holder', 'Held for', 'Expires in', 'Waiting', 'Token', '']}
           >
             {locks.map((lock) => (
               <LockRow
@@ -104,9 +104,11 @@ export function Locks({ tenant, caller }: PageProps): JSX.Element {
               />
             ))}
           </Table>
-          {locks.length === 0 && <p class="hint">No lock that is held begins so.</p>}
+          {locks.length === 0 && <p class="hint">No locks match this prefix.</p>}
           {more && (
-            <p class="hint">These are the first {count(locks.length)}. Search for others.</p>
+            <p class="hint">
+              Showing the first {count(locks.length)} locks. Use the filter to find others.
+            </p>
           )}
         </>
       )}
@@ -131,9 +133,9 @@ function LockRow({ tenant, lock, askedMs, mayRelease }: LockRowProps): JSX.Eleme
     const url = `${baseOf(tenant)}/v1/locks/${inQuery(bytesOf(name))}`;
     try {
       await call(url, { method: 'DELETE', headers: { 'if-match': `"${lock.token}"` } });
-      tell({ text: `${shownName(name)} is released.` });
+      tell({ text: `Released ${shownName(name)}.` });
     } catch (error) {
-      tellFault(error, 'Not released');
+      tellFault(error, 'Could not release the lock');
     }
   };
   return (
@@ -159,7 +161,7 @@ function LockRow({ tenant, lock, askedMs, mayRelease }: LockRowProps): JSX.Eleme
         </td>
         <td>
           {lock.waiting === 0 ? (
-            <span class="soft is-wide">nobody</span>
+            <span class="soft is-wide">0</span>
           ) : (
             <a
               class="locks-waiting"
@@ -171,7 +173,16 @@ function LockRow({ tenant, lock, askedMs, mayRelease }: LockRowProps): JSX.Eleme
           )}
         </td>
         <td class="number soft is-wide">{count(lock.token)}</td>
-        <td>{mayRelease && <SureButton word="Release" sure="Release it" onSure={release} />}</td>
+        <td>
+          {mayRelease && (
+            <ConfirmButton
+              label="Release"
+              action="Release lock"
+              detail={`The current holder loses ${shownName(name)}, and the next waiting client acquires it.`}
+              onConfirm={release}
+            />
+          )}
+        </td>
       </tr>
       {isOpen &&
         lock.queue.map((place, index) => (
@@ -210,7 +221,7 @@ function Waiters({ lock: { queue, waiting } }: { readonly lock: Lock }): JSX.Ele
 }
 
 function Owner({ of: { owner } }: { readonly of: Place }): JSX.Element {
-  if (!owner) return <span class="soft">{owner === null ? 'not a text' : 'no name given'}</span>;
+  if (!owner) return <span class="soft">{owner === null ? 'binary name' : 'unnamed'}</span>;
   return <bdi title={owner}>{shownName(owner)}</bdi>;
 }
 
@@ -233,13 +244,13 @@ function Left({ seconds, askedMs }: LeftProps): JSX.Element {
   if (seconds === null)
     return (
       <span class="locks-lasting" title="Its key has no lease. Delete the key to free the lock.">
-        never <span class="is-narrow">ends</span>
+        never <span class="is-narrow">expires</span>
       </span>
     );
   const left = seconds - (Date.now() - askedMs) / 1_000;
   return (
     <>
-      <span class="soft is-narrow">ends </span>
+      <span class="soft is-narrow">expires {left >= 1 && 'in '}</span>
       {left < 1 ? 'now' : span(left)}
     </>
   );
@@ -249,7 +260,7 @@ function NoLocks(props: { readonly tenant: string; readonly mayTake: boolean }):
   const url = baseOf(props.tenant).replace(/\/t\/default$/, '');
   return (
     <>
-      <p class="lead">Nobody holds one. Whoever takes a lock appears here at once.</p>
+      <p class="lead">No locks are held. A lock appears here as soon as a client acquires it.</p>
       {props.mayTake && <Curl url={`${url}/v1/locks/job`} body={{ ttl: '60s', owner: 'me' }} />}
     </>
   );

@@ -14,10 +14,10 @@ import { type Member, type Sample, type Status, useStatus } from './status.ts';
 
 const heads = [
   'Member',
-  'Health',
+  'Status',
   'Region',
-  'Answers the leader in',
-  'Behind',
+  'Round trip',
+  'Lag',
   'Reads',
   'Writes',
   'Watches',
@@ -31,7 +31,7 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
   const status = samples.at(-1);
   if (!status) return <Waiting fault={fault} />;
   const { leader, members } = status;
-  const leading = leader === null ? 'No member leads' : `Member ${leader} leads`;
+  const leading = leader === null ? 'No leader' : `Member ${leader} is the leader`;
   const votes = votesOf(status);
   // A leader that nobody asks anything does not notice it.
   const isLost = votes.spare < 0;
@@ -42,15 +42,15 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
     try {
       await call(`${baseOf(tenant)}/v1/leader`, { method: 'POST', body: { to } });
       const undo = leader === null ? undefined : () => void lead(leader);
-      tell({ text: `Member ${to} leads.`, undo });
+      tell({ text: `Member ${to} is now the leader.`, undo });
     } catch (error) {
-      tellFault(error, `Member ${to} does not lead`);
+      tellFault(error, `Could not transfer leadership to member ${to}`);
     }
     again();
   };
   return (
     <main class="page">
-      <h1>{isLost ? 'There is no majority' : leading}</h1>
+      <h1>{isLost ? 'Quorum lost' : leading}</h1>
       <p class="lead">{outlook(votes)}</p>
       <Stale fault={fault} />
       <Table name="members" heads={heads}>
@@ -66,11 +66,11 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
       </Table>
       <p class="hint">
         {isQuiet
-          ? `As of ${ago(status.atMs)} ago. Nothing has happened since, so the members may sleep.`
-          : 'Asked every 3 seconds while something happens.'}{' '}
+          ? `Updated ${ago(status.atMs)} ago. Updates are paused so that the idle tenant can hibernate.`
+          : 'Updates every 3 seconds while the tenant is active.'}{' '}
         {isQuiet && (
           <button type="button" class="plain" onClick={again}>
-            Ask again
+            Refresh
           </button>
         )}
       </p>
@@ -79,7 +79,7 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
       {isServed && /^(admin|operator)$/.test(caller?.scope ?? '') && (
         <section class="members-more">
           <h1>Backup</h1>
-          <p class="lead">All keys, leases and users as they are now, in one file.</p>
+          <p class="lead">A snapshot is one file with all current keys, leases and users.</p>
           <button type="button" class="framed" onClick={() => void download(tenant)}>
             Download a snapshot
           </button>
@@ -98,7 +98,7 @@ async function download(tenant: string): Promise<void> {
     const href = `${base}/v1/snapshot?ticket=${encodeURIComponent(ticket)}`;
     Object.assign(document.createElement('a'), { href, download: '' }).click();
   } catch (error) {
-    tellFault(error, 'No snapshot');
+    tellFault(error, 'Could not download the snapshot');
   }
 }
 
@@ -120,19 +120,20 @@ function votesOf({ members, leader }: Status): Votes {
 }
 
 function outlook({ voters, answering, spare }: Votes): string {
-  const answer = `${answering} of ${many(voters, 'voter')} answer.`;
-  if (voters === 1 && spare === 0) return 'It is the only one. No other could take over.';
-  if (spare > 0) return `${answer} ${count(spare)} more may fail, and the tenant goes on.`;
+  const answer = `${answering} of ${many(voters, 'voting member is', 'voting members are')} reachable.`;
+  if (voters === 1 && spare === 0)
+    return 'This tenant has only one voting member, so there is no failover.';
+  if (spare > 0) return `${answer} The tenant can tolerate ${many(spare, 'member failure')}.`;
   if (spare === 0) return `${answer} If another one fails, reads and writes stop.`;
-  return `${answer} Reads and writes wait for ${many(-spare, 'more voter')}.`;
+  return `${answer} Reads and writes resume when ${many(-spare, 'more is', 'more are')} reachable.`;
 }
 
 const words = {
-  ok: 'well',
-  lagging: 'lags',
-  'no-leader': 'knows no leader',
-  unborn: 'has no data',
-  unreachable: 'does not answer',
+  ok: 'healthy',
+  lagging: 'lagging',
+  'no-leader': 'no leader',
+  unborn: 'not initialized',
+  unreachable: 'unreachable',
 } as const;
 
 const roles = { preCandidate: 'candidate', unborn: 'member' } as const;
@@ -166,7 +167,7 @@ function MemberRow({ member, trip, samples, onLead }: MemberRowProps): JSX.Eleme
       <td class="number">
         {trip !== undefined && health !== 'unreachable' && (
           <>
-            <span class="soft is-narrow">answers in </span>
+            <span class="soft is-narrow">round trip </span>
             {trip < 1 ? 'under 1' : Math.round(trip)} ms
           </>
         )}
@@ -177,7 +178,7 @@ function MemberRow({ member, trip, samples, onLead }: MemberRowProps): JSX.Eleme
             {many(lagEntries, 'entry', 'entries')} <span class="soft is-narrow">behind</span>
           </>
         ) : (
-          <span class="soft is-wide">{lagEntries === 0 && !isLeader && 'nothing'}</span>
+          <span class="soft is-wide">{lagEntries === 0 && !isLeader && '0 entries'}</span>
         )}
       </td>
       <td>{member.counters && <Spark what="reads" values={ratesOf('reads')} />}</td>
@@ -187,7 +188,7 @@ function MemberRow({ member, trip, samples, onLead }: MemberRowProps): JSX.Eleme
       <td>
         {onLead && role === 'follower' && (
           <button type="button" onClick={() => onLead(place)}>
-            Let it lead
+            Transfer leadership
           </button>
         )}
       </td>
@@ -212,10 +213,10 @@ function Survivors({ tenant, members }: SurvivorsProps): JSX.Element | null {
   const { place, groupId } = survivor;
   return (
     <section class="members-more">
-      <h1>If the others never come back</h1>
+      <h1>Recover from a permanent loss of quorum</h1>
       <p class="lead">
-        Member {place} can go on alone. Writes that it does not hold are lost, so try everything
-        else before.
+        This command makes member {place} the only member. Any writes that it has not received are
+        lost, so use it only as a last resort.
       </p>
       <Curl
         url={`${baseOf(tenant)}/v1/recover`}

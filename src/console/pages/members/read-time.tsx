@@ -28,9 +28,9 @@ export function ReadTime({ tenant, range }: ReadTimeProps): JSX.Element | null {
   const share = (ms: number) => `${all ? (ms / all) * 100 : 0}%`;
   return (
     <section class="members-more">
-      <h1>A read takes {shownMs(all)}</h1>
+      <h1>Read latency: {shownMs(all)}</h1>
       <p class="lead">
-        From this browser.{' '}
+        Measured from this browser.{' '}
         <button type="button" class="plain" onClick={again}>
           Measure again
         </button>
@@ -69,9 +69,9 @@ async function measure(url: string, signal: AbortSignal): Promise<Leg[]> {
     Number(new RegExp(`\\b(?:${name});dur=([\\d.]+)`).exec(usual.timing)?.[1] ?? 0);
   const [router, member, majority] = [part('edge'), part('leader|member'), part('quorum')];
   return [
-    { name: 'to the service and back', ms: Math.max(0, usual.allMs - router - member) },
-    { name: 'in the router', ms: router },
-    { name: 'to the leader and back', ms: Math.max(0, member - majority) },
-    { name: 'until a majority agrees', ms: majority },
+    { name: 'Browser to service', ms: Math.max(0, usual.allMs - router - member) },
+    { name: 'Router', ms: router },
+    { name: 'Router to leader', ms: Math.max(0, member - majority) },
+    { name: 'Quorum confirmation', ms: majority },
   ];
 }

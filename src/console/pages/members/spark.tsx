@@ -27,12 +27,9 @@ export function Spark({ what, values }: SparkProps): JSX.Element {
         <polyline points={points.join(' ')} />
       </svg>
       {rate < 0.05 ? (
-        <span class="soft">
-          <span class="is-wide">none</span>
-          <span class="is-narrow">no</span>
-        </span>
+        <span class="soft">0/s</span>
       ) : (
-        `${rate < 10 ? rate.toFixed(1) : Math.round(rate)}/s`
+        `${rate < 10 ? rate.toFixed(1) : Math.round(rate).toLocaleString('en')}/s`
       )}
       <span class="soft is-narrow"> {what}</span>
     </span>

@@ -19,14 +19,16 @@ export function CopyTenant({ tenant, onMade, onClose }: CopyTenantProps): JSX.El
     const url = `${adminBase}/tenants/${tenant.name}/clone`;
     const { state } = await call<Tenant>(url, { method: 'POST', body });
     const isReady = state === 'active';
-    tell({ text: isReady ? `${name} is ready.` : `${name} serves once all keys are there.` });
+    tell({
+      text: isReady ? `${name} is ready.` : `${name} will be available when the copy finishes.`,
+    });
     onMade(name);
   };
   return (
     <Dialog title={`Copy ${tenant.name}`} onClose={onClose}>
       <Form word="Copy" onSubmit={copy} onCancel={onClose}>
         <NameField value={`${tenant.name}-copy`} />
-        <Field name="As it was" hint="In your time zone. Leave it empty for the keys of now.">
+        <Field name="Point in time" hint="In your time zone. Leave empty to copy the current keys.">
           <input name="at" type="datetime-local" step="1" />
         </Field>
       </Form>

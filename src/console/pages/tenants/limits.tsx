@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { adminBase, call } from '../../core/service.ts';
 import { Field, Form } from '../../shared/form.tsx';
 import { tell } from '../../shared/notes.tsx';
+import { count, many } from '../../shared/text.ts';
 import { labelsPatch, textOfLabels } from './labels.ts';
 import type { Tenant } from './registry.ts';
 
@@ -11,52 +12,56 @@ const mebibyte = 1_048_576;
 interface LimitsProps {
   readonly tenant: Tenant;
   readonly changed: () => void;
-  /** False: its user has thought better of it. */
-  readonly mayDo: (what: string) => Promise<boolean>;
+  readonly confirm: (action: string, detail: string) => Promise<boolean>;
 }
 
-export function Limits({ tenant, changed, mayDo }: LimitsProps): JSX.Element {
+export function Limits({ tenant, changed, confirm }: LimitsProps): JSX.Element {
   const { name, revision, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
+  const shownQuota = quota === null ? '' : String(Number((quota / mebibyte).toFixed(1)));
   const save = async (fields: Readonly<Record<string, string>>) => {
     const wanted = {
       size: Number(fields.size),
-      quota_bytes: fields.data ? Math.round(Number(fields.data) * mebibyte) : null,
+      // The field shows a rounded number, which must not replace the exact quota.
+      ...(fields.data !== shownQuota && {
+        quota_bytes: fields.data ? Math.round(Number(fields.data) * mebibyte) : null,
+      }),
       requests_per_second: fields.rate ? Number(fields.rate) : null,
     };
     const patch = Object.fromEntries([
       ...Object.entries(wanted).filter(([field, value]) => value !== tenant[field as keyof Tenant]),
       ['labels', labelsPatch(labels, fields.labels ?? '')],
     ]);
-    if (patch.size && !(await mayDo(`Change the members of ${name}`))) return;
+    const resize = `${name} will have ${many(wanted.size, 'member')} instead of ${tenant.size}.`;
+    if (patch.size && !(await confirm('Resize tenant', resize))) return;
     const headers = { 'if-match': `"${revision}"` };
     await call(`${adminBase}/tenants/${name}`, { method: 'PATCH', headers, body: patch });
-    tell({ text: `${name} is changed.` });
+    tell({ text: `Saved the settings of ${name}.` });
     changed();
   };
   return (
     <Form word="Save" onSubmit={save}>
       <MembersField size={tenant.size} />
-      <Field name="Data, in MiB">
+      <Field name="Quota (MiB)" hint={quota === null ? '' : `Currently ${count(quota)} bytes`}>
         <input
           name="data"
           type="number"
           min="1"
           max="4096"
           step="any"
-          placeholder="as the deployment has it"
-          defaultValue={quota === null ? '' : String(quota / mebibyte)}
+          placeholder="Deployment default"
+          defaultValue={shownQuota}
         />
       </Field>
-      <Field name="Requests a second">
+      <Field name="Requests per second">
         <input
           name="rate"
           type="number"
           min="1"
-          placeholder="no limit"
+          placeholder="No limit"
           defaultValue={String(rate ?? '')}
         />
       </Field>
-      <Field name="Labels" hint="One a line, such as stage=production">
+      <Field name="Labels" hint="One per line, such as stage=production">
         <textarea
           name="labels"
           rows={Math.max(2, Object.keys(labels).length)}
@@ -69,9 +74,9 @@ export function Limits({ tenant, changed, mayDo }: LimitsProps): JSX.Element {
 }
 
 const sizes = [
-  [1, 'one copy'],
-  [3, 'one may fail'],
-  [5, 'two may fail'],
+  [1, 'no redundancy'],
+  [3, 'tolerates 1 failure'],
+  [5, 'tolerates 2 failures'],
 ] as const;
 
 /** Null: nobody has chosen, so the service does. */
@@ -79,10 +84,11 @@ export function MembersField({ size }: { readonly size: number | null }): JSX.El
   return (
     <Field name="Members">
       <select name="size">
-        {size === null && <option value="">as the deployment has it</option>}
+        {size === null && <option value="">Deployment default</option>}
+        {size !== null && !sizes.some(([members]) => members === size) && <option>{size}</option>}
         {sizes.map(([members, word]) => (
           <option key={members} value={members} selected={members === size}>
-            {members}, {word}
+            {members} ({word})
           </option>
         ))}
       </select>

@@ -12,7 +12,7 @@ interface NewTenantProps {
   readonly onClose: () => void;
 }
 
-const nameRule = 'Small letters, digits, and hyphens between them';
+const nameRule = 'Lowercase letters, digits and hyphens. No hyphen at the start or end.';
 
 export function NameField({ value = '' }: { readonly value?: string }): JSX.Element {
   return (
@@ -51,12 +51,12 @@ export function NewTenant({ onMade, onClose }: NewTenantProps): JSX.Element {
       <Form word="Create" onSubmit={create} onCancel={onClose}>
         <NameField />
         <MembersField size={null} />
-        <Field name="Labels" hint="One a line, such as stage=production">
+        <Field name="Labels" hint="One per line, such as stage=production">
           <textarea name="labels" rows={2} spellcheck={false} />
         </Field>
         <label class="check">
           <input type="checkbox" name="adopt" />
-          It has data already: keep that, and its members
+          Adopt an existing tenant, keeping its data and members
         </label>
       </Form>
     </Dialog>

@@ -27,18 +27,34 @@ export interface Tenant {
 
 /** The second says what to do. */
 const reasons = {
-  unfinished: ['not done yet', 'The service repeats the last change until all members have it.'],
-  corrupt: [
-    'members differ',
-    'Its members hold different data. Remove the wrong one, and add it again.',
+  unfinished: [
+    'change pending',
+    'The last change has not reached all members yet. It is retried automatically.',
   ],
-  full: ['full', 'It refuses writes that add data. Give it more room, or delete keys.'],
-  'nearly-full': ['nearly full', 'Soon it refuses writes that add data.'],
-  'silent-member': ['member silent', 'One of its members does not answer the others.'],
-  'no-leader': ['no leader', 'Too few of its members answer. It serves nothing but stale reads.'],
-  limited: ['limited', 'It asked for more than its requests_per_second in the last hour.'],
-  unsaved: ['not saved', 'Backups of it fail. `quorate tenants backups` says why.'],
-  members: ['members missing', 'It has other members than it should have.'],
+  corrupt: [
+    'data mismatch',
+    'The members hold different data. Remove the corrupt member, then add it again.',
+  ],
+  full: [
+    'full',
+    'The quota is used up, so writes that add data are rejected. Raise the quota or delete keys.',
+  ],
+  'nearly-full': ['nearly full', 'The quota is almost used up. Raise it or delete keys.'],
+  'silent-member': ['member unreachable', 'One member is not responding to the others.'],
+  'no-leader': [
+    'no leader',
+    'Too few members are reachable to elect a leader. Only stale reads work.',
+  ],
+  limited: ['rate limited', 'The tenant exceeded its request rate limit in the last hour.'],
+  unsaved: [
+    'not backed up',
+    'The tenant has no current backup. Run "quorate tenants backups" to see why.',
+  ],
+  members: ['members missing', 'The current members do not match the configured members.'],
+  'token-expiring': [
+    'token expiring',
+    'A token that is in use expires within 14 days. Create a replacement on the Access page.',
+  ],
 } as const;
 
 interface Page {
@@ -105,8 +121,8 @@ export const needsSomebody = ({ attention = [] }: Tenant): boolean => attention.
 /** In a word or two. */
 export function shownState({ state, attention = [] }: Tenant): string {
   const [reason] = attention;
-  return reason ? reasons[reason][0] : state;
+  return reason ? (reasons[reason]?.[0] ?? reason) : state;
 }
 
 export const advice = ({ attention = [] }: Tenant): string[] =>
-  attention.map((reason) => reasons[reason][1]);
+  attention.map((reason) => reasons[reason]?.[1] ?? reason);

@@ -37,7 +37,7 @@ export function TenantRow({ tenant, isChosen }: TenantRowProps): JSX.Element {
       </td>
       <td class="number is-wide">{tenant.size}</td>
       <td class="number is-wide">
-        {rate === null ? <span class="soft">no limit</span> : `≤ ${count(rate)}`}
+        {rate === null ? <span class="soft">no limit</span> : `${count(rate)}/s`}
       </td>
       <td class="soft">
         {Object.entries(labels).map(([label, value]) => (
@@ -47,7 +47,7 @@ export function TenantRow({ tenant, isChosen }: TenantRowProps): JSX.Element {
         ))}
       </td>
       <td class="soft number is-wide">
-        {usage ? `${ago(Date.parse(usage.reported_at))} ago` : 'none'}
+        {usage ? `${ago(Date.parse(usage.reported_at))} ago` : 'never'}
       </td>
     </tr>
   );

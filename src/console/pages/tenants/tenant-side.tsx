@@ -4,10 +4,10 @@ import { useState } from 'preact/hooks';
 import { go, hrefOf } from '../../core/route.ts';
 import { adminBase, call } from '../../core/service.ts';
 import { useAnswer } from '../../shared/answer.tsx';
-import { isSure } from '../../shared/confirm.tsx';
+import { confirmAction, productionName } from '../../shared/confirm.tsx';
 import { tell, tellFault } from '../../shared/notes.tsx';
 import { Secret } from '../../shared/secret.tsx';
-import { SureButton } from '../../shared/sure-button.tsx';
+
 import { count, many, moment, size } from '../../shared/text.ts';
 import { type Made, NewToken } from '../access/new-token.tsx';
 import { CopyTenant } from './copy-tenant.tsx';
@@ -37,15 +37,28 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
     }
     changed();
   };
-  /** Asks for the name first if it is a tenant in production. */
-  const mayDo = (what: string) => isSure(name, what, scope !== 'operator');
+  const confirm = async (action: string, detail: string) => {
+    // Only an operator may ask a tenant whether it is in production.
+    const nameToType = scope === 'operator' ? await productionName(name) : name;
+    return confirmAction({ action, detail, nameToType });
+  };
   const suspend = async () => {
-    if (await mayDo(`Suspend ${name}`))
-      await attempt(`${name} is suspended.`, 'PATCH', '', { state: 'suspended' });
+    if (
+      await confirm(
+        'Suspend tenant',
+        `${name} will reject all requests until you resume it. Its data is kept.`,
+      )
+    )
+      await attempt(`Suspended ${name}.`, 'PATCH', '', { state: 'suspended' });
   };
   const remove = async () => {
-    if (await mayDo(`Delete ${name}`))
-      await attempt(`${name} is deleted. It can be brought back from there.`, 'DELETE');
+    if (
+      await confirm(
+        'Delete tenant',
+        `${name} will stop serving requests. You can restore it until its data is purged.`,
+      )
+    )
+      await attempt(`Deleted ${name}. You can restore it from the Deleted list.`, 'DELETE');
   };
   return (
     <aside class="tenants-side" aria-label={name}>
@@ -56,8 +69,13 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
         </button>
       </header>
       <p class="soft">
-        {state}, since {moment(Date.parse(tenant.created_at))}
-        {usage && `, ${size(usage.bytes)} at revision ${count(usage.revision)}`}
+        Status: {state}. Created {moment(Date.parse(tenant.created_at))}
+        {usage && (
+          <>
+            <br />
+            Storage: {size(usage.bytes)} at revision {count(usage.revision)}
+          </>
+        )}
         {used && (
           <>
             <br />
@@ -78,9 +96,9 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
           <button
             type="button"
             class="is-main"
-            onClick={() => void attempt(`${name} is back.`, 'POST', '/undelete', { id })}
+            onClick={() => void attempt(`Restored ${name}.`, 'POST', '/undelete', { id })}
           >
-            Bring it back
+            Restore tenant
           </button>
         </div>
       )}
@@ -90,36 +108,38 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
             class="tenants-open"
             href={hrefOf({ tenant: name, page: 'keys', path: '', options: {} })}
           >
-            Open its keys
+            Browse keys
           </a>
           <button type="button" onClick={() => ask(true)}>
-            Let somebody in…
+            Grant access…
           </button>
         </div>
       )}
       {made && <Secret {...made} onDone={() => setMade(null)} />}
       {state !== 'deleted' && mayWrite && (
         <>
-          <Limits tenant={tenant} changed={changed} mayDo={mayDo} />
+          <Limits tenant={tenant} changed={changed} confirm={confirm} />
           <div class="after">
             {state !== 'creating' && (
               <button type="button" onClick={() => copy(true)}>
-                Copy as it was…
+                Copy tenant…
               </button>
             )}
             {state === 'suspended' ? (
               <button
                 type="button"
-                onClick={() =>
-                  void attempt(`${name} is active again.`, 'PATCH', '', { state: 'active' })
-                }
+                onClick={() => void attempt(`Resumed ${name}.`, 'PATCH', '', { state: 'active' })}
               >
                 Resume
               </button>
             ) : (
-              <SureButton word="Suspend" sure="Refuse all its requests" onSure={suspend} />
+              <button type="button" onClick={() => void suspend()}>
+                Suspend
+              </button>
             )}
-            <SureButton word="Delete" sure="Delete it" onSure={remove} />
+            <button type="button" onClick={() => void remove()}>
+              Delete
+            </button>
           </div>
         </>
       )}

@@ -16,11 +16,11 @@ import './tenants.css';
 const everyMs = 60_000;
 /** More rows appear on request. */
 const stepRows = 200;
-const heads = ['Name', 'State', 'Data', 'Members', 'Requests a second', 'Labels', 'Last report'];
+const heads = ['Name', 'Status', 'Storage', 'Members', 'Rate limit', 'Labels', 'Last report'];
 
 const views = [
   ['all', 'All', ({ state }: Tenant) => state !== 'deleted'],
-  ['attention', 'Need attention', needsSomebody],
+  ['attention', 'Needs attention', needsSomebody],
   ['suspended', 'Suspended', ({ state }: Tenant) => state === 'suspended'],
   ['deleted', 'Deleted', ({ state }: Tenant) => state === 'deleted'],
 ] as const;
@@ -29,11 +29,11 @@ type View = (typeof views)[number][0];
 
 const byName = (a: Tenant, b: Tenant) => (a.name < b.name ? -1 : 1);
 const orders = {
-  'troubled first': (a: Tenant, b: Tenant) =>
+  'Problems first': (a: Tenant, b: Tenant) =>
     Number(needsSomebody(b)) - Number(needsSomebody(a)) || byName(a, b),
-  'largest first': (a: Tenant, b: Tenant) =>
+  'Largest first': (a: Tenant, b: Tenant) =>
     (b.usage?.bytes ?? 0) - (a.usage?.bytes ?? 0) || byName(a, b),
-  'latest report first': (a: Tenant, b: Tenant) =>
+  'Latest report first': (a: Tenant, b: Tenant) =>
     (b.usage?.reported_at ?? '').localeCompare(a.usage?.reported_at ?? '') || byName(a, b),
 } as const;
 type Order = keyof typeof orders;
@@ -42,7 +42,7 @@ export function Tenants(): JSX.Element {
   const { data, fault, again } = useAnswer(askTenants, [], everyMs);
   const { data: scope } = useAnswer(askScope, []);
   const [search, setSearch] = useState('');
-  const [order, setOrder] = useState<Order>('troubled first');
+  const [order, setOrder] = useState<Order>('Problems first');
   const [rowsMax, setRowsMax] = useState(stepRows);
   const [isNew, make] = useState(false);
   const { path, options } = route.value;
@@ -65,8 +65,8 @@ export function Tenants(): JSX.Element {
   useShortcuts([
     { key: '/', what: 'Search', run: () => document.getElementById('search')?.focus() },
     { key: 'ArrowDown', what: 'Next tenant', run: () => step(1) },
-    { key: 'ArrowUp', what: 'Tenant before', run: () => step(-1) },
-    { key: 'Escape', what: 'Close the tenant', run: () => go({ path: '' }) },
+    { key: 'ArrowUp', what: 'Previous tenant', run: () => step(-1) },
+    { key: 'Escape', what: 'Close the details', run: () => go({ path: '' }) },
     ...(mayWrite ? [{ key: 'n', what: 'New tenant', run: () => make(true) }] : []),
   ]);
   if (!data) return <Waiting fault={fault} />;
@@ -115,21 +115,18 @@ export function Tenants(): JSX.Element {
           ))}
         </Table>
         {rows.length === 0 && (
-          <p class="hint">
-            {known.length === 0 ? 'Nobody has created a tenant yet.' : 'No tenant is like that.'}
-          </p>
+          <p class="hint">{known.length === 0 ? 'No tenants yet.' : 'No tenants match.'}</p>
         )}
         {found.length > rows.length && (
           <div class="after">
             <button type="button" onClick={() => setRowsMax(rowsMax + stepRows)}>
-              Show more of {count(found.length)}
+              Show more ({count(found.length)} in total)
             </button>
           </div>
         )}
         {data.isPart && (
           <p class="hint">
-            The deployment has more tenants than these {count(known.length)}. All that need
-            attention are here.
+            Only {count(known.length)} tenants are loaded, including all that need attention.
           </p>
         )}
       </section>

@@ -1,0 +1,85 @@
+/** An entry of the audit log as a sentence. */
+import { shownName } from '../../core/names.ts';
+import { count, size } from '../../shared/text.ts';
+
+export interface AuditEvent {
+  readonly action: string;
+  readonly subject: string;
+  readonly detail: Readonly<Record<string, unknown>>;
+}
+
+export function describeEvent({ action, subject: raw, detail }: AuditEvent): string {
+  const subject = shownName(raw);
+  const field = (name: string) => shownName(String(detail[name] ?? ''));
+  switch (action) {
+    case 'auth-enable':
+      return 'Enabled authentication';
+    case 'auth-disable':
+      return 'Disabled authentication';
+    case 'user-add':
+      return `Created user ${subject}`;
+    case 'user-delete':
+      return `Deleted user ${subject}`;
+    case 'user-change-password':
+      return `Changed the password of user ${subject}`;
+    case 'user-grant-role':
+      return `Granted role ${field('role')} to user ${subject}`;
+    case 'user-revoke-role':
+      return `Revoked role ${field('role')} from user ${subject}`;
+    case 'role-add':
+      return `Created role ${subject}`;
+    case 'role-delete':
+      return `Deleted role ${subject}`;
+    case 'role-grant-permission': {
+      const access = field('permission').toLowerCase().replace('readwrite', 'read and write');
+      return `Granted role ${subject} ${access} access to ${keysOf(detail)}`;
+    }
+    case 'role-revoke-permission':
+      return `Revoked access to ${keysOf(detail)} from role ${subject}`;
+    case 'token-create': {
+      const prefixes = (detail.prefixes ?? []) as readonly string[];
+      const keys = prefixes.map((prefix) => `${shownName(prefix)}…`).join(', ') || 'all keys';
+      const token = detail.name ? `${field('name')} (${subject})` : subject;
+      return `Created token ${token} with ${field('scope')} access to ${keys}`;
+    }
+    case 'token-revoke':
+      return `Revoked token ${subject}`;
+    case 'settings-apply': {
+      const quota = detail.quota_bytes
+        ? `quota ${size(Number(detail.quota_bytes))}`
+        : 'default quota';
+      return `Applied tenant settings: ${field('state')}, ${quota}`;
+    }
+    case 'revert':
+      return `Reverted ${keysOf(detail)} to revision ${count(Number(detail.revision))}`;
+    case 'members-change': {
+      // The subject is "voters 0,1,2; learners ".
+      const lists = raw
+        .split('; ')
+        .map((list) => list.replace(/ $/, ' none').replaceAll(',', ', '));
+      return `Requested a membership change: ${lists.join('; ')}`;
+    }
+    case 'member-add':
+    case 'member-remove':
+    case 'member-update':
+    case 'member-promote':
+      return `Requested to ${action.slice('member-'.length)} member ${subject}`;
+    default: {
+      const fields = Object.entries(detail).map(
+        ([name, value]) => `${name}: ${JSON.stringify(value)}`,
+      );
+      return [action, subject, fields.join(', ')].filter(Boolean).join(' ');
+    }
+  }
+}
+
+/** An etcd key range, in which a zero byte stands for "no limit". */
+function keysOf(detail: AuditEvent['detail']): string {
+  const [key, end] = [String(detail.key ?? ''), String(detail.range_end ?? '')];
+  if (end === '') return shownName(key);
+  if (end === '\0') return key === '\0' || key === '' ? 'all keys' : `keys from ${shownName(key)}`;
+  const prefixEnd = key.slice(0, -1) + String.fromCharCode(key.charCodeAt(key.length - 1) + 1);
+  return end === prefixEnd
+    ? `${shownName(key)}…`
+    : `keys from ${shownName(key)} to ${shownName(end)}`;
+}

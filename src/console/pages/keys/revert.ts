@@ -1,0 +1,64 @@
+/** Reverts a folder to a revision. The service writes all changes in one revision, or none. */
+import type { QuorateError, Reverted } from '../../../client/index.ts';
+import { bytesOf, shownName } from '../../core/names.ts';
+import { clientOf } from '../../core/service.ts';
+import { confirmAction, productionName } from '../../shared/confirm.tsx';
+import { tell, tellFault } from '../../shared/notes.tsx';
+import { count, many } from '../../shared/text.ts';
+import { largeFrom, revertLabel } from './effects.ts';
+
+interface Target {
+  readonly tenant: string;
+  readonly path: string;
+  readonly at: number;
+}
+
+const timeout = '60s';
+
+/**
+ * Asks the user to confirm the result of a dry run, then reverts. Returns whether it wrote.
+ * `undoneRevision` is the revision of an earlier revert that this call undoes.
+ */
+export async function revert(target: Target, undoneRevision?: number): Promise<boolean> {
+  const client = clientOf(target.tenant);
+  const request = { prefix: bytesOf(target.path), at: target.at, timeout } as const;
+  const preview = await client
+    .revert({ ...request, dryRun: true })
+    .catch((error) => tellFault(error, 'Could not preview the revert'));
+  if (!preview) return false;
+  if (preview.deleted + preview.restored === 0) {
+    tell({ text: `Nothing to revert.${leaseNote(preview)}` });
+    return false;
+  }
+  if (!(await confirmRevert(target, preview))) return false;
+  try {
+    const unchangedSince = undoneRevision ?? preview.revision;
+    const result = await client.revert({ ...request, unchangedSince });
+    const undo = () => void revert({ ...target, at: result.revision - 1 }, result.revision);
+    if (undoneRevision) tell({ text: 'Undone.' });
+    else tell({ text: `Reverted to revision ${count(target.at)}.${leaseNote(result)}`, undo });
+    return true;
+  } catch (error) {
+    const { code, outcome, message } = error as QuorateError;
+    const text =
+      code === 'precondition-failed'
+        ? 'One of these keys changed in the meantime. Nothing was written.'
+        : `${outcome === 'unknown' ? 'The revert may or may not have succeeded' : 'The revert failed'}: ${message}`;
+    tell({ text, isBad: true });
+    return false;
+  }
+}
+
+async function confirmRevert({ tenant, path, at }: Target, preview: Reverted): Promise<boolean> {
+  const { deleted, restored } = preview;
+  const keys = path ? `The keys under ${shownName(path)}` : 'All keys';
+  const deletions = deleted > 0 ? ' Keys that did not exist then will be deleted.' : '';
+  return confirmAction({
+    action: revertLabel(deleted, restored),
+    detail: `${keys} will be reverted to revision ${count(at)}.${deletions}${leaseNote(preview)}`,
+    nameToType: deleted + restored >= largeFrom ? await productionName(tenant) : undefined,
+  });
+}
+
+const leaseNote = ({ leased }: Reverted): string =>
+  leased > 0 ? ` The revert skips ${many(leased, 'key with a lease', 'keys with leases')}.` : '';

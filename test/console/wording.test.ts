@@ -1,0 +1,43 @@
+/** Labels that say what an action will do, and audit entries as sentences. */
+import { expect, test } from 'vitest';
+import { describeEvent } from '../../src/console/pages/access/audit-text.ts';
+import { revertLabel, writeLabel } from '../../src/console/pages/keys/effects.ts';
+
+test('a button names its deletions first', () => {
+  const put = { name: 'a', before: null, after: new Uint8Array() };
+  const deletion = { ...put, after: null };
+  expect(revertLabel(79, 3)).toBe('Revert: delete 79 keys, restore 3');
+  expect(revertLabel(0, 1)).toBe('Revert: restore 1 key');
+  expect(writeLabel([put, put])).toBe('Write 2 changes');
+  expect(writeLabel([put, deletion])).toBe('Delete 1 key, write 1');
+});
+
+test.each([
+  [
+    'members-change',
+    'voters 0,1,2; learners ',
+    {},
+    'Requested a membership change: voters 0, 1, 2; learners none',
+  ],
+  [
+    'settings-apply',
+    '',
+    { revision: 3, state: 'active', quota_bytes: 500_000_000 },
+    'Applied tenant settings: active, quota 477 MiB',
+  ],
+  [
+    'revert',
+    '',
+    { key: '\0', range_end: '\0', revision: 1200 },
+    'Reverted all keys to revision 1,200',
+  ],
+  [
+    'role-grant-permission',
+    'editor',
+    { permission: 'READWRITE', key: 'app/', range_end: 'app0' },
+    'Granted role editor read and write access to app/…',
+  ],
+  ['future-action', 'x', { n: 1 }, 'future-action x n: 1'],
+])('the audit event %s is readable', (action, subject, detail, text) => {
+  expect(describeEvent({ action, subject, detail })).toBe(text);
+});
