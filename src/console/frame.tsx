@@ -8,10 +8,11 @@ import { hostTenant, lostSinceMs, mayPass, token, wantsToken } from './core/serv
 import { Help, HelpButton, isHelpOpen } from './help.tsx';
 import { type Page, pages } from './pages.ts';
 import { useAnswer, Waiting } from './shared/answer.tsx';
+import { useClock } from './shared/clock.ts';
 import { Confirm } from './shared/confirm.tsx';
 import { Mark } from './shared/mark.tsx';
 import { Notes } from './shared/notes.tsx';
-import { ago, useClock } from './shared/text.ts';
+import { ago } from './shared/text.ts';
 import { SignIn, signOut } from './sign-in.tsx';
 
 const open = ({ name, about }: Page) => {

@@ -1,5 +1,4 @@
 /** Numbers, sizes and times in words. */
-import { useEffect, useState } from 'preact/hooks';
 
 const grouped = new Intl.NumberFormat('en');
 
@@ -51,13 +50,4 @@ export function moment(ms: number): string {
     minute: '2-digit',
     second: '2-digit',
   });
-}
-
-/** Draws the component again every `ms`, for texts such as "3 s". */
-export function useClock(ms: number): void {
-  const [, turn] = useState(0);
-  useEffect(() => {
-    const timer = setInterval(() => turn((n) => n + 1), ms);
-    return () => clearInterval(timer);
-  }, [ms]);
 }

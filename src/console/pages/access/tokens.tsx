@@ -5,11 +5,12 @@ import { useShortcuts } from '../../core/keyboard.ts';
 import { shownName } from '../../core/names.ts';
 import { baseOf, call } from '../../core/service.ts';
 import { useAnswer, Waiting } from '../../shared/answer.tsx';
+import { useClock } from '../../shared/clock.ts';
 import { ConfirmButton } from '../../shared/confirm.tsx';
 import { tell, tellFault } from '../../shared/notes.tsx';
 import { Secret } from '../../shared/secret.tsx';
 import { Table } from '../../shared/table.tsx';
-import { ago, left, moment, useClock } from '../../shared/text.ts';
+import { ago, left, moment } from '../../shared/text.ts';
 import { type Made, NewToken } from './new-token.tsx';
 
 interface Token {

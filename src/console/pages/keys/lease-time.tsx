@@ -3,7 +3,8 @@ import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { baseOf, call } from '../../core/service.ts';
 import { useAnswer } from '../../shared/answer.tsx';
-import { left, useClock } from '../../shared/text.ts';
+import { useClock } from '../../shared/clock.ts';
+import { left } from '../../shared/text.ts';
 
 /** The service takes a moment to end a lease. */
 const graceMs = 2_000;

@@ -2,8 +2,9 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { shownName } from '../../core/names.ts';
+import { useClock } from '../../shared/clock.ts';
 import { Glow } from '../../shared/glow.tsx';
-import { ago, count, many, moment as momentText, useClock } from '../../shared/text.ts';
+import { ago, count, many, moment as momentText } from '../../shared/text.ts';
 import { BriefText } from './brief.tsx';
 import { DifferenceText } from './difference.tsx';
 import type { Happening, Moment } from './feed.ts';
