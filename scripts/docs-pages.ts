@@ -12,7 +12,7 @@ interface ListedPage {
 
 /**
  * Reads the section "Documentation" or "Pages". A group starts at a `###` heading, or at a list item
- * or table row that begins with bold text. Links to `docs/NAME.md` are its pages.
+ * or table row that begins with bold text. The links to docs/ that follow are its pages.
  */
 export function listedPages(readme: string): ListedPage[] {
   const [, rest = ''] = readme.split(/^## (?:Documentation|Pages)\r?$/m);
