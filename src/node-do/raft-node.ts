@@ -15,8 +15,6 @@ import {
   type RecoverRequest,
   systemTenant,
   type TenantId,
-  watchPing,
-  watchPong,
   withMetrics,
 } from '../api/member.ts';
 import { hasChanged, nodeList, nodeOf, suffixOf } from '../api/node-list.ts';
@@ -33,6 +31,7 @@ import { type MemberStub, stubOf } from '../api/stubs.ts';
 import { depthHeader, type SubrequestEnv } from '../api/subrequests.ts';
 import { trimmedEnv } from '../api/trim-settings.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
+import { watchPing } from '../api/watch-pong.ts';
 import { logChange } from './change-lines.ts';
 import { type Counters, newCounters } from './counters.ts';
 import { Invocation } from './invocation.ts';
@@ -200,8 +199,6 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     if (request.headers.get('upgrade') !== 'websocket') return new Response(null, { status: 426 });
     const [client, server] = Object.values(new WebSocketPair()) as [WebSocket, WebSocket];
     this.ctx.acceptWebSocket(server);
-    // With this the router notices a dead socket without waking the object.
-    this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair(watchPing, watchPong));
     if (this.member.onWatch(this.socketOf(server)))
       return new Response(null, { status: 101, webSocket: client });
     server.close(closeCode.again, 'no member of a group');
@@ -259,6 +256,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       },
       ownHint: () => this.ownHint ?? hintOf(this.env.LOCATION_HINTS || this.hints, name.place),
       sockets: () => this.ctx.getWebSockets().map((socket) => this.socketOf(socket)),
+      setPong: (text) =>
+        this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair(watchPing, text)),
       doChores: () => {
         this.doChores().catch((error) => console.error('chores:', error));
       },

@@ -10,7 +10,8 @@ import {
   type WatchTell,
   WatchTellSchema,
 } from '../../src/api/gen/watch_pb.js';
-import { type MemberStatus, memberName, memberPaths, watchPing } from '../../src/api/member.ts';
+import { type MemberStatus, memberName, memberPaths } from '../../src/api/member.ts';
+import { decodePong, watchPing } from '../../src/api/watch-pong.ts';
 import type { RaftNode } from '../../src/node-do/raft-node.ts';
 
 interface TestEnv {
@@ -188,12 +189,18 @@ describe('a socket for watches', () => {
     ]);
   });
 
-  it('answers a ping without the member', async () => {
+  it("responds to a ping with the member's position, without running the member", async () => {
     const socket = await watching('ping');
     const { counters } = await statusOf('ping', 1);
     socket.text(watchPing);
     await socket.until(() => socket.texts.length > 0);
-    expect(socket.texts).toEqual(['pong']);
+    const position = { revision: expect.any(Number), term: 1, leader: 1, voters: [1, 2, 3] };
+    const [before] = socket.texts.map(decodePong);
+    expect(before).toEqual(position);
+    await put('ping', 'unwatched', '1');
+    socket.text(watchPing);
+    await socket.until(() => socket.texts.length > 1);
+    expect(socket.texts.map(decodePong)[1]?.revision).toBe((before?.revision ?? 0) + 1);
     expect((await statusOf('ping', 1)).counters.watchMessages).toBe(counters.watchMessages);
   });
 
