@@ -14,15 +14,15 @@ import type { Line } from './socket.ts';
 import { after, backoffMs, type Duration, msOf, nowMs, onAbort, pause } from './time.ts';
 import { breakerOf, gateOf } from './traffic.ts';
 
-/** A service binding of a Worker, or anything else with such a `fetch`. */
+/** A Worker's service binding, or any other object with a compatible `fetch` method. */
 export interface Binding {
   fetch(url: string, init?: object): Promise<unknown>;
 }
 
 export interface CallOptions {
-  /** For the call with all its attempts. Default: that of the client, `30s`. */
+  /** Time limit for the call, including retries. Default: the client's `timeout`. */
   readonly timeout?: Duration | undefined;
-  /** Ends the call. The outcome of a write is then unknown. */
+  /** Aborts the call. A write that was already sent may still take effect. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -91,7 +91,7 @@ export class Calls {
     }
     const turn = this.gate.enter(untilMs - nowMs(), signal);
     if (turn !== null && !(await turn)) {
-      const message = 'the call had no turn before its timeout; too many others are under way';
+      const message = 'the call timed out in the queue; raise `concurrency`';
       throw signal?.aborted
         ? abortedBy(signal, false)
         : new QuorateError({ code: 'queue-full', message, retryable: true });
@@ -199,7 +199,7 @@ export class Calls {
     try {
       token = await this.settings.token();
     } catch (cause) {
-      const message = `the function for the token failed: ${cause}`;
+      const message = `the token function threw an error: ${cause}`;
       throw new QuorateError({ code: 'unreachable', message, retryable: true, cause });
     }
     if (!token) return {};
@@ -208,7 +208,7 @@ export class Calls {
       new Headers(headers);
     } catch {
       // The error's own text would show the token.
-      throw invalid('the token has a character that a header cannot carry; copy the token anew');
+      throw invalid('the token has a character that is invalid in a header; copy it again');
     }
     return headers;
   }
@@ -250,7 +250,8 @@ export class Calls {
     const target = redirected ? url : headers.get('location');
     // A page is not told where a redirect leads, and its status is 0.
     const address = target ? new URL(target, base).href.split('/v1/')[0] : 'another address';
-    const hint = target || status === 0 ? `; it redirects to ${address}, so connect to that` : '';
+    const hint =
+      target || status === 0 ? `; it redirects to ${address}, so use that URL instead` : '';
     if (!response.ok && fits(body, problemShape)) {
       const { code, detail, retryable, outcome, ...details } = body as Problem;
       const message = `${code}: ${detail}${advice[code] ?? ''}${hint}`;
@@ -261,10 +262,10 @@ export class Calls {
     // A proxy has answered. With 429 or a redirect it says that it handed nothing on.
     const isKnown = status > 300 && status < 500 && status !== 303;
     const ifDown = isWrite ? '; the write may have taken effect' : '';
-    const more = hint || (status >= 500 ? ifDown : '; is the URL right?');
+    const more = hint || (status >= 500 ? ifDown : '; check the URL');
     const failure: Failure = {
       code: 'not-quorate',
-      message: `${base} answered ${status} without Quorate's JSON${more}`,
+      message: `${base} returned ${status}, but not a Quorate response${more}`,
       status,
       retryable: status === 429 || status >= 500,
       outcome: outcomeOf(isWrite && !isKnown),
@@ -281,11 +282,13 @@ export class Calls {
     const { port } = new URL(base);
     const isBarred = message === 'bad port' || (isPage() && !isLate && barredPorts.test(port));
     const isUnknown = isWrite && !isBarred && !unsent.has(code);
-    const why = isBarred ? `fetch refuses port ${port}, so serve at another one` : message || code;
+    const why = isBarred
+      ? `fetch blocks port ${port}, so run the service on another port`
+      : message || code;
     const hint = isUnknown ? '; the write may have taken effect' : '';
     return {
       code: isLate ? 'no-answer' : 'unreachable',
-      message: `${base} ${isLate ? 'did not answer in time' : `cannot be reached: ${why}`}${hint}`,
+      message: `${base} ${isLate ? 'did not respond in time' : `cannot be reached: ${why}`}${hint}`,
       // A mistake in the URL, which waiting does not mend.
       retryable: code !== 'ENOTFOUND' && !isBarred,
       outcome: outcomeOf(isUnknown),
@@ -341,7 +344,7 @@ const problemShape = { code: 'string', detail: 'string', outcome: 'string' };
 /** What to do, where the service's own text does not say it. */
 const advice: Readonly<Record<string, string>> = {
   unauthenticated: '; pass it as `token`',
-  'commit-timeout': '; read the key to find out, or write with { once: true }',
+  'commit-timeout': '; read the key to check, or write with { once: true }',
 };
 
 /** These tell that the request was never sent. */
@@ -368,7 +371,7 @@ function abortedBy({ reason }: AbortSignal, isUnknown: boolean): QuorateError {
 function circuitOpen(waitMs: number, isUncertain: boolean): QuorateError {
   return new QuorateError({
     code: 'circuit-open',
-    message: `most calls failed lately, so none is sent for ${Math.ceil(waitMs)} ms`,
+    message: `too many calls failed, so calls are rejected for ${Math.ceil(waitMs)} ms`,
     retryable: true,
     outcome: outcomeOf(isUncertain),
   });

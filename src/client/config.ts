@@ -1,8 +1,8 @@
 /**
- * A configuration that is always there: all keys under a prefix, read at one revision and then kept
- * up to date. It is replaced as a whole, and only by one that fits the schema. Its listeners hear of
- * each version once. After a gap in the history all keys are read anew, so no change and no deletion
- * is missed.
+ * An in-memory copy of all keys under a prefix, read at one revision and kept up to date by a
+ * watch. Each new version replaces the whole object, provided that it matches the schema, and
+ * listeners are called once per version. If the watch cannot resume, all keys are read again, so no
+ * change or deletion is missed.
  */
 import type { Calls } from './calls.ts';
 import { invalid, QuorateError } from './errors.ts';
@@ -12,17 +12,21 @@ import { describe, type Schema } from './schema.ts';
 import { backoffMs, type Duration, nowMs, onAbort, pause } from './time.ts';
 import { type Change, watch } from './watch.ts';
 
-/** Where the last known configuration survives a restart: a file, localStorage, Workers KV. */
+/**
+ * Storage that keeps the last known configuration across restarts, such as a file or localStorage.
+ */
 export interface Keep {
   read(): string | null | undefined | Promise<string | null | undefined>;
   write(text: string): unknown;
 }
 
 export interface ConfigOptions<T> {
-  /** Checks the whole configuration: an object with a field for each key after the prefix. */
+  /** Validates the configuration: an object with one field per key, named without the prefix. */
   readonly schema?: Schema<T>;
   readonly keep?: Keep;
-  /** For the first read. Default: that of the client; `3s` if an earlier one was kept. */
+  /**
+   * Time limit for the first read. Default: the client's `timeout`, or `3s` if `keep` has a copy.
+   */
   readonly timeout?: Duration;
   /** Closes the configuration. */
   readonly signal?: AbortSignal;
@@ -33,14 +37,14 @@ type Items = ReadonlyMap<string, Item>;
 type Listener<T> = (now: T, before: T) => void;
 
 export class Config<T extends object> {
-  /** All changes up to this one are known. */
+  /** The revision up to which all changes have been received. */
   revision = 0;
-  /** The keys behind the values, with their revisions, also those that do not fit the schema. */
+  /** The latest keys with their revisions, even if they do not match the schema. */
   items: Items = new Map();
   private current = {} as T;
-  /** Why the service is not heard; null: it is. */
+  /** Why the service is unreachable, or null while it is reachable. */
   private away: QuorateError | null = null;
-  /** Why the newest version is not in use; null: it is. */
+  /** Why the latest version was rejected, or null if it is in use. */
   private misfit: QuorateError | null = null;
   private heardMs = Number.NEGATIVE_INFINITY;
   private readonly listeners = new Set<Listener<T>>();
@@ -57,7 +61,7 @@ export class Config<T extends object> {
     onAbort(this.closed.signal, unsubscribe);
   }
 
-  /** Resolves when there is a configuration: the service's, or the one that was kept. */
+  /** Resolves once a configuration is available, from the service or from `keep`. */
   static async open<T extends object>(
     calls: Calls,
     prefix: string,
@@ -84,28 +88,28 @@ export class Config<T extends object> {
     return (isInherited ? undefined : this.current[name]) as T[Name];
   }
 
-  /** The whole configuration. It is never changed, only replaced. */
+  /** The whole configuration. An update replaces this object instead of modifying it. */
   get values(): Readonly<T> {
     return this.current;
   }
 
-  /** Why the newest version is not in use, or the service is not heard; null: all is well. */
+  /** Why the values may be out of date (a schema mismatch or a lost connection), or null. */
   get error(): QuorateError | null {
     return this.misfit ?? this.away;
   }
 
-  /** Milliseconds since the service was last heard. While it is there it says something every 15 s. */
+  /** Milliseconds since the last message from the service, which sends one at least every 15 s. */
   get staleMs(): number {
     return Math.round(nowMs() - this.heardMs);
   }
 
-  /** Calls `listener` once for each new version. Returns what ends that. */
+  /** Calls `listener` once for each new version. Returns a function that unsubscribes. */
   on(_event: 'change', listener: Listener<T>): () => void {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
 
-  /** Ends the watch. The values stay. */
+  /** Stops updating. The current values remain readable. */
   close(): void {
     this.closed.abort();
   }
@@ -164,7 +168,7 @@ export class Config<T extends object> {
     await this.replace(items, revision);
   }
 
-  /** A version that does not fit the schema is passed over. The first one has to fit. */
+  /** Skips a version that does not match the schema. Throws if that is the first version. */
   private async replace(items: Items, revision: number): Promise<void> {
     const isFirst = this.revision === 0;
     let next: T;
@@ -203,7 +207,8 @@ export class Config<T extends object> {
     const { schema } = this.options;
     if (schema === undefined) return values as T;
     const checked = await schema['~standard'].validate(values);
-    if (checked.issues) throw invalid(`${this.prefix} does not fit: ${describe(checked.issues)}`);
+    if (checked.issues)
+      throw invalid(`${this.prefix} does not match the schema: ${describe(checked.issues)}`);
     return checked.value;
   }
 
@@ -231,7 +236,7 @@ export class Config<T extends object> {
       .catch(() => {});
   }
 
-  /** False: nothing was kept, or nothing that fits. */
+  /** Returns false if `keep` has no valid copy. */
   private async load(): Promise<boolean> {
     try {
       const text = await this.options.keep?.read();

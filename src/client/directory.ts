@@ -1,37 +1,37 @@
-/** What a tenant has besides keys: its locks, with those who wait for them, and its leases. */
+/** Lists a tenant's locks, with their waiters, and its leases. */
 import type { CallOptions, Calls } from './calls.ts';
 import { type Key, keyOf } from './item.ts';
 import { queryOf, rangeQuery } from './keys.ts';
 import type { Shape } from './shape.ts';
 
-/** Somebody who holds a lock, or waits for it. */
+/** A client that holds a lock or is waiting for it. */
 export interface LockPlace {
   readonly token: number;
-  /** null: it is no text. */
+  /** Null if the owner is not valid UTF-8. */
   readonly owner: string | null;
   readonly lease: string | null;
-  /** null: nobody knows. */
+  /** When the client requested the lock, or null if that is unknown. */
   readonly since: Date | null;
-  /** Seconds until the place is free unless its lease is renewed; null: it has no lease. */
+  /** Seconds until this entry expires unless it is renewed, or null if it has no lease. */
   readonly expiresIn: number | null;
 }
 
-/** A lock or an election that somebody holds. */
+/** A lock that is held, or an election that has a leader. */
 export interface HeldLock extends LockPlace {
-  /** Bytes if it is not UTF-8. */
+  /** A string, or bytes if the name is not valid UTF-8. */
   readonly name: Key;
-  /** How many wait. */
+  /** The number of waiting clients. */
   readonly waiting: number;
-  /** The first 99 of them, the next holder first. */
+  /** The first 99 waiting clients, starting with the next holder. */
   readonly queue: readonly LockPlace[];
 }
 
 export interface LeaseState {
   readonly id: string;
-  /** Seconds that are left, and those that a renewal gives. */
+  /** Seconds until the lease expires. A renewal resets this to `grantedTtl`. */
   readonly ttl: number;
   readonly grantedTtl: number;
-  /** The first 100, if they were asked for. */
+  /** The first 100 keys attached to the lease. Present only with `keys: true`. */
   readonly keys?: readonly Key[];
 }
 
@@ -57,7 +57,7 @@ interface WireLease {
   readonly keys?: readonly { readonly key: string; readonly key_encoding?: 'base64' }[];
 }
 
-/** In the order of their names. */
+/** Returns the locks sorted by name. */
 export async function locks(
   calls: Calls,
   { prefix = '', ...options }: CallOptions & { readonly prefix?: Key },

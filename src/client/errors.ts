@@ -1,21 +1,21 @@
-/** What goes wrong, in two classes. Their `code` is stable: the codes of docs/rest.md, and those below. */
+/** The library's errors. `code` is stable: it is a code from docs/rest.md or one of those below. */
 import type { Item } from './item.ts';
 
 /** Codes that this library adds to those of the service. */
 export type ClientCode =
-  /** No answer came: the connection failed. */
+  /** The connection failed. */
   | 'unreachable'
-  /** No answer came within `attemptTimeout`. */
+  /** No response arrived within `attemptTimeout`. */
   | 'no-answer'
-  /** An answer came that is not Quorate's, for example a proxy's or a login page. */
+  /** The response did not come from Quorate, but from a proxy or a login page, for example. */
   | 'not-quorate'
   /** The caller's `signal` was aborted. */
   | 'aborted'
-  /** Most calls failed lately, so this one was not sent. */
+  /** The call was not sent, because too many recent calls failed. */
   | 'circuit-open'
-  /** Too many calls wait for their turn, so this one was not sent. */
+  /** The call was not sent, because too many calls are queued. */
   | 'queue-full'
-  /** A key, a value or an option that cannot be sent, or a stored value that cannot be read. */
+  /** A key, value or option is invalid, or a stored value cannot be parsed. */
   | 'invalid-value'
   /** The tenant holds older data than this client has seen, for example after a restore. */
   | 'history-replaced';
@@ -23,13 +23,13 @@ export type ClientCode =
 export interface Failure {
   readonly code: ClientCode | (string & {});
   readonly message: string;
-  /** Of HTTP; 0: there was no answer. */
+  /** The HTTP status, or 0 if there was no response. */
   readonly status?: number;
-  /** Whether the same call may succeed a little later. */
+  /** Whether it is safe and useful to retry the call later. */
   readonly retryable?: boolean;
-  /** Whether a write took effect: certainly not, or nobody knows. */
+  /** `not-applied`: nothing was written. `unknown`: the write may have taken effect. */
   readonly outcome?: 'not-applied' | 'unknown';
-  /** Further fields of the service's problem document, such as `compact_revision`. */
+  /** Additional fields of the error response, such as `compact_revision`. */
   readonly details?: Readonly<Record<string, unknown>>;
   readonly cause?: unknown;
 }
@@ -52,12 +52,15 @@ export class QuorateError extends Error {
   }
 }
 
-/** A condition did not hold, because the key has changed. Nothing was written. */
+/** A conditional write failed because the key has changed. Nothing was written. */
 export class Conflict extends QuorateError {
   override readonly name = 'Conflict';
-  /** The key's revision now; 0: there is no such key. */
+  /** The key's current revision, or 0 if the key does not exist. */
   readonly revision: number;
-  /** What the key holds now; null: nothing; undefined: more than 16 KiB, or it could not be read. */
+  /**
+   * The key's current item. Null if the key does not exist, and undefined if the item is larger
+   * than 16 KiB or could not be read.
+   */
   readonly item: Item | null | undefined;
 
   constructor(failure: Failure, item: Item | null | undefined) {

@@ -1,8 +1,8 @@
-/** What a client tells of its own behaviour: for logs and metrics, never needed for a result. */
+/** Events that the client reports to `onEvent`, for logs and metrics. */
 import type { QuorateError } from './errors.ts';
 
 export type ClientEvent =
-  /** A call failed and is sent again after `waitMs`. */
+  /** A call failed and will be retried after `waitMs`. */
   | {
       readonly type: 'retry';
       readonly request: string;
@@ -10,19 +10,25 @@ export type ClientEvent =
       readonly waitMs: number;
       readonly error: QuorateError;
     }
-  /** As many calls as are allowed are under way; `waiting` others wait for their turn. */
+  /** The concurrency limit is reached, and `waiting` calls are queued. */
   | { readonly type: 'queued'; readonly waiting: number }
   | { readonly type: 'circuit'; readonly state: 'open' | 'closed'; readonly openMs: number }
-  /** `lost`: it reconnects and continues after `revision`. */
+  /** A watch connected or lost its connection. It reconnects and resumes after `revision`. */
   | { readonly type: 'watch'; readonly state: 'open' | 'lost'; readonly revision: number }
-  /** A lease, a lock or an election has its whole time again, or may have ended. */
+  /**
+   * The lease of a lock, an election or `leases.grant` was renewed, is overdue, or may have
+   * expired.
+   */
   | {
       readonly type: 'lease';
       readonly state: 'renewed' | 'late' | 'lost';
       readonly name: string;
       readonly error?: QuorateError;
     }
-  /** `stale`: the service is away, and the last known configuration serves. */
+  /**
+   * `stale`: the service is unreachable. `invalid`: the latest version does not match the schema.
+   * In both cases the last good configuration stays in use.
+   */
   | {
       readonly type: 'config';
       readonly state: 'live' | 'stale' | 'invalid';

@@ -1,4 +1,4 @@
-/** What has happened to the keys: the pages of `GET /v1/changes` as one loop. */
+/** The history of the keys: iterates over the pages of `GET /v1/changes`, and reverts keys. */
 import type { CallOptions, Calls } from './calls.ts';
 import { type Key, keyOf } from './item.ts';
 import { type Moment, queryOf, type Range, rangeQuery } from './keys.ts';
@@ -6,20 +6,20 @@ import { wirePart } from './txn.ts';
 import { type Change, changeOf, changeShape, type WireChange } from './watch.ts';
 
 export interface HistoryOptions extends CallOptions {
-  /** The first moment, included. Default: the oldest change that the service still has. */
+  /** Start of the range, inclusive. Default: the oldest change that has not been compacted. */
   readonly from?: Moment;
-  /** The last moment, included. Default: now. */
+  /** End of the range, inclusive. A day such as `2026-12-21` is included in full. Default: now. */
   readonly to?: Moment;
-  /** So many changes at most. Default: all. */
+  /** The maximum number of changes. Default: no limit. */
   readonly limit?: number;
-  /** `asc`: the oldest change first. Default: `desc`. */
+  /** `asc` returns the oldest change first. Default: `desc`. */
   readonly order?: 'asc' | 'desc';
-  /** Leaves out the values. */
+  /** Omits the values. */
   readonly keysOnly?: boolean;
 }
 
 export interface PastChange extends Change {
-  /** By the clock of the service. null: the release that made the change kept no times. */
+  /** The time on the service's clock, or null if none was recorded for this change. */
   readonly time: Date | null;
   /** `operator`, `user:NAME`, `token:NAME`, `lease`, or empty for a client without a token. */
   readonly who: string | null;
@@ -85,22 +85,22 @@ function pastChangeOf(wire: WirePage['changes'][number]): PastChange {
 }
 
 export interface RevertOptions extends CallOptions {
-  /** When the keys were as they shall be. */
+  /** The time or revision to revert to. */
   readonly at: Moment;
-  /** Changes nothing, and names the first keys that would change. */
+  /** Reports what would change, including the first affected keys, without changing anything. */
   readonly dryRun?: boolean;
-  /** Refuses if one of the keys has changed after this revision, such as that of a dry run. */
+  /** Fails if any of the keys changed after this revision, such as the revision of a dry run. */
   readonly unchangedSince?: number;
 }
 
 export interface Reverted {
-  /** Keys that have their value of then. */
+  /** The number of keys that were restored to their earlier value. */
   readonly restored: number;
   readonly deleted: number;
-  /** Keys that differ and stay as they are, because of their leases. */
+  /** The number of keys that differ but were left unchanged because of their leases. */
   readonly leased: number;
   readonly revision: number;
-  /** Only of a dry run. */
+  /** The first affected keys. Present only in a dry run. */
   readonly keys?: readonly { readonly type: 'put' | 'delete'; readonly key: Key }[];
 }
 

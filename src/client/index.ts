@@ -1,6 +1,6 @@
 /**
- * Quorate's client, for Node 20 and later, Workers, browsers, Deno and Bun. It uses `fetch` and
- * nothing else. docs/client.md shows each call, and what it does when the service is away.
+ * Quorate's client, for Node 20 and later, Workers, browsers, Deno and Bun. It needs only `fetch`.
+ * docs/client.md describes each method and how it handles failures.
  *
  *   const db = connect('https://kv.example.com/t/acme', { token });
  *   await db.put('greeting', 'hello');
@@ -32,30 +32,33 @@ export class Client extends Keys {
     this.leases = new Leases(calls);
   }
 
-  /** Each revision once and in order, through every reconnect. */
+  /** Yields changes as they happen: each revision once and in order, even across reconnects. */
   watch(range: Range & WatchOptions): AsyncGenerator<Change, void, undefined> {
     return watch(this.calls, range);
   }
 
   /**
-   * What has happened to keys, when and by whom: the newest first, each revision once. Returns the oldest
-   * revision that is left if a part of what was asked for is compacted.
+   * Yields past changes with their time and author, newest first. If part of the range has been
+   * compacted, the generator returns the oldest revision that is still available.
    */
   changes(range: Range & HistoryOptions): AsyncGenerator<PastChange, number | null, undefined> {
     return changes(this.calls, range);
   }
 
-  /** Puts keys back as they were, all in one revision. That can be reverted, too. */
+  /**
+   * Atomically restores keys to their earlier values, and deletes keys created since then. A revert
+   * can itself be reverted.
+   */
   revert(range: Range & RevertOptions): Promise<Reverted> {
     return revert(this.calls, range);
   }
 
-  /** Who this client is for the service, and what it may do. */
+  /** Returns this client's identity and permissions. */
   me(options: CallOptions = {}): Promise<Me> {
     return me(this.calls, options);
   }
 
-  /** Runs `work` while this client holds the lock, and nobody else. */
+  /** Acquires the lock, runs `work`, and releases the lock. Returns the result of `work`. */
   async withLock<T>(
     name: string,
     work: (lock: Lock) => T | Promise<T>,
@@ -69,17 +72,17 @@ export class Client extends Keys {
     }
   }
 
-  /** Who holds which lock or election now, and who waits for it. */
+  /** Lists the current locks and elections, with their holders and waiters. */
   locks(options: CallOptions & { readonly prefix?: Key } = {}): Promise<readonly HeldLock[]> {
     return locks(this.calls, options);
   }
 
-  /** A candidate for the leadership. Others see `value` while it leads. */
+  /** Creates a candidate; iterate over it to campaign. Other clients see `value` while it leads. */
   elect(name: string, value: string, options: ElectOptions = {}): Election {
     return new Election(this.calls, name, value, options);
   }
 
-  /** All keys under a prefix as one object, which stays up to date. */
+  /** Loads all keys under a prefix into an object that stays up to date. */
   config<T extends object = Record<string, unknown>>(
     prefix: string,
     options: ConfigOptions<T> = {},
@@ -88,7 +91,7 @@ export class Client extends Keys {
   }
 }
 
-/** Sends nothing yet. `service`: a URL, or a service binding of a Worker. */
+/** Creates a client without sending a request. `service` is a URL or a Worker's service binding. */
 export function connect(service: string | URL | Binding, options: ConnectOptions = {}): Client {
   return new Client(callsTo(service, options));
 }

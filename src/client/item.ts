@@ -1,8 +1,8 @@
-/** Keys and values: what a caller passes, what the service sends, and the item between them. */
+/** Keys and values: the types that callers use, and their encoding on the wire. */
 import { invalid } from './errors.ts';
 
 export type Key = string | Uint8Array;
-/** Text and bytes are stored as they are, everything else as JSON. */
+/** Strings and bytes are stored unchanged. Any other value is stored as JSON. */
 export type Value = string | Uint8Array | ArrayBuffer | number | boolean | object | null;
 
 /** An item in the JSON of `/v1`. */
@@ -32,14 +32,14 @@ const inspect: unique symbol = Symbol.for('nodejs.util.inspect.custom');
 
 /** A key with its value, as it was at `revision`. */
 export class Item {
-  /** In base64 if it is not UTF-8. `keyBytes` names the key in any case. */
+  /** The key, in base64 if it is not valid UTF-8. `keyBytes` always has the exact bytes. */
   readonly key: string;
-  /** Of the key's last change. */
+  /** The revision of the key's last change. */
   readonly revision: number;
   readonly createRevision: number;
-  /** How often the key was written since it was created. */
+  /** How many times the key has been written since it was created. */
   readonly version: number;
-  /** The id of the lease that the key ends with. */
+  /** The ID of the lease that the key is attached to, or null. */
   readonly lease: string | null;
   // Not `#wire`: that cannot be read behind a Proxy, which frameworks put around all data.
   private readonly wire: WireItem;
@@ -61,12 +61,15 @@ export class Item {
     return bytesOf(this.wire.value ?? '', this.wire.encoding);
   }
 
-  /** Bytes of the whole value, also if a list has cut it; undefined: the list has no values. */
+  /**
+   * The size of the full value in bytes, even if `valueBytes` truncated it. Undefined with
+   * `keysOnly`.
+   */
   get size(): number | undefined {
     return this.wire.size ?? (this.wire.value === undefined ? undefined : this.bytes.length);
   }
 
-  /** As `/v1` shows it. */
+  /** Returns the item in the format of the REST API. */
   toJSON(): WireItem {
     return this.wire;
   }
@@ -85,7 +88,7 @@ export class Item {
     try {
       return JSON.parse(documentOf(this));
     } catch (cause) {
-      throw invalid(`the value of ${this.key} is no JSON; read it with text() or bytes`, cause);
+      throw invalid(`the value of ${this.key} is not JSON; read it with text() or bytes`, cause);
     }
   }
 }
@@ -99,7 +102,7 @@ export function documentOf(item: Item): string {
   return label ? new TextDecoder(label).decode(bytes) : text;
 }
 
-/** JSON whose numbers with more digits than JavaScript holds are text, as they were written. */
+/** Puts quotes around each number that JavaScript would round, so that it is parsed as a string. */
 export function withAllDigits(json: string): string {
   return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/gs, (token) =>
     token[0] === '"' || digitsOf(token) === digitsOf(String(Number(token))) ? token : `"${token}"`,
@@ -111,7 +114,7 @@ function digitsOf(number: string): string {
   return number.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '');
 }
 
-/** What a value is stored as. `what` names it in an error. */
+/** Encodes a value for storage. `what` describes the value in an error. */
 export function encodeValue(value: Value, what: string): string | Uint8Array {
   if (typeof value === 'string') return wellFormed(value, what);
   if (value instanceof Uint8Array) return value;
@@ -134,7 +137,7 @@ function refuseLoss(_name: string, value: unknown): unknown {
   const isLost = isSpecial
     ? JSON.stringify(value) === '{}'
     : typeof value === 'number' && !Number.isFinite(value);
-  if (isLost) throw new TypeError(`JSON cannot represent ${String(value)}`);
+  if (isLost) throw new TypeError(`${value} is not JSON`);
   return value;
 }
 
@@ -144,14 +147,14 @@ export function sizeOf(data: string | Uint8Array): number {
 
 export function encodeKey(key: Key): Uint8Array {
   const bytes = typeof key === 'string' ? encoder.encode(wellFormed(key, 'a key')) : key;
-  if (!(bytes instanceof Uint8Array)) throw invalid('a key is text or a Uint8Array');
+  if (!(bytes instanceof Uint8Array)) throw invalid('a key must be a string or a Uint8Array');
   return bytes;
 }
 
 /** A TextEncoder would replace half a surrogate pair and say nothing. */
 function wellFormed(text: string, what: string): string {
   if (/\p{Surrogate}/u.test(text))
-    throw invalid(`${what} has half a surrogate pair, which UTF-8 cannot hold; pass bytes`);
+    throw invalid(`${what} contains a lone surrogate, which UTF-8 cannot encode`);
   return text;
 }
 
@@ -182,8 +185,7 @@ export function inQuery(key: Key): string {
 /** Percent-encodes a name as one segment of a path. `what` describes the name in an error. */
 export function inPath(name: string, what: string): string {
   // URL parsers remove these segments even when encoded, so the request would reach another route.
-  if (/^\.{0,2}$/.test(name))
-    throw invalid(`${what} cannot be "${name}", because a URL cannot carry that name`);
+  if (/^\.{0,2}$/.test(name)) throw invalid(`${what} cannot be "${name}" in a URL`);
   return encodeURIComponent(wellFormed(String(name), what));
 }
 

@@ -1,5 +1,5 @@
 /**
- * Keys: read, write, list, transactions. A client has these methods, and so does a lock, whose
+ * Reads, writes, lists and transactions. Both a client and a lock have these methods; a lock's
  * writes are fenced.
  */
 import { type Ask, type CallOptions, type Calls, newKey } from './calls.ts';
@@ -22,63 +22,70 @@ import type { Shape } from './shape.ts';
 import { type Duration, msOf, nowMs, pause } from './time.ts';
 import { type Txn, type TxnResult, type WireTxnResult, wireOf, writes } from './txn.ts';
 
-/** One key, all keys with a prefix (`''`: every key), or those from `start` up to `end`. */
+/**
+ * One key, all keys with a prefix (`''` for every key), or the keys from `start` to before `end`.
+ */
 export type Range =
   | { readonly key: Key }
   | { readonly prefix: Key }
   | { readonly start: Key; readonly end?: Key }
   | { readonly end: Key };
 
-/** A time as a Date or as text: `2026-12-21T10:00Z`, or `2h` for so long ago. A number is a revision. */
+/**
+ * A Date, a revision number, or a string such as `2026-12-21T10:00Z`, `yesterday` or `2h` (ago).
+ */
 export type Moment = Date | string | number;
 
 export interface ReadOptions extends CallOptions {
-  /** As it was at this revision. */
+  /** Reads the data as of this revision. */
   readonly revision?: number;
-  /** As it was at this time. */
+  /** Reads the data as of this time. */
   readonly at?: Moment;
-  /** Waits for this revision, to read what another client has written. */
+  /** Waits until the member has reached this revision, so that the read sees that write. */
   readonly minRevision?: number;
-  /** `serializable`: one member answers from its own state, which may be old. */
+  /** With `serializable`, one member responds from its local state, which may be stale. */
   readonly consistency?: 'linearizable' | 'serializable';
-  /** With `serializable`: at most so old. */
+  /** The maximum age of the data in a `serializable` read. */
   readonly maxStaleness?: Duration;
   /** Which member serves a linearizable read. */
   readonly via?: 'nearest' | 'follower';
 }
 
 export interface ListOptions extends ReadOptions {
-  /** Default: all keys, over as many requests as that takes. */
+  /** The maximum number of keys. Default: all keys, fetched in as many requests as needed. */
   readonly limit?: number;
-  /** Continues after the list that answered with it, at the same revision. */
+  /** The `cursor` of an earlier result. The list continues from there, at the same revision. */
   readonly cursor?: string;
   readonly keysOnly?: boolean;
-  /** Cuts values to so many bytes. Each item tells the `size` of the whole one. */
+  /** Truncates values to this many bytes. Each item's `size` is still the full size. */
   readonly valueBytes?: number;
 }
 
 export interface List {
   readonly items: readonly Item[];
-  /** All items are as they were at this revision. */
+  /** The revision at which all items were read. */
   readonly revision: number;
-  /** null: there are no more. */
+  /** Pass this as `cursor` to get the next items. Null if there are no more. */
   readonly cursor: string | null;
 }
 
 export interface WriteOptions extends CallOptions {
-  /** Only if this is the key's revision; 0: only if there is no such key. Otherwise `Conflict`. */
+  /**
+   * Writes only if the key has this revision, and throws `Conflict` otherwise. Use 0 to require
+   * that the key does not exist.
+   */
   readonly ifRevision?: number;
   /**
-   * The write takes effect once, so it is sent again after an unknown outcome. A write with
-   * `ifRevision` always is so. Text: a key of your own, which holds for 24 hours.
+   * Sends an idempotency key, so that the write can be retried safely when its outcome is unknown.
+   * `ifRevision` implies this. Pass a string to use your own key, which is remembered for 24 hours.
    */
   readonly once?: boolean | string;
 }
 
 export interface PutOptions extends WriteOptions {
-  /** The key ends after this time, unless it is written again. */
+  /** The key expires after this time (rounded up to whole seconds), unless it is written again. */
   readonly ttl?: Duration;
-  /** The key ends with this lease. */
+  /** Attaches the key to a lease. The key is deleted when the lease expires or is revoked. */
   readonly lease?: string | { readonly id: string };
 }
 
@@ -105,7 +112,7 @@ export class Keys {
     this.fence = fence;
   }
 
-  /** null: there is no such key. */
+  /** Returns the key's item, or null if the key does not exist. */
   async get(key: Key, options: ReadOptions = {}): Promise<Item | null> {
     const wire = await this.read(key, options);
     return wire ? new Item(wire) : null;
@@ -127,7 +134,7 @@ export class Keys {
     return this.explain(key, options, this.write(options, ask));
   }
 
-  /** `deleted` counts the keys; 0 if there was none. */
+  /** Deletes a key or a range. `deleted` is the number of deleted keys, which may be 0. */
   async delete(
     what: Key | Exclude<Range, { key: Key }>,
     options: WriteOptions = {},
@@ -138,7 +145,7 @@ export class Keys {
         options,
         this.write(options, { method: 'DELETE', path: pathOf(what, ''), shape: deletedShape }),
       );
-    if (options.ifRevision !== undefined) throw invalid('ifRevision goes with one key');
+    if (options.ifRevision !== undefined) throw invalid('ifRevision works only with a single key');
     const path = `/v1/kv?${rangeQuery(what)}`;
     return this.write(options, { method: 'DELETE', path, shape: deletedShape });
   }
@@ -170,8 +177,9 @@ export class Keys {
   }
 
   /**
-   * Replaces a value by what `change` makes of it, and asks again whenever somebody else was faster.
-   * `change` gets undefined if there is no such key, and leaves all as it is by returning undefined.
+   * Atomically replaces a value with the result of `change`. If another client writes the key
+   * first, `change` is called again. It receives undefined if the key does not exist, and can
+   * return undefined to leave the key unchanged.
    */
   async update<T>(
     key: Key,
@@ -203,7 +211,7 @@ export class Keys {
     }
   }
 
-  /** If all of `compare` hold, `then` runs, otherwise `else`, in one revision. */
+  /** Atomically runs `then` if all conditions in `compare` are true, and `else` otherwise. */
   async txn(txn: Txn, options: CallOptions & { readonly once?: boolean | string } = {}) {
     const isWrite = writes(txn);
     const once = onceHeader(isWrite && (options.once ?? (txn.compare ?? []).length > 0));
@@ -221,7 +229,7 @@ export class Keys {
     return { ...answer, results: results.map(resultOf) };
   }
 
-  /** Throws if this key must not be put. */
+  /** Throws if writing this key is not allowed. */
   protected mayWrite(_key: Key): void {}
 
   private write<T>(
@@ -286,13 +294,13 @@ function editable<T>(item: Item, as: 'json' | 'text'): T {
   if (as === 'text') return text as T;
   const value = item.json<T>();
   if (withAllDigits(text) === text) return value;
-  throw invalid(`${item.key} has a number with more digits than JavaScript holds; use as: 'text'`);
+  throw invalid(`${item.key} contains a number that JavaScript would round; use as: 'text'`);
 }
 
 function refuseLarge(body: string | Uint8Array, bytesMax: number, code: string): void {
   const size = sizeOf(body);
   if (size <= bytesMax) return;
-  const message = `${code}: ${size} bytes; at most ${bytesMax} are taken`;
+  const message = `${code}: ${size} bytes exceed the limit of ${bytesMax} bytes`;
   throw new QuorateError({ code, status: 413, message });
 }
 
@@ -314,7 +322,7 @@ function resultOf(result: WireTxnResult['results'][number]): TxnResult {
 
 function onceHeader(once: boolean | string | undefined): Record<string, string> {
   if (typeof once === 'string' && /[^ -~]/.test(once))
-    throw invalid('an idempotency key in `once` may contain only printable ASCII characters');
+    throw invalid('`once` must be printable ASCII');
   return once ? { 'idempotency-key': `"${once === true ? newKey() : once}"` } : {};
 }
 

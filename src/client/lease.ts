@@ -1,6 +1,7 @@
 /**
- * Leases that are renewed at a third of their time. A lease counts as lost before it can end at the
- * service: its time runs from when the last successful renewal was sent, by the monotonic clock.
+ * Leases, renewed after each third of their TTL. The client treats a lease as lost before it can
+ * expire on the service: it counts, on the monotonic clock, from when it sent the last successful
+ * renewal.
  */
 import { type Ask, type CallOptions, type Calls, newKey } from './calls.ts';
 import { type LeaseState, leases } from './directory.ts';
@@ -48,7 +49,7 @@ export async function keepRenewing(
     stopped.abort();
   };
   const lose = (cause?: unknown) => {
-    const message = `${name} may have ended: it was not renewed in time`;
+    const message = `${name} was not renewed in time and may have expired`;
     const error = new QuorateError({ code: 'lock-lost', message, cause });
     endsMs = 0;
     stop();
@@ -156,10 +157,10 @@ export async function endLease(calls: Calls, id: string, limits: Pick<Ask, 'sing
   }
 }
 
-/** Keys that are written with this lease end with it. */
+/** A lease. Keys attached to it are deleted when it expires or is revoked. */
 export class Lease {
   readonly id: string;
-  /** Aborted before the lease can end by itself. */
+  /** Aborted shortly before the lease can expire, if renewing it has failed. */
   readonly signal: AbortSignal;
   private readonly calls: Calls;
   private readonly renewal: Renewal;
@@ -171,7 +172,9 @@ export class Lease {
     this.signal = renewal.signal;
   }
 
-  /** Ends the lease now, and deletes its keys. */
+  /**
+   * Revokes the lease and deletes its keys. Makes only one attempt if the lease is already lost.
+   */
   end({ timeout, signal }: CallOptions = {}): Promise<void> {
     const limits = stopRenewing(this.renewal, this.calls.settings.timeoutMs);
     const options = { timeout: timeout ?? limits.options.timeout, signal };
@@ -186,12 +189,15 @@ export class Leases {
     this.calls = calls;
   }
 
-  /** All leases of the tenant. With `keys` each names the first 100 of its keys. */
+  /** Lists the tenant's leases. With `keys: true`, each lease includes its first 100 keys. */
   list(options: CallOptions & { readonly keys?: boolean } = {}): Promise<readonly LeaseState[]> {
     return leases(this.calls, options);
   }
 
-  /** A lease that is renewed until `end()`, or until this program is gone for longer than `ttl`. */
+  /**
+   * Creates a lease and renews it until `end()` is called. If the program dies, it expires after
+   * `ttl`.
+   */
   async grant(ttl: Duration, options: CallOptions = {}): Promise<Lease> {
     const { id, renewal } = await grantLease(this.calls, ttl, options);
     return new Lease(this.calls, id, renewal);

@@ -1,6 +1,6 @@
 /**
- * Locks and elections. Both are held with a lease that is renewed, and both fence their holder's
- * writes: the service refuses a write once somebody else holds the lock, however late it arrives.
+ * Locks and elections. Both are held through a lease that the client renews, and both fence the
+ * holder's writes: once the lock is lost, the service rejects them, however late they arrive.
  */
 import type { CallOptions, Calls } from './calls.ts';
 import { invalid, QuorateError } from './errors.ts';
@@ -11,20 +11,23 @@ import { whenFirst } from './queue.ts';
 import { backoffMs, type Duration, endable, msOf, nowMs, pause } from './time.ts';
 
 export interface LockOptions {
-  /** How long the lock stays taken after its holder is gone. Default: `30s`. */
+  /** How long the lock outlives a holder that has crashed. Default: `30s`. */
   readonly ttl?: Duration;
-  /** How long to wait for the lock. Default: for as long as it takes. */
+  /** How long to wait for the lock. Default: no limit. */
   readonly wait?: Duration;
-  /** Text that others see. */
+  /** A description of the holder that other clients can see. */
   readonly owner?: string;
-  /** Ends the wait, and aborts the lock's own signal. */
+  /** Cancels the wait. If the lock is already held, aborts `lock.signal`. */
   readonly signal?: AbortSignal;
 }
 
 /** A held lock. Its `put`, `delete`, `update` and `txn` fail with `fenced-out` once it is lost. */
 export class Lock extends Keys {
   readonly name: string;
-  /** Grows with each holder. Another store can refuse a smaller one than it has seen. */
+  /**
+   * The fencing token, which increases with each holder. Another system can use it to reject an
+   * earlier holder.
+   */
   readonly token: number;
   private readonly path: string;
   private readonly renewal: Renewal;
@@ -42,17 +45,18 @@ export class Lock extends Keys {
     return this.renewal.signal;
   }
 
-  /** Whether it is certainly still held, by this machine's monotonic clock. */
+  /** Whether the lock is certain to be still held, according to this machine's monotonic clock. */
   get isHeld(): boolean {
     return this.renewal.isHeld();
   }
 
-  /** The service takes each key below the lock's name for somebody who waits for the lock. */
+  /** The service treats every key under `NAME/` as a client that is waiting for the lock. */
   protected override mayWrite(key: Key): void {
-    if (String(key).startsWith(`${this.name}/`)) throw invalid(`${key} holds the lock`);
+    if (String(key).startsWith(`${this.name}/`))
+      throw invalid(`cannot write ${key}: keys under ${this.name}/ are reserved for the lock`);
   }
 
-  /** The next one gets the lock at once. If the service cannot be told, the lease ends by itself. */
+  /** Releases the lock. If the service is unreachable, the lock expires after its `ttl` instead. */
   async release(): Promise<void> {
     const limits = stopRenewing(this.renewal, answerMs);
     const headers = { 'if-match': `"${this.token}"` };
@@ -81,7 +85,7 @@ export async function take(
   name: string,
   { ttl = '30s', wait, owner = '', signal }: LockOptions,
 ): Promise<Lock> {
-  const path = `/v1/${kind}/${inPath(name, 'the name of a lock or an election')}`;
+  const path = `/v1/${kind}/${inPath(name, 'a name')}`;
   const untilMs = nowMs() + (wait === undefined ? Number.POSITIVE_INFINITY : msOf(wait));
   const said = { [kind === 'locks' ? 'owner' : 'value']: owner, ttl: Math.ceil(msOf(ttl) / 1_000) };
   /** This client waits with a key of its own. If it cannot, the service waits for it. */
@@ -150,11 +154,14 @@ async function hold(
 
 export interface ElectOptions {
   readonly ttl?: Duration;
-  /** Ends the campaign and the loop without an error, and aborts the signal of a term. */
+  /** Stops campaigning, ends the loop without an error, and aborts the current term's signal. */
   readonly signal?: AbortSignal;
 }
 
-/** A candidate. Each turn of its loop is a term as the leader; what ends the turn ends the term. */
+/**
+ * A candidate in an election. Each iteration is one term as the leader. The candidate resigns when
+ * the iteration ends.
+ */
 export class Election implements AsyncIterable<Lock> {
   private readonly calls: Calls;
   private readonly name: string;
@@ -193,9 +200,9 @@ export class Election implements AsyncIterable<Lock> {
     }
   }
 
-  /** Who leads now; null: nobody. */
+  /** Returns the current leader, or null if there is none. */
   async leader(options: CallOptions = {}): Promise<{ value: string; token: number } | null> {
-    const path = `/v1/elections/${inPath(this.name, 'the name of an election')}`;
+    const path = `/v1/elections/${inPath(this.name, 'a name')}`;
     const shape = { held: 'boolean' };
     const now = await this.calls.read<{ held: boolean; value: string; token: number }>(
       path,

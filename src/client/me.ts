@@ -1,4 +1,4 @@
-/** Who the client is for the service, and what it may do there. */
+/** The client's identity and permissions. */
 import type { CallOptions, Calls } from './calls.ts';
 import { keyOf } from './item.ts';
 import type { Range } from './keys.ts';
@@ -7,12 +7,12 @@ export interface Me {
   readonly tenant: string;
   /** `operator`, `user:NAME`, `token:NAME`, or empty for a client without a token. */
   readonly who: string;
-  /** null: it may do nothing. */
+  /** Null if the client has no permissions. */
   readonly scope: 'read' | 'write' | 'admin' | 'operator' | null;
-  /** Which keys it may read. `{ prefix: '' }` is all keys. */
+  /** The keys that the client may read. `{ prefix: '' }` means all keys. */
   readonly read: readonly Range[];
   readonly write: readonly Range[];
-  /** null: never. */
+  /** When the token expires, or null if it never does. */
   readonly expiresAt: Date | null;
 }
 

@@ -1,4 +1,4 @@
-/** What `connect` takes: where the service is, and how much patience a call has. */
+/** The arguments of `connect`: the service's address, credentials and limits. */
 import { type Binding, Calls } from './calls.ts';
 import { invalid } from './errors.ts';
 import type { Tell } from './events.ts';
@@ -6,21 +6,24 @@ import { inPath } from './item.ts';
 import { type Duration, msOf } from './time.ts';
 
 export interface ConnectOptions {
-  /** An API token, or the deployment's. A function is asked before each request. */
+  /** An API token or the deployment's `API_TOKEN`. A function is called before each request. */
   readonly token?: string | undefined | (() => string | undefined | Promise<string | undefined>);
-  /** Instead of `/t/{tenant}` in the URL. */
+  /** The tenant's name, as an alternative to `/t/{tenant}` in the URL. */
   readonly tenant?: string;
-  /** For a call with all its attempts. Default: `30s`. */
+  /** Time limit for a call, including retries. Default: `30s`. */
   readonly timeout?: Duration;
-  /** For one attempt. Default: `5s`. */
+  /** Time limit for a single attempt. Default: `5s`. */
   readonly attemptTimeout?: Duration;
-  /** Calls at once. Default: 64. */
+  /** The maximum number of calls in flight. Default: 64. */
   readonly concurrency?: number;
-  /** Calls that may wait for their turn. Default: 10,000. */
+  /** The maximum number of calls waiting in the queue. Default: 10,000. */
   readonly queue?: number;
-  /** Keeps calls back while half of them fail. Default: true. */
+  /**
+   * Enables the circuit breaker, which rejects calls while at least half of them fail. Default:
+   * true.
+   */
   readonly breaker?: boolean;
-  /** Hears of retries, queues, lost watches and late leases: for logs and metrics. */
+  /** Receives events about retries, queueing, watches and leases, for logs and metrics. */
   readonly onEvent?: Tell;
 }
 
@@ -43,13 +46,17 @@ export function callsTo(service: string | URL | Binding, options: ConnectOptions
 }
 
 function baseOf(text: string, tenant: string | undefined): string {
-  const example = 'such as https://kv.example.com or https://kv.example.com/t/acme';
+  const example = 'use a URL such as https://kv.example.com or https://kv.example.com/t/acme';
   const url = URL.canParse(text) ? new URL(text) : null;
-  if (!url || !/^https?:$/.test(url.protocol)) throw invalid(`${text} is no URL, ${example}`);
+  if (!url || !/^https?:$/.test(url.protocol))
+    throw invalid(`${text} is not an HTTP URL; ${example}`);
   const base = `${url.origin}${url.pathname.replace(/\/+$/, '')}`;
   if (url.username || url.search || url.hash || /\/v\d+$/.test(base))
-    throw invalid(`${url.origin}${url.pathname}: give the service's address alone, ${example}`);
+    throw invalid(
+      `${url.origin}${url.pathname}: the URL must not include more than the address; ${example}`,
+    );
   if (tenant === undefined) return base;
-  if (/\/t\/[^/]+$/.test(base)) throw invalid(`${base} names a tenant already; leave out tenant`);
+  if (/\/t\/[^/]+$/.test(base))
+    throw invalid(`${base} already includes a tenant; do not set it again`);
   return `${base}/t/${inPath(tenant, 'a tenant name')}`;
 }

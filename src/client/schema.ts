@@ -1,4 +1,7 @@
-/** The part of Standard Schema that is used: valibot, zod, arktype and others have it. */
+/**
+ * The subset of Standard Schema that the client uses. Valibot, Zod, ArkType and others implement
+ * it.
+ */
 export interface Schema<Output> {
   readonly '~standard': {
     readonly version: 1;
@@ -16,7 +19,7 @@ interface Issue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** One line: what is wrong, and where. */
+/** Formats the issues as one line, each with its path. */
 export function describe(issues: readonly Issue[]): string {
   return issues
     .map(({ message, path = [] }) => {

@@ -16,7 +16,7 @@ export interface Message {
 }
 
 export function lost(cause?: unknown): QuorateError {
-  const message = 'the connection of the watch was lost';
+  const message = 'the watch lost its connection';
   return new QuorateError({ code: 'unreachable', message, retryable: true, cause });
 }
 

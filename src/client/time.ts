@@ -1,7 +1,7 @@
-/** Durations, a clock that nobody can set, and timers of any length that a signal ends. */
+/** Durations, a monotonic clock, and cancellable timers of any length. */
 import { invalid } from './errors.ts';
 
-/** `500ms`, `30s`, `5m`, `2h` or `1d`. */
+/** A number with a unit: `500ms`, `30s`, `5m`, `2h` or `1d`. */
 export type Duration = `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
 const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
@@ -9,7 +9,9 @@ const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1e3, m: 6e4, h: 36e
 export function msOf(duration: Duration): number {
   const [, count, unit = ''] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(duration) ?? [];
   if (count === undefined)
-    throw invalid(`${String(duration)} is no duration, such as 500ms or 30s`);
+    throw invalid(
+      `${String(duration)} is not a duration; use a number with a unit, like 500ms or 30s`,
+    );
   return Number(count) * (unitMs[unit] ?? 0);
 }
 

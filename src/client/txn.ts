@@ -15,7 +15,7 @@ export type Compare = { readonly key: Key; readonly op?: Op } & (
   | { readonly target: 'value'; readonly value: Value }
   | { readonly target: 'lease'; readonly value: string }
   | {
-      /** 0 for a key that does not exist. */
+      /** Use 0 to match a key that does not exist. */
       readonly target: 'version' | 'create_revision' | 'mod_revision';
       readonly value: number;
     }
@@ -35,7 +35,10 @@ export type Operation =
       readonly type: 'put';
       readonly key: Key;
       readonly value: Value;
-      /** The id of the lease that the key ends with, or `keep` for the one that it has. Default: none. */
+      /**
+       * The ID of a lease to attach the key to, or `keep` to keep its current lease. Default: no
+       * lease.
+       */
       readonly lease?: string;
     }
   | {

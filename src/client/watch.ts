@@ -1,6 +1,6 @@
 /**
- * A watch that outlives its connections. It tells each revision once and in order, and ends with an
- * error where the service cannot continue without a gap.
+ * A watch that survives lost connections. It yields each revision once and in order, and throws if
+ * the service cannot resume it without a gap.
  */
 import type { Calls } from './calls.ts';
 import { type Failure, QuorateError } from './errors.ts';
@@ -12,12 +12,14 @@ import { lost, openStream } from './stream.ts';
 import { backoffMs, endable, onAbort, pause } from './time.ts';
 
 export interface WatchOptions {
-  /** The first revision to tell, past or future. Default: the watch begins with its first `next()`. */
+  /**
+   * The revision to start at, past or future. Default: changes after the first call to `next()`.
+   */
   readonly from?: number;
-  /** Adds the replaced item to each event as `previous`. */
+  /** Includes the key's previous item in each event, as `previous`. */
   readonly previous?: boolean;
   readonly only?: 'put' | 'delete';
-  /** Ends the watch without an error. */
+  /** Stops the watch without an error. */
   readonly signal?: AbortSignal;
 }
 
@@ -25,13 +27,13 @@ export type WatchEvent =
   | { readonly type: 'put'; readonly key: string; readonly item: Item; readonly previous?: Item }
   | {
       readonly type: 'delete';
-      /** In base64 if it is not UTF-8. `keyBytes` names the key in any case. */
+      /** The key, in base64 if it is not valid UTF-8. `keyBytes` always has the exact bytes. */
       readonly key: string;
       readonly keyBytes: Uint8Array;
       readonly previous?: Item;
     };
 
-/** All that one revision changed. */
+/** All changes made in one revision. */
 export interface Change {
   readonly revision: number;
   readonly events: readonly WatchEvent[];
@@ -133,9 +135,9 @@ function eventOf(wire: WireEvent): WatchEvent {
 
 function endOf(event: string, details: Record<string, unknown>): Failure {
   const messages: Readonly<Record<string, string>> = {
-    compacted: `history begins at ${details.compact_revision}; read the keys, then watch from the revision after that`,
-    'too-large': `the events of revision ${details.revision} are too large; read the keys, then watch from the next one`,
-    denied: 'the token may not read these keys any more',
+    compacted: `the history starts at revision ${details.compact_revision}; list the keys again, then watch from the next revision`,
+    'too-large': `the events of revision ${details.revision} are too large; list the keys again, then watch from the next revision`,
+    denied: 'the token can no longer read these keys',
   };
   const code = event === 'denied' ? String(details.code) : event;
   return { code, message: `${code}: ${messages[event]}`, details };
@@ -161,7 +163,7 @@ async function refuseReplaced(
   if (revision >= known) return;
   throw new QuorateError({
     code: 'history-replaced',
-    message: `the tenant is at revision ${revision}, and was at ${known}; read the keys anew`,
+    message: `the tenant went back from revision ${known} to ${revision}; list the keys again`,
     details: { revision },
   });
 }

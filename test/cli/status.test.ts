@@ -50,7 +50,7 @@ test('it waits until the node listens, has a leader and is redundant', async () 
     ...[ready, problem(503, 'no-leader'), ready, reply(200, { members: [] })],
   ]);
   expect(errors).toMatch(/ECONNREFUSED.*c is joining.*no-leader/);
-  expect([code, out]).toEqual([0, expect.stringContaining('Any one node')]);
+  expect([code, out]).toEqual([0, expect.stringContaining('safe to stop')]);
 });
 
 test('it does not wait for a token to become valid', async () => {

@@ -87,7 +87,7 @@ describe('conditions', () => {
   test('update keeps text as text if it is told so', async () => {
     const { db } = inProcess();
     await db.put('greeting', 'hello');
-    await expect(db.update('greeting', (text) => text)).rejects.toThrow('no JSON');
+    await expect(db.update('greeting', (text) => text)).rejects.toThrow('not JSON');
     await db.update('greeting', (text: string = '') => `${text}!`, { as: 'text' });
     expect((await db.get('greeting'))?.text()).toBe('hello!');
   });
@@ -410,8 +410,8 @@ describe('locks', () => {
   test('a holder writes no key that would keep the lock taken', async () => {
     const { db } = inProcess();
     await db.withLock('report', async (lock) => {
-      await expect(lock.put('report/1', 'x')).rejects.toThrow('holds the lock');
-      await expect(lock.update('report/1', () => 1)).rejects.toThrow('holds the lock');
+      await expect(lock.put('report/1', 'x')).rejects.toThrow('reserved for the lock');
+      await expect(lock.update('report/1', () => 1)).rejects.toThrow('reserved for the lock');
       await lock.put('reports/1', 'x');
     });
     expect(await db.withLock('report', () => 'free', { wait: '0s' })).toBe('free');

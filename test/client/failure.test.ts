@@ -337,10 +337,10 @@ describe('renewal', () => {
 
 describe('mistakes', () => {
   test.each([
-    ['no url', 'is no URL'],
-    ['ftp://kv.example.com', 'is no URL'],
-    ['https://kv.example.com/v1', "give the service's address alone"],
-    ['https://kv.example.com/?a=1', "give the service's address alone"],
+    ['no url', 'is not an HTTP URL'],
+    ['ftp://kv.example.com', 'is not an HTTP URL'],
+    ['https://kv.example.com/v1', 'the URL must not include'],
+    ['https://kv.example.com/?a=1', 'the URL must not include'],
   ])('connect(%j) says what it takes', async (url, text) => {
     const { connect } = await import('../../src/client/index.ts');
     expect(() => connect(url)).toThrow(text);
@@ -400,6 +400,6 @@ describe('mistakes', () => {
   test('a value that is no JSON is named', async () => {
     const { db } = fakeService([json({ ...item, value: 'hello' })]);
     const got = await settled(db.get('a'));
-    expect(() => got?.json()).toThrow('the value of a is no JSON');
+    expect(() => got?.json()).toThrow('the value of a is not JSON');
   });
 });

@@ -77,7 +77,7 @@ describe('a redirect', () => {
     asked.length = 0;
     await redirecting(status, serve, async (url) => {
       const taken = connect(url).withLock('l', () => expect.unreachable('nobody has the lock'));
-      await expect(taken).rejects.toThrow(/redirects to http.*\/new, so connect to that/);
+      await expect(taken).rejects.toThrow(/redirects to http.*\/new, so use that URL/);
     });
     expect(asked).toEqual([]);
   });
@@ -221,7 +221,7 @@ test.each([
   const fetch = vi.fn().mockRejectedValue(new TypeError('fetch failed', { cause }));
   vi.stubGlobal('fetch', fetch);
   await expect(connect('http://127.0.0.1:6000').put('a', '1')).rejects.toMatchObject({
-    message: expect.stringContaining('fetch refuses port 6000'),
+    message: expect.stringContaining('fetch blocks port 6000'),
     outcome: 'not-applied',
     retryable: false,
   });

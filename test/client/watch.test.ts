@@ -138,7 +138,9 @@ describe('a configuration', () => {
 
   test('keeps the last version that fits its schema', async () => {
     const { db } = inProcess();
-    await expect(db.config('flags/', { schema })).rejects.toThrow('flags/ does not fit: beta');
+    await expect(db.config('flags/', { schema })).rejects.toThrow(
+      'flags/ does not match the schema: beta',
+    );
     await db.put('flags/beta', true);
     const flags = await db.config('flags/', { schema });
     await db.put('flags/beta', 'maybe');

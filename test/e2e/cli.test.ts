@@ -364,7 +364,10 @@ describe('operators', () => {
     expect((await run(restore)).code).toBe(0);
     expect((await run(['get', 'plan', '--tenant', 'copy'])).out).toBe('pro');
     const badly = await run(['restore', file('acme'), '--tenant', 'whole', '--at', 'once']);
-    expect([badly.code, badly.errors]).toEqual([3, expect.stringContaining('has all keys')]);
+    expect([badly.code, badly.errors]).toEqual([
+      3,
+      expect.stringContaining('snapshot was restored'),
+    ]);
     expect((await run(['tenants', 'clone', 'acme', 'acme-then', '--at', then])).code).toBe(0);
     expect((await run(['get', 'plan', '--tenant', 'acme-then'])).out).toBe('pro');
     const usage = ['tenants', 'usage'];
@@ -380,6 +383,8 @@ describe('operators', () => {
     expect((await run(['get', 'plan', '--tenant', 'again'])).out).toBe('free');
     const [, row = ''] = (await run(['tenants', 'delete', 'acme'])).out.split('\n');
     const [id = ''] = row.split(' ');
+    expect((await run(['jobs'])).out).toMatch(/^kind +subject +state .*\n(.*\n)*\S+ +acme /);
+    expect(JSON.parse((await run(['jobs', '--failing', '--json'])).out)).toEqual({ items: [] });
     expect((await run(['tenants', 'undelete', 'acme', id])).code).toBe(0);
     expect((await run(['get', 'plan', '--tenant', 'acme'])).out).toBe('free');
     expect((await run(['tenants', 'delete', 'acme', '--purge'])).code).toBe(0);
@@ -409,7 +414,7 @@ describe('operators', () => {
   it('give each option one word, and end a token by its text', async () => {
     const create = ['tokens', 'create', '--scope', 'read', '--prefix', 'orders/'];
     const made = await run([...create, 'shop', '--json']);
-    expect(made.errors).toContain('reaches orders/ alone');
+    expect(made.errors).toContain('can access only orders/');
     const shop = JSON.parse(made.out);
     expect(shop).toMatchObject({ name: 'shop', prefixes: ['orders/'] });
     const two = await run([...create, '--prefix', 'carts/', '--json']);
@@ -422,7 +427,7 @@ describe('operators', () => {
     expect((await run(['whoami'], '', asShop)).out).toMatch(
       /^who +token:shop\n(.*\n)+reads +orders\/\*$/m,
     );
-    expect((await run(['get', 'a'], '', asShop)).errors).toContain('`quorate whoami` tells');
+    expect((await run(['get', 'a'], '', asShop)).errors).toContain('run `quorate whoami`');
     const leaked = ['tokens', 'revoke', `Bearer ${shop.token}`, '--json'];
     const revoked = await run([...leaked, '--tenant', 'another']);
     expect(JSON.parse(revoked.out)).toMatchObject({ id: shop.id });
@@ -511,7 +516,7 @@ describe('certificates', () => {
     const distrusted = await run(['put', 'secret', '2', ...alice], '', at);
     expect([distrusted.code, distrusted.errors]).toEqual([4, expect.stringContaining('--cacert')]);
     const plain = await run(['get', 'secret', '--server', server.url.replace('http', 'https')]);
-    expect([plain.code, plain.errors]).toEqual([4, expect.stringContaining('it speaks http')]);
+    expect([plain.code, plain.errors]).toEqual([4, expect.stringContaining('does not use TLS')]);
     expect(await run(['get', 'secret', '--cacert', '/nowhere'], '', at)).toMatchObject({ code: 2 });
     const none = { QUORATE_URL: '', QUORATE_TOKEN: '' };
     expect((await run(['login', at.QUORATE_URL, '--token', 'sesame', ...all], '', none)).code).toBe(

@@ -54,7 +54,7 @@ export function bytesOf(word: string): string | Buffer {
   if (word.isWellFormed()) return word;
   const parts = word.split(/([\u{dc80}-\u{dcff}])/u);
   if (!parts.every((part, at) => at % 2 === 1 || part.isWellFormed()))
-    throw new InvalidArgumentError('it is not UTF-8; a value can come from --file or stdin');
+    throw new InvalidArgumentError('It is not UTF-8. Pass binary values with --file or on stdin.');
   return Buffer.concat(
     parts.map((part, at) =>
       at % 2 === 1 ? Buffer.of(part.charCodeAt(0) - escapes) : Buffer.from(part),

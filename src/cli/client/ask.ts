@@ -22,7 +22,8 @@ export async function ask<T = Json>(
     { method, path, kind, ...text },
     AbortSignal.timeout(timeoutMs),
   );
-  if (response.status === 202) console.error('the service has begun, and goes on by itself');
+  if (response.status === 202)
+    console.error('the operation has started and continues in the background');
   return (response.status === 204 ? {} : await response.json()) as T;
 }
 

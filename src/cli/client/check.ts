@@ -25,17 +25,20 @@ export function defineCheck(program: Command): void {
   const command = runs(
     program
       .command('check')
-      .description('ask for some time, and fail if too much fails or is slow')
-      .option('--for <time>', 'how long; 10s, with --deep 1m', duration)
-      .option('--errors <share>', 'as many answers may fail, like 1%', share, 0)
-      .option('--p99 <time>', '99 of 100 answers come within this time', duration)
-      .option('--every <time>', 'how often to ask', duration, '200ms')
-      .option('--deep [url]', 'write and read while the leader moves, and print a report')
+      .description('probe the service, and fail if it is too slow or returns too many errors')
+      .option('--for <time>', 'how long to run (default: 10s, or 1m with --deep)', duration)
+      .option('--errors <share>', 'share of requests that may fail, like 1%', share, 0)
+      .option('--p99 <time>', 'highest acceptable 99th percentile latency', duration)
+      .option('--every <time>', 'interval between requests', duration, '200ms')
+      .option(
+        '--deep [url]',
+        'test reads and writes during leadership transfers, and print a report',
+      )
       .addHelpText(
         'after',
-        '\nExit code 0: go on. 1: too many errors, or too slow.' +
-          '\nNo tenant is asked, so none wakes; --tenant names one that is read as well.' +
-          '\n--deep wakes the tenant, writes keys of its own, and fails if a read was stale or a write lost.',
+        '\nExits with 0 if the check passes, and with 1 if it fails.' +
+          '\n\nBy default, only the Worker is probed, so no tenant wakes up. With --tenant,\neach probe reads a key from that tenant.' +
+          '\n\n--deep wakes the tenant and writes temporary keys. It also fails if a read\nwas stale or an acknowledged write was lost.',
       ),
     'quorate check --for 5m --errors 1% --p99 200ms',
     check,
@@ -48,7 +51,8 @@ export function defineCheck(program: Command): void {
 /** From 0 to 1. */
 function share(text: string): number {
   const value = Number(text.replace(/%$/, '') || Number.NaN) / (text.endsWith('%') ? 100 : 1);
-  if (!(value >= 0 && value <= 1)) throw new InvalidArgumentError('a share, like 1%');
+  if (!(value >= 0 && value <= 1))
+    throw new InvalidArgumentError('Expected a share from 0% to 100%, like 1%.');
   return value;
 }
 

@@ -6,9 +6,12 @@ export const shells = ['bash', 'zsh', 'fish'] as const;
 export function defineCompletion(program: Command): void {
   program
     .command('completion')
-    .description('print a script that completes commands: source <(quorate completion bash)')
+    .description('print a shell completion script')
     .addArgument(new Argument('<shell>').choices(shells))
-    .addHelpText('after', '\nExample:\n  quorate completion zsh > ~/.zfunc/_quorate')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  source <(quorate completion bash)\n  quorate completion zsh > ~/.zfunc/_quorate',
+    )
     .action((shell: (typeof shells)[number]) => console.log(scriptOf(program, shell)));
 }
 

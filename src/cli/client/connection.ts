@@ -42,21 +42,32 @@ const serverUnlessSaid = 'http://127.0.0.1:2379';
 export function withConnection(command: Command): Command {
   return withLogin(
     command
-      .optionsGroup('The service:')
-      .option('--server <url>', `its address (QUORATE_URL; ${serverUnlessSaid})`, notEmpty),
+      .optionsGroup('Connection and output:')
+      .option(
+        '--server <url>',
+        `URL of the service (env: QUORATE_URL, default: ${serverUnlessSaid})`,
+        notEmpty,
+      ),
   )
-    .option('--timeout <time>', 'how long to try, like 500ms or 30s; 10s', duration)
+    .option(
+      '--timeout <time>',
+      'time limit for a request (default: 10s for keys, 70s for administration)',
+      duration,
+    )
     .option('--json', 'print JSON');
 }
 
 /** What `quorate login` keeps, beside the server. */
 export function withLogin(command: Command): Command {
   return command
-    .option('--tenant <name>', 'the tenant (QUORATE_TENANT)', notEmpty)
-    .option('--token <token>', 'an API token (QUORATE_TOKEN, which other users cannot see)')
-    .option('--cacert <file>', 'who signed the certificate of the service (ETCDCTL_CACERT)')
-    .option('--cert <file>', 'the certificate that the service asks for (ETCDCTL_CERT)')
-    .option('--key <file>', 'its key (ETCDCTL_KEY)');
+    .option('--tenant <name>', 'tenant to use (env: QUORATE_TENANT)', notEmpty)
+    .option(
+      '--token <token>',
+      'API token (env: QUORATE_TOKEN, which keeps it out of the process list)',
+    )
+    .option('--cacert <file>', 'CA certificate to verify the server with (env: ETCDCTL_CACERT)')
+    .option('--cert <file>', 'TLS client certificate (env: ETCDCTL_CERT)')
+    .option('--key <file>', 'private key of the client certificate (env: ETCDCTL_KEY)');
 }
 
 /** Those of the command and of the commands before it: `quorate --tenant acme get greeting`. */
@@ -92,7 +103,7 @@ export function callsWith(login: Login, options: ConnectOptions = {}): Calls {
 /** So that nobody wonders why nothing happens. */
 function tellWaiting(event: ClientEvent): void {
   if (event.type === 'retry' && event.failures === 1 && process.stderr.isTTY)
-    console.error(`${event.error.message}; trying again`);
+    console.error(`${event.error.message}; retrying`);
 }
 
 async function loginOf(flags: Flags): Promise<Login> {
@@ -140,7 +151,7 @@ async function readLogin(): Promise<Login | null> {
   try {
     return JSON.parse(decodeText(bytes) ?? '') as Login;
   } catch {
-    throw new Error(`${file} is not JSON; \`quorate login\` writes it anew`);
+    throw new Error(`${file} is not JSON; run \`quorate login\` to replace it`);
   }
 }
 

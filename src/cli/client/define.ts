@@ -10,14 +10,14 @@ import { defineLogin } from './login.ts';
 import { endWithOutput } from './output.ts';
 import { exitHelp } from './run.ts';
 import { defineService } from './service.ts';
-import { defineTenants } from './tenants.ts';
+import { defineJobs, defineTenants } from './tenants.ts';
 
 /** With `npx` they work wherever the package is installed. */
-const firstSteps = `npx quorate serve                starts a service with its data in this folder; leave it running
-npx quorate put greeting hello   writes a key
-npx quorate get greeting         reads it
-http://127.0.0.1:2379/console/   shows all keys in a browser
-npx quorate --help               lists all commands
+const firstSteps = `npx quorate serve                start the service, with its data in this directory (keep it running)
+npx quorate put greeting hello   write a key
+npx quorate get greeting         read the key
+http://127.0.0.1:2379/console/   browse the keys in the web console
+npx quorate --help               list all commands
 `;
 
 export function defineClient(program: Command): void {
@@ -29,10 +29,11 @@ export function defineClient(program: Command): void {
   defineKeys(program.commandsGroup('Keys:'));
   defineHistory(program);
   defineHolding(program.commandsGroup('Locks:'));
-  defineService(program.commandsGroup('Operation:'));
+  defineService(program.commandsGroup('Administration:'));
   defineTenants(program);
+  defineJobs(program);
   defineCheck(program);
-  defineLogin(program.commandsGroup('This program:').helpCommand(true));
+  defineLogin(program.commandsGroup('Setup:').helpCommand(true));
   defineCompletion(program);
   program.addHelpText('after', ({ error }) => (error ? '' : exitHelp));
   const help = program.helpInformation.bind(program);
@@ -46,6 +47,6 @@ function refuseMeaningless(program: Command, command: Command): void {
   for (const option of program.options) {
     const name = option.attributeName();
     if (program.getOptionValue(name) !== undefined && !known.has(name))
-      command.error(`error: ${command.name()} does not take ${option.long}`);
+      command.error(`error: ${command.name()} does not accept ${option.long}`);
   }
 }

@@ -12,22 +12,27 @@ import { eventCells, print, printLine, table } from './output.ts';
 import { runs } from './run.ts';
 
 /** What the service takes for a moment. */
-export const momentHelp = 'a time like 2026-12-21T10:00Z, an age like 2h, or a revision';
+export const momentHelp = 'a timestamp (2026-12-21T10:00Z), a day, an age (2h) or a revision';
 
-const keysHelp = '\nWithout a key, all keys. A key that ends with / stands for all keys below it.';
+const keysHelp =
+  '\nOmit the key to include all keys. A key that ends with / is treated as a prefix.\nTimes without a zone are in UTC.';
+const toHelp = 'end of the range; a day is included in full (default: now)';
 
 export function defineHistory(program: Command): void {
   runs(
     program
       .command('log')
       .argument('[key]', '', bytesOf)
-      .description('print who has changed a key and when, the newest first')
-      .option('--prefix <text>', 'every key that begins so', onePrefix)
-      .option('--from <moment>', momentHelp)
-      .option('--to <moment>', 'the same; now')
-      .option('--limit <number>', 'so many changes at most', positive)
-      .option('--keys-only', 'leave out the values')
-      .addHelpText('after', `${keysHelp}\nLong values are cut; --json prints them whole.`),
+      .description('show who changed keys and when, newest first')
+      .option('--prefix <text>', 'include all keys with this prefix', onePrefix)
+      .option('--from <time>', `start of the range: ${momentHelp}`)
+      .option('--to <time>', toHelp)
+      .option('--limit <number>', 'maximum number of changes to show', positive)
+      .option('--keys-only', 'omit the values')
+      .addHelpText(
+        'after',
+        `${keysHelp}\nLong values are truncated. Use --json to see them in full.`,
+      ),
     'quorate log orders/ --from 2h',
     log,
   );
@@ -35,11 +40,11 @@ export function defineHistory(program: Command): void {
     program
       .command('diff')
       .argument('[key]', '', bytesOf)
-      .description('print the keys whose values differ between two moments')
-      .option('--prefix <text>', 'every key that begins so', onePrefix)
-      .requiredOption('--from <moment>', momentHelp)
-      .option('--to <moment>', 'the same; now')
-      .addHelpText('after', `${keysHelp}\n- stands before the old value, + before the new one.`),
+      .description('show the keys that differ between two points in time')
+      .option('--prefix <text>', 'include all keys with this prefix', onePrefix)
+      .requiredOption('--from <time>', `start of the range: ${momentHelp}`)
+      .option('--to <time>', toHelp)
+      .addHelpText('after', `${keysHelp}\nOld values are marked with -, and new values with +.`),
     'quorate diff orders/ --from 2h',
     diff,
   );
@@ -47,12 +52,19 @@ export function defineHistory(program: Command): void {
     program
       .command('revert')
       .argument('[key]', '', bytesOf)
-      .description('put keys back as they were, all in one revision')
-      .option('--prefix <text>', "every key that begins so; '' for all keys", onePrefix)
-      .requiredOption('--at <moment>', momentHelp)
-      .option('--dry-run', 'only print what would change')
-      .option('--unchanged-since <revision>', 'refuse if a key has changed since then', integer)
-      .addHelpText('after', '\nA key that ends with / stands for all keys below it.'),
+      .description('atomically restore earlier values, and delete keys created since')
+      .option('--prefix <text>', "revert all keys with this prefix ('' for every key)", onePrefix)
+      .requiredOption('--at <time>', `the point to revert to: ${momentHelp}`)
+      .option('--dry-run', 'show what would change, without changing anything')
+      .option(
+        '--unchanged-since <revision>',
+        'fail if any of the keys changed after this revision',
+        integer,
+      )
+      .addHelpText(
+        'after',
+        '\nA key that ends with / is treated as a prefix. Times without a zone are in UTC.',
+      ),
     'quorate revert orders/ --at 2h --dry-run',
     revert,
   );
@@ -78,7 +90,9 @@ async function log(
     if (isJson) console.log(JSON.stringify(next.value));
     else printChange(next.value, options.keysOnly === true);
   if (next.value !== null)
-    console.error(`what happened before revision ${next.value} is gone: the history was compacted`);
+    console.error(
+      `changes before revision ${next.value} are not shown, because the history was compacted`,
+    );
 }
 
 /** Shows how the range was understood, so that a mistake in a time zone or a date is visible. */
@@ -151,7 +165,7 @@ async function revert(
   { prefix, at, dryRun, unchangedSince }: RevertFlags,
 ): Promise<void> {
   if (key === undefined && prefix === undefined)
-    throw new Error("name a key or --prefix; --prefix '' is all keys");
+    throw new Error("specify a key or --prefix; use --prefix '' to revert every key");
   const range = wirePart(rangeOf(key, prefix));
   const body = { ...range, at, dry_run: dryRun, unchanged_since: unchangedSince };
   const report = await ask<Reverted>(connection, 'POST', '/v1/revert', body);
@@ -166,7 +180,7 @@ const slash = 0x2f;
 
 function rangeOf(key: Key | undefined, prefix: Key | undefined) {
   if (key === undefined) return { prefix: prefix ?? '' };
-  if (prefix !== undefined) throw new Error('give a key or --prefix, not both');
+  if (prefix !== undefined) throw new Error('specify a key or --prefix, not both');
   return Buffer.from(key).at(-1) === slash ? { prefix: key } : { key };
 }
 

@@ -36,17 +36,21 @@ const stopSignals = (
 export function defineHolding(program: Command): void {
   const common = (command: Command) =>
     command
-      .option('--ttl <time>', 'how long it stays taken when this machine is gone; 30s', duration)
-      .option('--wait <time>', 'how long to wait for it; for as long as it takes', duration)
+      .option(
+        '--ttl <time>',
+        'how long the lock outlives a holder that has crashed (default: 30s)',
+        duration,
+      )
+      .option('--wait <time>', 'how long to wait for the lock (default: no limit)', duration)
       .addHelpText(
         'after',
-        '\nThe command gets QUORATE_LOCK_TOKEN, which only grows, and QUORATE_FENCE for the header KV-Fence.' +
-          '\nAll that it has started gets SIGTERM if the lock may be lost, or if quorate gets a signal.' +
-          '\nThe lock is given back when all of that has ended. The exit code is that of the command.',
+        '\nThe command receives a fencing token in QUORATE_LOCK_TOKEN, and the value for\nthe KV-Fence header in QUORATE_FENCE.' +
+          '\n\nIf the lock cannot be renewed or quorate receives a signal, the command and its\nchild processes receive SIGTERM. quorate releases the lock once they have all' +
+          '\nexited, and returns the exit code of the command.\n\nWithout a command, quorate prints the token and holds the lock until stopped.',
       );
   runs(
     common(program.command('lock <name> [command...]')).description(
-      'hold a lock: quorate lock NAME -- command',
+      'run a command while holding a lock',
     ),
     'quorate lock nightly --wait 5m -- ./report.sh',
     (connection, name: string, command: string[], flags: Flags) =>
@@ -54,7 +58,7 @@ export function defineHolding(program: Command): void {
   );
   runs(
     common(program.command('elect <name> [value] [command...]')).description(
-      'lead an election: quorate elect NAME VALUE -- command; without a value, print the leader',
+      'run a command as the elected leader; without a value, show the leader',
     ),
     'quorate elect scheduler "$HOSTNAME" -- ./schedule.sh',
     elect,
@@ -63,7 +67,7 @@ export function defineHolding(program: Command): void {
     program
       .command('locks')
       .argument('[prefix]', '', bytesOf)
-      .description('print who holds which lock or leads, and how many wait'),
+      .description('list locks and elections, with their holders and waiters'),
     'quorate locks',
     held,
   );
@@ -129,7 +133,7 @@ async function hold(
     });
   let lock: Lock;
   const waits = setTimeout(() => {
-    if (process.stderr.isTTY) console.error(`waiting for ${name}`);
+    if (process.stderr.isTTY) console.error(`waiting for the lock ${name}`);
   }, tellAfterMs);
   try {
     lock = await take(calls, kind, name, { ...flags, owner, signal: stop.signal });
@@ -140,7 +144,8 @@ async function hold(
     clearTimeout(waits);
   }
   lock.signal.addEventListener('abort', () => {
-    if (stoppedBy === null) console.error('the lock may be lost: it was not renewed in time');
+    if (stoppedBy === null)
+      console.error('stopping: the lock could not be renewed in time and may have expired');
   });
   try {
     if (command.length > 0) return await run(lock, command);
@@ -164,10 +169,10 @@ async function run(lock: Lock, [program = '', ...args]: readonly string[]): Prom
   lock.signal.addEventListener('abort', end);
   if (lock.signal.aborted) end();
   const [code, signal] = await started.exit().catch((error: Error) => {
-    throw new Error(`${program} cannot be run: ${error.message}`);
+    throw new Error(`cannot run ${program}: ${error.message}`);
   });
   await started.allEnded(() =>
-    console.error(`${lock.name} stays locked until what ${program} has left running ends, too`),
+    console.error(`${lock.name} stays locked until the child processes of ${program} have exited`),
   );
   lock.signal.removeEventListener('abort', end);
   return code ?? exitCodeOfSignal(signal ?? 'SIGTERM');

@@ -17,9 +17,9 @@ export function defineKeys(program: Command): void {
     program
       .command('get')
       .argument('<key>', '', bytesOf)
-      .description('print a value, byte for byte')
-      .option('-o, --output <file>', 'write it into a file', bytesOf)
-      .option('--at <moment>', `as it was then: ${momentHelp}`)
+      .description('print the value of a key, byte for byte')
+      .option('-o, --output <file>', 'write the value to a file', bytesOf)
+      .option('--at <time>', `read the value as of ${momentHelp}`)
       .addOption(new Option('--revision <number>').argParser(integer).hideHelp()),
     'quorate get greeting',
     get,
@@ -29,15 +29,15 @@ export function defineKeys(program: Command): void {
       .command('put')
       .argument('<key>', '', bytesOf)
       .argument('[value]', '', bytesOf)
-      .description('write a value; without one, what comes from stdin')
-      .option('-f, --file <file>', 'the value is that file', bytesOf)
+      .description('set the value of a key; reads stdin if no value is given')
+      .option('-f, --file <file>', 'read the value from a file', bytesOf)
       .option(
         '--if-revision <number>',
-        "only if this is the key's revision; 0: no such key",
+        'write only if the key has this revision (0: only if the key does not exist)',
         integer,
       )
-      .option('--ttl <time>', 'the key ends after that time', duration)
-      .option('--once', 'take effect once, and be sent again if an answer is lost'),
+      .option('--ttl <time>', 'delete the key after this time, like 30s or 1h', duration)
+      .option('--once', 'retry if the response is lost, and apply the write at most once'),
     'quorate put greeting hello',
     put,
   );
@@ -45,9 +45,9 @@ export function defineKeys(program: Command): void {
     program
       .command('del')
       .argument('[key]', '', bytesOf)
-      .description('delete a key, or all with a prefix; prints how many there were')
-      .option('--prefix <text>', "every key that begins so; '' is all", onePrefix)
-      .option('--if-revision <number>', "only if this is the key's revision", integer),
+      .description('delete keys, and print how many were deleted')
+      .option('--prefix <text>', "select all keys with this prefix ('' for every key)", onePrefix)
+      .option('--if-revision <number>', 'delete only if the key has this revision', integer),
     'quorate del --prefix sessions/',
     del,
   );
@@ -55,10 +55,10 @@ export function defineKeys(program: Command): void {
     program
       .command('list')
       .argument('[prefix]', '', bytesOf)
-      .description('print keys and their values; without a prefix, all')
-      .option('--keys-only', 'leave out the values')
-      .option('--limit <number>', 'so many keys at most', integer)
-      .option('--at <moment>', `as they were then: ${momentHelp}`),
+      .description('list keys and their values')
+      .option('--keys-only', 'omit the values')
+      .option('--limit <number>', 'maximum number of keys to list', integer)
+      .option('--at <time>', `list the keys as of ${momentHelp}`),
     'quorate list orders/ --limit 10',
     list,
   );
@@ -66,9 +66,9 @@ export function defineKeys(program: Command): void {
     program
       .command('watch')
       .argument('[key]', '', bytesOf)
-      .description('print each change as it happens')
-      .option('--prefix <text>', "every key that begins so; '' is all", onePrefix)
-      .option('--from <revision>', 'begin there, past or future', integer),
+      .description('print changes to keys as they happen')
+      .option('--prefix <text>', "select all keys with this prefix ('' for every key)", onePrefix)
+      .option('--from <revision>', 'start at this revision, which may be past or future', integer),
     'quorate watch --prefix orders/',
     watch,
   );
@@ -76,7 +76,7 @@ export function defineKeys(program: Command): void {
     program
       .command('txn')
       .argument('[file]', '', bytesOf)
-      .description('run a transaction: the JSON that POST /v1/txn takes, from a file or stdin'),
+      .description('run a transaction from a JSON file or stdin, as for POST /v1/txn'),
     `echo '{"then":[{"type":"put","key":"a","value":"1"}]}' | quorate txn`,
     txn,
   );
@@ -91,7 +91,7 @@ async function get(
   const item = await db.get(key, then);
   if (item === null) {
     const isNow = then.at === undefined && then.revision === undefined;
-    console.error(`there ${isNow ? 'is' : 'was'} no key ${String(key)}${isNow ? '' : ' then'}`);
+    console.error(`key not found${isNow ? '' : ' at that time'}: ${String(key)}`);
     return 1;
   }
   if (output !== undefined) await writeFile(output, item.bytes);
@@ -117,14 +117,15 @@ async function put(
   { file, ...options }: PutFlags,
 ): Promise<void> {
   if (given !== undefined && file !== undefined)
-    throw new Error('give a value or --file, not both');
+    throw new Error('specify a value or --file, not both');
   const value = given ?? (file === undefined ? await stdin() : await readFile(file));
   const answer = await db.put(key, value, options);
   console.log(isJson ? JSON.stringify(answer) : answer.revision);
 }
 
 function stdin(): Promise<Buffer> {
-  if (process.stdin.isTTY) console.error('type it here; Ctrl+D in an empty line ends it');
+  if (process.stdin.isTTY)
+    console.error('reading from stdin; press Ctrl+D on an empty line to finish');
   return buffer(process.stdin);
 }
 
@@ -144,7 +145,7 @@ async function del(
 function oneOf(key: Key | undefined, prefix: Key | undefined) {
   if (key !== undefined && prefix === undefined) return { key };
   if (key === undefined && prefix !== undefined) return { prefix };
-  throw new Error('give a key or --prefix, one of them');
+  throw new Error('specify either a key or --prefix');
 }
 
 async function list(

@@ -26,8 +26,8 @@ const answerMs = 10_000;
 export function defineLogin(program: Command): void {
   withExample(
     withLogin(program.command('login <url>'))
-      .description('keep server, tenant, token and certificates for later commands')
-      .addHelpText('after', '\n--token - reads the token from stdin.'),
+      .description('save the server, tenant and credentials for later commands')
+      .addHelpText('after', '\nUse "--token -" to read the token from stdin.'),
     'quorate login https://kv.example.com --tenant acme --token - < token.txt',
   ).action((server: string, _own: object, command: Command) =>
     finish(command, async () => {
@@ -46,15 +46,15 @@ export function defineLogin(program: Command): void {
       // This creates no tenant, and needs a valid token where one is asked for.
       const ask = { method: 'GET', path: '/v1/members', kind: 'read' } as const;
       await calls.open(ask, AbortSignal.timeout(answerMs));
-      console.log(`Kept in ${await keepLogin(login)}`);
+      console.log(`Login saved to ${await keepLogin(login)}`);
     }),
   );
   program
     .command('logout')
-    .description('forget them')
+    .description('delete the saved login')
     .action((_own: object, command: Command) => finish(command, forgetLogin));
   runs(
-    program.command('whoami').description('print who you are to the service, and what you may do'),
+    program.command('whoami').description('show your identity and permissions'),
     'quorate whoami',
     async (connection) => {
       const me = await ask<Me>(connection, 'GET', '/v1/me').catch((error: unknown) =>

@@ -8,7 +8,7 @@ import { bytesOf, textOf } from './arguments.ts';
  */
 export function endWithOutput(error: NodeJS.ErrnoException): void {
   if (error.code === 'EPIPE') process.exit(141);
-  console.error(`the output cannot be written: ${error.message}`);
+  console.error(`cannot write the output: ${error.message}`);
   process.exit(outputLost);
 }
 

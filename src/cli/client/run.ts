@@ -7,13 +7,13 @@ import { isDiskFault, outputLost } from './output.ts';
 
 export const exitHelp = `
 Exit codes:
-  0  done
-  1  no such key, the condition does not hold, or somebody else has the lock
-  2  the command is not well formed
-  3  the service refuses it: the token, its rights, or the request
-  4  the service is away or too busy; nothing was written
-  5  nobody knows whether the write took effect
-  6  done, but the output is lost: the disk is full, for example
+  0  success
+  1  the key was not found, a condition failed, or another client holds the lock
+  2  invalid arguments or input
+  3  the service rejected the token or the request
+  4  the service is unreachable or overloaded; nothing was written
+  5  the write may or may not have taken effect
+  6  the request succeeded, but the output could not be written
 `;
 
 const negative = new Set(['key-not-found', 'precondition-failed', 'lock-held', 'fenced-out']);
@@ -64,7 +64,7 @@ export async function finish(
 /** The client library names its options, which are flags here. */
 export function explained(error: Error): string {
   const isDenied = error instanceof QuorateError && error.code === 'permission-denied';
-  const advice = isDenied ? '; `quorate whoami` tells what you may do' : '';
+  const advice = isDenied ? '; run `quorate whoami` to see your permissions' : '';
   const message = error.message.replace('`token`', '--token').replace('{ once: true }', '--once');
   return message + advice;
 }
@@ -73,5 +73,8 @@ export function explained(error: Error): string {
 function refuseOtherBytes(command: Command): void {
   const words = [command.processedArgs, ...Object.values(flagsOf(command))].flat(2);
   const wrong = words.find((word) => typeof word === 'string' && !word.isWellFormed());
-  if (wrong !== undefined) throw new Error(`${String(wrong).toWellFormed()}: it is not UTF-8`);
+  if (wrong !== undefined)
+    throw new Error(
+      `${String(wrong).toWellFormed()} is not UTF-8; only keys and values may be binary`,
+    );
 }

@@ -27,26 +27,30 @@ export function defineService(program: Command): void {
   runs(
     program
       .command('snapshot <file>')
-      .description('copy the tenant into a file; - is stdout')
-      .option('--at <moment>', `the keys as they were then: ${momentHelp}`),
+      .description('save a snapshot of the tenant to a file (- for stdout)')
+      .option('--at <time>', `save the keys as of ${momentHelp}`),
     'quorate snapshot acme.snapshot --tenant acme',
     snapshot,
   );
   runs(
     program
       .command('restore <file>')
-      .description('make a new tenant of such a file; - is stdin')
-      .option('--at <moment>', `then put its keys back as they were: ${momentHelp}`),
+      .description('create a tenant from a snapshot file (- for stdin)')
+      .option('--at <time>', `after restoring, revert the keys to ${momentHelp}`),
     'quorate restore acme.snapshot --tenant copy',
     restore,
   );
 }
 
 function defineMembers(program: Command): void {
-  const members = program.command('members').description('print the members, or change them');
+  const members = program
+    .command('members')
+    .description('list or change the members of the tenant’s Raft group');
   withConnection(members);
   runs(
-    members.command('list', { isDefault: true }).description('print the members and their lag'),
+    members
+      .command('list', { isDefault: true })
+      .description('list the members and their replication lag'),
     'quorate members',
     async (connection) => {
       const report = await ask<{ members: Json[] }>(connection, 'GET', '/v1/members');
@@ -60,7 +64,7 @@ function defineMembers(program: Command): void {
   runs(
     members
       .command('set <voters> [learners]')
-      .description('make these places the members, and the others learners'),
+      .description('set the voters and the learners, each as comma-separated member IDs'),
     'quorate members set 1,2,3 4',
     async (connection, voters: string, learners: string | undefined) => {
       const places = (list = '') =>
@@ -86,7 +90,9 @@ function defineTokens(program: Command): void {
   const tokens = program.command('tokens').description('manage the API tokens of a tenant');
   withConnection(tokens);
   runs(
-    tokens.command('list', { isDefault: true }).description('print them, without their text'),
+    tokens
+      .command('list', { isDefault: true })
+      .description('list the tokens, without their secrets'),
     'quorate tokens',
     async (connection) => {
       const report = await ask<{ tokens: Json[] }>(connection, 'GET', '/v1/tokens');
@@ -96,16 +102,22 @@ function defineTokens(program: Command): void {
   runs(
     tokens
       .command('create [name]')
-      .description('make a token and print its text, which nobody can see again')
+      .description('create a token and print it; it cannot be shown again')
       .requiredOption('--scope <scope>', 'read, write or admin')
-      .option('--prefix <text>', 'reach only keys that begin so; may be repeated', repeated)
-      .option('--ttl <time>', 'like 12h or 30d; 90d')
+      .option(
+        '--prefix <text>',
+        'restrict the token to keys with this prefix (repeatable)',
+        repeated,
+      )
+      .option('--ttl <time>', 'time until the token expires, like 12h or 30d (default: 90d)')
       .allowExcessArguments(),
     'quorate tokens create shop --scope write --prefix orders/ --prefix carts/',
     createToken,
   );
   runs(
-    tokens.command('revoke <token>').description('end a token, named by its id or its own text'),
+    tokens
+      .command('revoke <token>')
+      .description('revoke a token, given its ID or the token itself'),
     'quorate tokens revoke 1f0c8a5e2b7d4c96',
     async (connection, token: string) => {
       const { id, isOperators } = namedBy(token);
@@ -131,12 +143,16 @@ async function createToken(
 ): Promise<void> {
   const [, surplus] = args;
   if (surplus !== undefined)
-    throw new Error(`${surplus}: a token has one name, and each prefix its own --prefix`);
+    throw new Error(
+      `unexpected argument ${surplus}: a token has one name, and each prefix needs its own --prefix`,
+    );
   const body = { name: name ?? '', scope, prefixes, ttl };
   const token = await ask(connection, 'POST', '/v1/tokens', body);
   // Somebody may have meant `--prefix a/ b/` as two prefixes.
   if (name !== undefined && process.argv[process.argv.indexOf(name) - 2] === '--prefix')
-    console.error(`the token is called ${name}, and reaches ${prefixes?.join(' and ')} alone`);
+    console.error(
+      `${name} was used as the token's name; the token can access only ${prefixes?.join(' and ')}`,
+    );
   print(connection.isJson, token, [[token.token]]);
 }
 
@@ -151,7 +167,9 @@ function namedBy(token: string): { readonly id: string; readonly isOperators: bo
     const { tokenId } = fromBinary(SealedClaimsSchema, base64Decode(claims));
     return { id: encodeURIComponent(tokenId), isOperators: kind === 'operator' };
   } catch {
-    throw new Error('this text is damaged; `quorate tokens` lists the ids');
+    throw new Error(
+      'the token is malformed; run `quorate tokens` to find its ID, and revoke it by ID',
+    );
   }
 }
 
@@ -204,7 +222,7 @@ async function putBack(connection: Connection, at: string): Promise<void> {
     await ask(connection, 'POST', '/v1/revert', { at, prefix: '' });
   } catch (error) {
     console.error(
-      "the tenant has all keys of the file, but not as they were then; `quorate revert --prefix '' --at …` puts them back, with a token for the tenant",
+      "the snapshot was restored, but reverting to --at failed; run `quorate revert --prefix '' --at TIME` with a token for the new tenant",
     );
     throw error;
   }
@@ -216,6 +234,7 @@ async function readable(file: string): Promise<Readable> {
   if (isS3(file) || /\.since-[^/]+\.snapshot$/.test(file) || (await hasFirstPart()))
     return openBackup(file);
   const handle = await open(file);
-  if ((await handle.stat()).isDirectory()) throw new Error(`${file} is a directory`);
+  if ((await handle.stat()).isDirectory())
+    throw new Error(`${file} is a directory, not a snapshot file`);
   return handle.createReadStream();
 }

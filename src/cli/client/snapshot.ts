@@ -46,7 +46,7 @@ export async function saveSnapshot({ content }: Snapshot, file: string): Promise
 }
 
 export function brokenOff(cause?: unknown): QuorateError {
-  const message = 'the snapshot broke off; try again';
+  const message = 'the snapshot download was interrupted; try again';
   return new QuorateError({ code: 'unreachable', message, retryable: true, cause });
 }
 

@@ -27,8 +27,11 @@ export function defineStatus(program: Command): void {
   runs(
     program
       .command('status')
-      .description('print what each member says of itself, and whether a node may be stopped')
-      .option('--wait', 'on your own machines: end when any one node may be stopped'),
+      .description('show the status of each member, and whether it is safe to stop a node')
+      .option(
+        '--wait',
+        'wait until the service is up and, in a cluster, can tolerate the loss of one node',
+      ),
     'quorate status --json',
     async (connection, { wait = false }: { wait?: boolean }) => {
       const { status, cluster, fault }: Report = wait
@@ -99,10 +102,10 @@ async function readiness(connection: Connection): Promise<Report | string> {
   const { status, fault } = await statusOf(connection);
   if (fault) throw fault;
   if (!cluster)
-    console.error('The service is up. It is not a cluster, so it has no node to spare.');
+    console.error('The service is up. It is not a cluster, so stopping it causes downtime.');
   return { status, cluster };
 }
 
 function sentenceOf({ risk }: Nodes): string {
-  return risk === null ? 'Any one node may be stopped.' : `Stop no node: ${risk}.`;
+  return risk === null ? 'It is safe to stop any one node.' : `Do not stop a node: ${risk}.`;
 }

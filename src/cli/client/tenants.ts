@@ -27,16 +27,20 @@ interface Settings {
 
 function withSettings(command: Command): Command {
   return command
-    .option('--size <members>', '1, 3 or 5', integer)
-    .option('--label <name=value>', 'a text of your own; may be repeated', repeated)
-    .option('--quota-bytes <number>', 'space for its data; none: as the deployment has it', limit)
-    .option('--requests-per-second <number>', 'what it may ask for; none: no limit', limit);
+    .option('--size <members>', 'number of members: 1, 3 or 5', integer)
+    .option('--label <name=value>', 'add a label (repeatable)', repeated)
+    .option(
+      '--quota-bytes <number>',
+      'storage quota in bytes, or "none" for the deployment’s default',
+      limit,
+    )
+    .option('--requests-per-second <number>', 'rate limit, or "none" for no limit', limit);
 }
 
 function limit(text: string): Limit {
   if (text === 'none') return text;
   if (/^\d{1,16}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError('a whole number, or none');
+  throw new InvalidArgumentError('Expected a whole number or "none".');
 }
 
 interface Cloned {
@@ -47,7 +51,7 @@ interface Cloned {
 function labelsIn(texts: readonly string[]): Readonly<Record<string, string>> {
   const pairs = texts.map((one) => {
     const [name, value] = one.split(/=(.*)/s, 2);
-    if (value === undefined) throw new Error(`${one}: a label is name=value`);
+    if (value === undefined) throw new Error(`invalid label ${one}: expected name=value`);
     return [name, value] as const;
   });
   return Object.fromEntries(pairs);
@@ -108,10 +112,25 @@ async function printCsv(connection: Connection, filter: Readonly<Record<string, 
   }
 }
 
+export function defineJobs(program: Command): void {
+  runs(
+    program
+      .command('jobs')
+      .description("list the deployment's background jobs, such as backups and alerts")
+      .option('--failing', 'list only jobs that are failing or have failed permanently'),
+    'quorate jobs --failing',
+    async (connection, { failing }: { failing?: true }) => {
+      const items = await listOf(connection, failing && { failing: '1' }, '/admin/jobs');
+      const fields = ['kind', 'subject', 'state', 'next_run_at', 'failures', 'error'];
+      print(connection.isJson, { items }, table(items, fields));
+    },
+  );
+}
+
 export function defineTenants(program: Command): void {
   const tenants = program
     .command('tenants')
-    .description("manage tenants; takes the deployment's API_TOKEN");
+    .description("manage tenants (requires the deployment's API_TOKEN or an operator token)");
   withConnection(tenants).hook('preAction', (_tenants, command) => {
     if (flagsOf(command).tenant !== undefined)
       warn(`--tenant is ignored by quorate tenants ${command.name()}`);
@@ -123,8 +142,8 @@ export function defineTenants(program: Command): void {
   runs(
     tenants
       .command('list', { isDefault: true })
-      .description('print them')
-      .option('--attention', 'only those that need somebody, with the reasons'),
+      .description('list the tenants')
+      .option('--attention', 'list only tenants that need attention, with the reasons'),
     'quorate tenants --attention',
     async (connection, { attention }: { attention?: true }) => {
       const items = await listOf(connection, attention && { attention: '1' });
@@ -134,13 +153,13 @@ export function defineTenants(program: Command): void {
   );
   runs(
     tenants
-      .command('backup <place>')
+      .command('backup <destination>')
       .description(
-        'save each tenant that has changed since its last file there: in a directory, or in s3://bucket/prefix with the usual AWS_* variables',
+        'back up each tenant that has changed, to a directory or to s3://bucket/prefix (using the AWS_* variables)',
       )
       .option(
         '--keep <rule>',
-        'delete older files but these: 24 hourly, 7 daily, 4 weekly',
+        'delete old backups that this retention rule does not keep, like "24 hourly, 7 daily"',
         keepRule,
       ),
     "quorate tenants backup /var/backups/quorate --keep '24 hourly, 7 daily'",
@@ -150,10 +169,10 @@ export function defineTenants(program: Command): void {
   runs(
     tenants
       .command('usage')
-      .description('print what each has used by the day, for bills; without days: today')
-      .option('--from <day>', 'the first day, in UTC, like 2026-12-01')
-      .option('--to <day>', 'the last day')
-      .option('--csv', 'as a file for a spreadsheet'),
+      .description('show the daily usage of each tenant, for billing (default: today)')
+      .option('--from <day>', 'first day to include, in UTC, like 2026-12-01')
+      .option('--to <day>', 'last day to include')
+      .option('--csv', 'print CSV'),
     'quorate tenants usage --from 2026-12-01 --to 2026-12-31 --csv',
     async (connection, { csv, from, to }: Billed) => {
       const days = { ...(from !== undefined && { from }), ...(to !== undefined && { to }) };
@@ -166,8 +185,8 @@ export function defineTenants(program: Command): void {
   runs(
     tenants
       .command('backups [name]')
-      .description('print the newest backup of each tenant that the service has, or all of one')
-      .option('--check', 'read them back; takes a name'),
+      .description('list the latest scheduled backup of each tenant, or all backups of one tenant')
+      .option('--check', 'verify the backups by reading them (requires a tenant name)'),
     'quorate tenants backups acme --check',
     async (connection, name: string | undefined, { check }: { check?: true }) => {
       const filter = { ...(name !== undefined && { tenant: name }), ...(check && { check: '1' }) };
@@ -179,7 +198,7 @@ export function defineTenants(program: Command): void {
   runs(
     tenants
       .command('restore <name> <backup>')
-      .description('make a new tenant of a backup that the service has'),
+      .description('create a tenant from a scheduled backup'),
     'quorate tenants restore acme-restored acme/2026-12-22T010000Z.r181.snapshot',
     async (connection, name: string, backup: string) => {
       const { calls } = ofOperator(connection);
@@ -191,7 +210,7 @@ export function defineTenants(program: Command): void {
     },
   );
   runs(
-    tenants.command('get <name>').description('print one with its limits and its use of space'),
+    tenants.command('get <name>').description('show a tenant with its limits and storage use'),
     'quorate tenants get acme',
     async (connection, name: string) => {
       const tenant = await ask(ofOperator(connection), 'GET', pathOf(name));
@@ -201,16 +220,16 @@ export function defineTenants(program: Command): void {
   );
   runs(
     withSettings(tenants.command('create <name>'))
-      .description('create a tenant; the same again changes nothing')
-      .option('--region <hint>', 'where a member is created, like weur; may be repeated', repeated)
+      .description('create a tenant (safe to repeat with the same options)')
+      .option('--region <hint>', 'location hint for a member, like weur (repeatable)', repeated)
       .addOption(
-        new Option('--jurisdiction <name>', 'the only place of its data').choices([
+        new Option('--jurisdiction <name>', 'keep the tenant’s data in this jurisdiction').choices([
           'eu',
           'us',
           'fedramp',
         ]),
       )
-      .option('--adopt', 'take over the data of a name that nobody created')
+      .option('--adopt', 'take over existing data of an unregistered tenant with this name')
       // `--label a=1 b=2` means two labels: no tenant is called b=2.
       .allowExcessArguments(),
     'quorate tenants create acme --size 3 --label plan=gold',
@@ -224,10 +243,10 @@ export function defineTenants(program: Command): void {
   );
   runs(
     tenants
-      .command('clone <name> <as>')
-      .description('make a new tenant with the keys of this one')
-      .option('--at <moment>', `as they were then: ${momentHelp}`)
-      .option('--label <name=value>', 'a text of your own; may be repeated', repeated),
+      .command('clone <name> <new-name>')
+      .description('create a tenant with a copy of another tenant’s keys')
+      .option('--at <time>', `copy the keys as of ${momentHelp}`)
+      .option('--label <name=value>', 'add a label (repeatable)', repeated),
     'quorate tenants clone acme acme-yesterday --at 1d',
     async (connection, name: string, as: string, { at, label = [] }: Cloned) => {
       const body = { as, at, labels: labelsIn(label) };
@@ -237,8 +256,8 @@ export function defineTenants(program: Command): void {
   );
   runs(
     withSettings(tenants.command('update <name>'))
-      .description('change its limits, labels or number of members')
-      .option('--remove-label <name>', 'may be repeated', repeated),
+      .description('change a tenant’s limits, labels or number of members')
+      .option('--remove-label <name>', 'remove a label (repeatable)', repeated),
     'quorate tenants update acme --requests-per-second 500 --quota-bytes none',
     async (connection, name: string, flags: Settings & { removeLabel?: readonly string[] }) => {
       const removed = (flags.removeLabel ?? []).map((one) => [one, null]);
@@ -251,20 +270,20 @@ export function defineTenants(program: Command): void {
     },
   );
   runs(
-    tenants.command('suspend <name>').description('refuse its clients, and keep its data'),
+    tenants.command('suspend <name>').description('reject a tenant’s requests, but keep its data'),
     'quorate tenants suspend acme',
     (connection, name: string) => change(connection, name, { state: 'suspended' }),
   );
   runs(
-    tenants.command('resume <name>').description('serve its clients again'),
+    tenants.command('resume <name>').description('resume a suspended tenant'),
     'quorate tenants resume acme',
     (connection, name: string) => change(connection, name, { state: 'active' }),
   );
   runs(
     tenants
       .command('delete <name>')
-      .description('delete a tenant; it can be brought back for some days')
-      .option('--purge', 'wipe the data at once, for good'),
+      .description('delete a tenant; it can be undeleted until its data is purged')
+      .option('--purge', 'erase the data immediately and permanently'),
     'quorate tenants delete acme',
     async (connection, name: string, { purge }: { purge?: true }) => {
       const path = `${pathOf(name)}${purge ? '?purge=1' : ''}`;
@@ -273,7 +292,9 @@ export function defineTenants(program: Command): void {
     },
   );
   runs(
-    tenants.command('undelete <name> <id>').description('bring back the tenant with that id'),
+    tenants
+      .command('undelete <name> <id>')
+      .description('recover a deleted tenant by its name and ID'),
     'quorate tenants undelete acme acme',
     async (connection, name: string, id: string) => {
       const path = `${pathOf(name)}/undelete`;

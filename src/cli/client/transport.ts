@@ -22,7 +22,8 @@ export function transportTo(server: string, files: Certificates): Binding {
 }
 
 function tlsOf({ cacert, cert, key }: Certificates): SecureContextOptions {
-  if ((cert === undefined) !== (key === undefined)) throw new Error('--cert and --key go together');
+  if ((cert === undefined) !== (key === undefined))
+    throw new Error('--cert and --key must be used together');
   const [ca, own, secret] = [cacert, cert, key].map((path) => path || undefined);
   const chain = (option: string, path: string) =>
     certificatesIn(option, path, readPem(option, path)).join('');
@@ -55,7 +56,8 @@ async function send(url: string, init: RequestInit & { readonly dispatcher: Agen
 }
 
 function adviceFor(code: string): string {
-  if (/SELF_SIGNED|ISSUER|VERIFY/.test(code))
-    return '; name the authority that signed its certificate with --cacert';
-  return code.includes('WRONG_VERSION') ? '; it speaks http, not https' : '';
+  if (/SELF_SIGNED|ISSUER|VERIFY/.test(code)) return '; pass the CA certificate with --cacert';
+  return code.includes('WRONG_VERSION')
+    ? '; the server does not use TLS, so change https: to http: in the URL'
+    : '';
 }

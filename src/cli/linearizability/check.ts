@@ -73,20 +73,21 @@ export function assertLinearizable(history: Recorded, options: SearchOptions = {
       throw new Error(`key ${verdict.key} is not linearizable. ${explanation(verdict)}`);
     case 'undecided':
       throw new Error(
-        `key ${verdict.key} is undecided: raise stepsMax above ${verdict.steps}, or look at what ` +
-          `has no answer before the last operation. ${explanation(verdict)}`,
+        `key ${verdict.key} is undecided: raise stepsMax above ${verdict.steps}, or inspect the ` +
+          `earlier operations that got no response. ${explanation(verdict)}`,
       );
   }
 }
 
 export function explanation({ key, placed, register, blocked }: DeadEnd): string {
   const shown = placed.slice(-placedShown).map((operation) => `  ${textOf(operation)}`);
-  if (shown.length < placed.length) shown.unshift(`  (${placed.length - shown.length} before)`);
+  if (shown.length < placed.length)
+    shown.unshift(`  (${placed.length - shown.length} earlier operations)`);
   const state = register.value === null ? 'absent' : `${register.value}@${register.modRevision}`;
   return [
-    'The longest order that fits:',
+    'The longest valid order:',
     ...shown,
-    `then ${key} is ${state}, and this cannot be placed:`,
+    `After that, ${key} is ${state}, so this operation cannot come next:`,
     `  ${textOf(blocked)}`,
   ].join('\n');
 }

@@ -88,7 +88,7 @@ describe('a verdict', () => {
       placed: [{ id: 0 }],
       blocked: { id: 1 },
     });
-    const message = /key a is undecided: raise stepsMax above 1[\s\S]*cannot be placed:\n {2}#1/;
+    const message = /key a is undecided: raise stepsMax above 1[\s\S]*cannot come next:\n {2}#1/;
     expect(() => assertLinearizable(history, { stepsMax: 1 })).toThrow(message);
     assertLinearizable(history, { stepsMax: 2 });
   });

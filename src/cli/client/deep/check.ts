@@ -28,9 +28,9 @@ export async function checkDeeply(connection: Connection, options: DeepOptions):
   const ttl: Duration = `${Math.ceil(Math.max(leaseMinMs, 4 * forMs) / 1_000)}s`;
   const requests = clients * Math.ceil(forMs / everyMs);
   console.error(
-    `This wakes the tenant, or creates it. ${clients} clients send at most ${requests} requests in ` +
-      `${Math.ceil(forMs / 1_000)} s.\nHalf of them write, below ${prefix} alone. The keys end with a ` +
-      `lease, within ${ttl}.\nIf you may move the leader, each member leads for a while.`,
+    `This check wakes the tenant, or creates it. ${clients} clients will send up to ${requests} requests in ` +
+      `${Math.ceil(forMs / 1_000)} s.\nHalf of the requests are writes, all under ${prefix}. These keys ` +
+      `expire within ${ttl}.\nIf your token can transfer leadership, each member takes a turn as leader.`,
   );
   const lease = await db.leases.grant(ttl);
   try {
@@ -52,6 +52,8 @@ export async function checkDeeply(connection: Connection, options: DeepOptions):
     printReport(connection.isJson, report);
     return report.ok ? 0 : 1;
   } finally {
-    await lease.end().catch(() => console.error(`The keys end with their lease, within ${ttl}.`));
+    await lease
+      .end()
+      .catch(() => console.error(`Could not delete the test keys. They expire within ${ttl}.`));
   }
 }

@@ -37,17 +37,17 @@ export async function letLead(connection: Connection, untilMs: number): Promise<
     const refusal = await moveLeader(connection, place);
     if (refusal === null) moves.push({ sinceMs, untilMs: performance.now() });
     else if (refusal.outcome === 'unknown')
-      notes.push(`Not known: whether place ${place} came to lead (${refusal.code}).`);
-    else notes.push(`Not tried: place ${place} as the leader (${refusal.code}).`);
+      notes.push(`Unknown: whether member ${place} became the leader (${refusal.code}).`);
+    else notes.push(`Not tested: member ${place} as the leader (${refusal.code}).`);
     return refusal;
   };
 
   const status = await statusOrNull(connection);
   const [first, ...others] = status ? votersOf(status) : [];
   if (first === undefined || others.length === 0) {
-    const why = status ? 'no other member could lead' : 'nobody tells who leads';
+    const why = status ? 'no other healthy voter' : 'the status is unavailable';
     await stay(1);
-    return { moves, tenures, notes: [`Not tried: another leader (${why}).`] };
+    return { moves, tenures, notes: [`Not tested: leadership transfer (${why}).`] };
   }
   const places = [...others, first];
   let last = await stay(places.length + 1);
@@ -58,6 +58,6 @@ export async function letLead(connection: Connection, untilMs: number): Promise<
     if (!mayMove) break;
   }
   if (last !== null && last !== first)
-    notes.push(`Place ${last} leads now. Before the check it was place ${first}.`);
+    notes.push(`Member ${last} is now the leader. Before the check, it was member ${first}.`);
   return { moves, tenures, notes };
 }

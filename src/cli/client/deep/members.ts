@@ -68,9 +68,10 @@ export async function rowsOfPut(
   for (let n = 1; n <= puts; n += 1) await put(n);
   const after = await settled(connection);
   if (before === null || after === null) return 'not all members were up to date';
-  if (after.revision !== before.revision + puts) return 'others wrote to the tenant meanwhile';
+  if (after.revision !== before.revision + puts)
+    return 'other clients wrote during the measurement';
   // Counters begin at 0 in each life of a member, and a new leader writes rows of its own.
-  if (after.lives !== before.lives) return 'a member started again meanwhile';
+  if (after.lives !== before.lives) return 'a member restarted during the measurement';
   return (after.rows - before.rows) / puts;
 }
 

@@ -89,15 +89,15 @@ export function reportOf(found: Found, { version, errors: share, p99Ms }: About)
 function notesOn({ leaders, rows, status }: Found): string[] {
   return [
     ...leaders.notes,
-    'Not tried: a leader that crashes.',
-    ...(typeof rows === 'string' ? [`Not known: the rows of a put (${rows}).`] : []),
-    ...(status === null ? ['Not known: the members (they gave no status).'] : []),
+    'Not tested: a leader crash.',
+    ...(typeof rows === 'string' ? [`Unknown: rows written per put (${rows}).`] : []),
+    ...(status === null ? ['Unknown: the members (their status is unavailable).'] : []),
   ];
 }
 
 function judge({ operations, isLeaseKept }: Found) {
   if (!isLeaseKept)
-    return { linearizable: null, contradiction: 'the lease may have ended the keys too early' };
+    return { linearizable: null, contradiction: 'the test keys may have expired during the check' };
   const verdict = checkLinearizability({ operations });
   if (verdict.verdict === 'linearizable') return { linearizable: true };
   const isDecided = verdict.verdict === 'not linearizable';
