@@ -19,7 +19,7 @@ export function gateOf(runningMax: number, waitingMax: number, tell: Tell) {
     if (waiting.size >= waitingMax)
       throw new QuorateError({
         code: 'queue-full',
-        message: `${waiting.size} calls are already queued; raise `queue``,
+        message: `${waiting.size} calls are already queued; raise the queue option`,
         retryable: true,
       });
     return new Promise((resolve) => {
