@@ -75,8 +75,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     super(ctx, { ...trimmedEnv(env), subrequests: invocation });
     this.invocation = invocation;
     const name = parseMemberName(ctx.id.name ?? '');
-    if (!name)
-      throw new Error(`an object of this class is named {tenant}/{place}, not ${ctx.id.name}`);
+    if (!name) throw new Error(`invalid object name ${ctx.id.name}: expected {tenant}/{place}`);
     if (!isAtHome(ctx.id, name.tenant))
       throw new Error(`${ctx.id.name} must not be in the jurisdiction ${ctx.id.jurisdiction}`);
     // The database came with a copy of another node's (serving/handover.ts). The member goes on there.
@@ -201,7 +200,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     this.ctx.acceptWebSocket(server);
     if (this.member.onWatch(this.socketOf(server)))
       return new Response(null, { status: 101, webSocket: client });
-    server.close(closeCode.again, 'no member of a group');
+    server.close(closeCode.again, 'not a member of a group');
     return new Response(null, { status: 503 });
   }
 
@@ -222,7 +221,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     } catch (error) {
       // The platform would retry a handler that throws a few times, and then drop the alarm for
       // good.
-      console.error('alarm:', error);
+      console.error('the alarm handler failed:', error);
       this.setAlarm(dateMs() + alarmRetryMs);
     }
   }
@@ -259,7 +258,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       setPong: (text) =>
         this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair(watchPing, text)),
       doChores: () => {
-        this.doChores().catch((error) => console.error('chores:', error));
+        this.doChores().catch((error) => console.error('background jobs failed:', error));
       },
       reportUsage: (usage) => this.reportUsage(usage).catch(() => false),
       reportUse: (use) => this.reportUse(use).catch(() => false),
@@ -342,7 +341,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     const headers = { [depthHeader]: String(this.invocation.countPeerCall()), ...own };
     return abortAfter(timeoutMs, async (signal) => {
       const response = await postMessage(stub, memberPaths[path], body, { headers, signal });
-      if (!response.ok) throw new Error(`member answered ${response.status}`);
+      if (!response.ok) throw new Error(`the member returned status ${response.status}`);
       return messageIn(response);
     });
   }

@@ -100,5 +100,5 @@ export async function openSocketAt(
 
 function abandon(socket: WebSocket | null | undefined): void {
   socket?.accept();
-  socket?.close(1000, 'nobody waits for it any more');
+  socket?.close(1000, 'the connection is no longer needed');
 }

@@ -143,7 +143,7 @@ export class WatchHub {
     if (!client) return;
     const ask = data && decodeAsk(data);
     if (ask?.ask.case) this.answer(client, ask);
-    else this.drop(client, closeCode.misunderstood, 'not understood');
+    else this.drop(client, closeCode.misunderstood, 'invalid message');
   }
 
   private answer(client: Client, { ask, stream: number }: WatchAsk): void {
@@ -239,7 +239,7 @@ export class WatchHub {
   /** This member has left its group. */
   end(): void {
     for (const client of [...this.clients.values()])
-      this.drop(client, closeCode.again, 'no member of the group any more');
+      this.drop(client, closeCode.again, 'no longer a member of the group');
   }
 
   /** Ends watches that users and roles no longer allow, before anything else is told. */
@@ -420,7 +420,7 @@ export class WatchHub {
       // The object may have been woken by a compaction. Without this notice the client would come
       // back with an old revision, and its watches would be canceled.
       if (allSynchronised) this.tellProgress(client, 0, false);
-      this.drop(client, closeCode.again, 'more watches than the object remembers');
+      this.drop(client, closeCode.again, 'too many watches to restore after hibernation');
       return;
     }
     const asking = wantsProgress ? [0, ...askingStreams] : askingStreams;

@@ -490,7 +490,7 @@ describe('one socket', () => {
     const bad = watching(at, 'a');
     at.hub.hear(bad, data);
     at.apply(set('a', '3'));
-    expect([bad.closed, good.closed]).toEqual(['1007 not understood', null]);
+    expect([bad.closed, good.closed]).toEqual(['1007 invalid message', null]);
     expect(heard(good)).toEqual(['live 0: +a=3@4']);
   });
 
