@@ -27,16 +27,27 @@ const refusals: ReadonlySet<string> = new Set([
   'Your account is generating too much load on Durable Objects. Please back off and try again later.',
 ]);
 
+const tooManySubrequests = 'Too many subrequests';
+
 /**
  * How refusals begin that come when a request has made too many calls (10,000 on the paid plan), or
  * the account has spent what it may. A member whose storage is refused for the same reason throws the
  * same text, but with the flag `remote`.
  */
 const allowancesSpent: readonly string[] = [
-  'Too many subrequests',
+  tooManySubrequests,
   "Exceeded the account's spending cap for Durable Objects",
   'Exceeded allowed volume of requests in Durable Objects free tier',
 ];
+
+/** The caller's own request has used up its subrequests, so none of its later calls can succeed. */
+export function isOutOfSubrequests(error: unknown): boolean {
+  return (
+    error instanceof Error &&
+    !('remote' in error && error.remote === true) &&
+    error.message.startsWith(tooManySubrequests)
+  );
+}
 
 export function platformFault(error: unknown): PlatformFault {
   if (!(error instanceof Error))

@@ -12,12 +12,14 @@ import { dateMs, steadyMs } from '../../api/clock.ts';
 import type { AuthCaller } from '../../api/gen/member_pb.js';
 import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
 import type { TenantId } from '../../api/member.ts';
+import type { Subrequests } from '../../api/subrequests.ts';
 import type { Connection, ConnectionUser } from '../../watch/session.ts';
 import type { Credentials } from '../credentials.ts';
 import { isCutOff } from '../cut-off.ts';
 import type { GroupEnv } from '../env.ts';
 import { groupOf, noteSilence, patienceMs } from '../group.ts';
 import { hasLeader } from '../leader.ts';
+import { isOutOfSubrequests } from '../platform-errors.ts';
 import { type GroupView, type MemberView, tickMs, viewOf } from './liveness.ts';
 import { type OpenedSocket, openFirst, openMemberSocket } from './member-socket.ts';
 import { PingedSocket } from './pinged-socket.ts';
@@ -43,11 +45,7 @@ const lookEveryTicks = 2;
 const quickLossMs = 1_000;
 const retryFirstMs = 50;
 const retryMaxMs = 2_000;
-/**
- * Failures in a row, which take some three minutes at least. The platform lets one request make
- * 10,000 calls, and every further attempt fails. Then only a client that connects again can be
- * served.
- */
+/** Failures in a row, which take at least three minutes. The client may then try another router. */
 const failuresMax = 100;
 
 export class MemberConnection implements Connection {
@@ -76,10 +74,11 @@ export class MemberConnection implements Connection {
   private caller: AuthCaller | null = null;
 
   constructor(options: ConnectionOptions, user: SocketUser) {
-    this.options = options;
+    const env = { ...options.env, subrequests: this.endingWhenUsedUp() };
+    this.options = { ...options, env };
     this.user = user;
     this.group = viewOf(options.tenant);
-    this.probes = new Probes(options.env, options.tenant, this.group);
+    this.probes = new Probes(env, options.tenant, this.group);
     this.ticker = setInterval(() => this.tick(), tickMs);
   }
 
@@ -103,6 +102,18 @@ export class MemberConnection implements Connection {
     this.isClosed = true;
     clearInterval(this.ticker);
     this.leave();
+  }
+
+  /**
+   * The platform limits the subrequests of one request, however long it lasts. After the last one,
+   * this connection can neither probe nor reconnect, so the client must continue in a new request.
+   */
+  private endingWhenUsedUp(): Subrequests {
+    const failed = (error: unknown): never => {
+      if (isOutOfSubrequests(error) && !this.isClosed) this.user.gaveUp('unserved');
+      throw error;
+    };
+    return { run: (_, call) => call(1).catch(failed) };
   }
 
   private closeSocket(): void {

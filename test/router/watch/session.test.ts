@@ -349,8 +349,8 @@ describe('a session that nobody serves', () => {
     fakeTime();
     group.refused = 0;
     group.cutAll();
-    expect(await isOverWithin(session, 10)).toBe(true);
-    expect(group.refused).toBeLessThan(200);
+    expect(await isOverWithin(session, 1)).toBe(true);
+    expect(group.refused).toBe(1);
     // The leader has not failed anybody.
     expect(hintFor('default')).toEqual(before);
   });
