@@ -7,6 +7,7 @@ import { systemTenant, type TenantId } from '../../src/api/member.ts';
 import { NotSent } from '../../src/api/nodes.ts';
 import { limited } from '../../src/api/subrequests.ts';
 import { readRow } from '../../src/control/registry.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { memberStub } from '../../src/group/post.ts';
 import { NodeSql } from '../support/node-sql.ts';
@@ -91,6 +92,36 @@ test('16 tenants report their usage, and are deleted and purged by the registry'
   expect(remaining()).toHaveLength(16);
   await fleet.world.pass(24 * 3_600_000 + 30_000);
   expect(remaining()).toEqual([]);
+});
+
+test('a usage report that conflicts with a change of its tenant is not lost', async () => {
+  const fleet = new Fleet(1);
+  const ask = (method: string, body?: object) =>
+    fleet.world.settle(fleet.ask(method, '/admin/tenants/acme', body));
+  await ask('PUT');
+  const report = {
+    name: 'acme',
+    id: 'acme' as TenantId,
+    members: [1, 2, 3],
+    quotaBytes: 1e9,
+    alarms: [],
+    silent: [],
+  };
+  // The change overtakes the report at each of its steps in turn.
+  for (let delayMs = 0; delayMs < 30; delayMs += 3) {
+    const change = fleet.ask('PATCH', '/admin/tenants/acme', { labels: { delay: `${delayMs}` } });
+    await fleet.world.pass(delayMs);
+    const group = fleet.group('acme');
+    group.ring(1);
+    const usage = {
+      ...report,
+      atMs: Date.now(),
+      bytes: 2 ** (delayMs + 10),
+      revision: delayMs + 2,
+    };
+    await fleet.world.settle(Promise.all([change, reportUsage(fleet.envOf(group.life(1)), usage)]));
+    expect((await ask('GET'))?.json.usage).toMatchObject({ bytes: usage.bytes });
+  }
 });
 
 test("the tests' SQLite refuses what a Durable Object's would", () => {

@@ -10,7 +10,14 @@ import { groupSize } from '../../group/env.ts';
 import { alertsOf } from '../alerts.ts';
 import { isUnsaved, notesOf } from '../backups/notes.ts';
 import type { ControlEnv } from '../env.ts';
-import { type ControlContext, commit, type Row, readRow, tenantKey } from '../registry.ts';
+import {
+  type ControlContext,
+  commit,
+  type Row,
+  readRow,
+  retryOnConflict,
+  tenantKey,
+} from '../registry.ts';
 import { attentionTo } from '../tenants/attention.ts';
 import { type Tenant, type TenantRecord, usageKey } from '../tenants/record.ts';
 import { readRecord, rowsBeside, writeRecord } from '../tenants/records.ts';
@@ -25,10 +32,24 @@ export const usageOf = ({ text }: Row) => JSON.parse(text) as TenantUsage;
  */
 export async function reportUsage(env: ControlEnv, report: TenantUsage): Promise<void> {
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
+  // A change of the tenant causes a report, so the two often conflict. A leader at rest would not
+  // report again until its next write.
+  let attempts = 0;
+  await retryOnConflict(() => saveReport(context, report, attempts++ > 0));
+}
+
+async function saveReport(
+  context: ControlContext,
+  report: TenantUsage,
+  isRetry: boolean,
+): Promise<void> {
+  const { env } = context;
   const record = await readRecord(context, tenantKey(report.name));
   if (record?.tenant.id !== report.id) return;
   const row = await readRow(context, usageKey(report.name));
   const known = row && usageOf(row);
+  // The conflict may have been with a later report.
+  if (isRetry && known !== null && known.atMs > report.atMs) return;
   const usage = withTokensInUse(report, known);
   // An earlier life of the leader may have told the same.
   if (!isNews(known, usage)) return;
