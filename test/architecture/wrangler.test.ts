@@ -10,7 +10,7 @@ it('logs are sampled, because they are billed by size and each read writes sever
   expect(rate).toBeLessThanOrEqual(0.1);
 });
 
-it.each(['wrangler.toml', 'docs/own-worker.md'])(
+it.each(['wrangler.toml', 'examples/own-worker/wrangler.toml', 'docs/own-worker.md'])(
   '%s lets the service reach webhooks and identity providers in its own zone',
   (path) => {
     const text = readFileSync(join(import.meta.dirname, '../..', path), 'utf8');

@@ -67,7 +67,8 @@ export function requestOf(call: Call, { values, body }: Draft, tenant: string): 
     return value === '' ? [] : [{ place, name: rest.join(' '), value }];
   });
   const path = call.path.replace(/\{(\w+)\}/g, (_, name) =>
-    encoded(values[nameIn('path', name)] ?? ''),
+    // A proxy may merge slashes that follow each other, which would name another key.
+    encoded(values[nameIn('path', name)] ?? '').replace(/(?<=^|\/)\//g, '%2F'),
   );
   const query = given
     .filter(({ place }) => place === 'query')
