@@ -3,6 +3,7 @@
  * first call beyond them (Cluster.countCall).
  */
 import { afterEach, expect, test } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
 import { systemTenant, type TenantId } from '../../src/api/member.ts';
 import { NotSent } from '../../src/api/nodes.ts';
 import { limited } from '../../src/api/subrequests.ts';
@@ -35,7 +36,7 @@ test.each([
   const { fleet, registry, env } = await registryMember(place);
   const { term } = registry.status(1);
   const job = async () => {
-    const context = { env, deadline: startDeadline(25_000, Date.now()) };
+    const context = { env, deadline: startDeadline(25_000, steadyMs()) };
     for (let n = 0; n < 60; n += 1) expect(await readRow(context, 'absent')).toBeNull();
   };
   await fleet.world.settle(job());
