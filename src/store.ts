@@ -39,6 +39,14 @@ export interface QuorateEnv {
   readonly BACKUPS?: R2Bucket;
   /** `s3://bucket/prefix` in place of `BACKUPS`, with the variables of AWS below. */
   readonly BACKUP_TO?: string;
+  /** The destinations for tenants with a jurisdiction (docs/backups.md). */
+  readonly BACKUPS_EU?: R2Bucket;
+  readonly BACKUPS_US?: R2Bucket;
+  readonly BACKUPS_FEDRAMP?: R2Bucket;
+  readonly BACKUP_TO_EU?: string;
+  readonly BACKUP_TO_US?: string;
+  readonly BACKUP_TO_FEDRAMP?: string;
+  readonly BACKUP_OUTSIDE_JURISDICTION?: string;
   readonly AWS_ACCESS_KEY_ID?: string;
   readonly AWS_SECRET_ACCESS_KEY?: string;
   readonly AWS_REGION?: string;

@@ -17,7 +17,7 @@ export type Jurisdiction = keyof typeof jurisdictions;
 const idForm = /^_(eu|us|fedramp)_[0-9a-f]{32}$/;
 
 /** Null: none. Ids of most tenants have no underscore, so this is cheap for them. */
-function jurisdictionOf(tenant: TenantId): Jurisdiction | null {
+export function jurisdictionOf(tenant: TenantId): Jurisdiction | null {
   if (!tenant.startsWith('_')) return null;
   return (idForm.exec(tenant)?.[1] as Jurisdiction | undefined) ?? null;
 }

@@ -1,10 +1,13 @@
-/** Files in a directory of the machine that serves: a service of workerd, which speaks HTTP. */
-import type { File, Files } from './files.ts';
+/** Files in a local directory, which the Worker reaches through workerd's disk service over HTTP. */
+import { type File, type Files, reasonOf, StorageError } from './files.ts';
 
 interface Entry {
   readonly name: string;
   readonly type: string;
 }
+
+/** workerd writes the operating system's error to its log, and does not pass it to the Worker. */
+const advice = 'check its permissions and the free disk space; the service log has the cause';
 
 export class DiskFiles implements Files {
   private readonly directory: Pick<Fetcher, 'fetch'>;
@@ -14,39 +17,58 @@ export class DiskFiles implements Files {
   }
 
   async list(folder: string): Promise<File[]> {
-    const answer = await this.ask('GET', `${folder}/`);
-    if (answer.status === 404) return [];
-    const entries = (await answer.json()) as Entry[];
+    const response = await this.request('list', 'GET', `${folder}/`);
+    if (response.status === 404) return [];
+    if (!response.headers.get('content-type')?.startsWith('application/json')) {
+      await response.body?.cancel();
+      throw new StorageError(`${folder} in the backup directory is a file, not a directory`);
+    }
+    const entries = (await response.json()) as Entry[];
     const found = entries.map(({ name, type }) => {
       const path = folder === '' ? name : `${folder}/${name}`;
-      return type === 'directory' ? this.list(path) : this.sized(path);
+      return type === 'directory' ? this.list(path) : this.stat(path);
     });
     return (await Promise.all(found)).flat();
   }
 
   async *read(name: string): AsyncGenerator<Uint8Array> {
-    const { status, body } = await this.ask('GET', name);
-    if (status === 404 || body === null) throw new Error(`there is no ${name}`);
-    yield* body;
+    const { status, body } = await this.request('read', 'GET', name);
+    if (status === 404 || body === null)
+      throw new StorageError(`${name} does not exist in the backup directory`);
+    try {
+      yield* body;
+    } catch (error) {
+      throw storageError('read', name, reasonOf(error));
+    }
   }
 
   async write(name: string, data: Uint8Array): Promise<void> {
-    await this.ask('PUT', name, data);
+    await this.request('write', 'PUT', name, data);
   }
 
-  async remove(name: string): Promise<void> {
-    await this.ask('DELETE', name);
+  async remove(names: readonly string[]): Promise<void> {
+    for (const name of names) await this.request('delete', 'DELETE', name);
   }
 
-  private async sized(name: string): Promise<File[]> {
-    const { headers } = await this.ask('HEAD', name);
-    return [{ name, bytes: Number(headers.get('content-length')) }];
+  /** Empty if the file was deleted meanwhile. */
+  private async stat(name: string): Promise<File[]> {
+    const { ok, headers } = await this.request('read', 'HEAD', name);
+    return ok ? [{ name, bytes: Number(headers.get('content-length')) }] : [];
   }
 
-  private async ask(method: string, name: string, data?: Uint8Array): Promise<Response> {
+  private async request(action: string, method: string, name: string, data?: Uint8Array) {
+    const url = `http://backups/${name.split('/').map(encodeURIComponent).join('/')}`;
     const body = data && { body: data as Uint8Array<ArrayBuffer> };
-    const answer = await this.directory.fetch(`http://backups/${name}`, { method, ...body });
-    if (answer.ok || answer.status === 404) return answer;
-    throw new Error(`${name} in the directory of backups: status ${answer.status}`);
+    const response = await this.directory.fetch(url, { method, ...body }).catch((error) => {
+      throw storageError(action, name, reasonOf(error));
+    });
+    if (response.ok || (response.status === 404 && method !== 'PUT')) return response;
+    throw storageError(action, name, `status ${response.status}`);
   }
+}
+
+function storageError(action: string, name: string, reason: string): StorageError {
+  return new StorageError(
+    `could not ${action} ${name} in the backup directory (${reason}); ${advice}`,
+  );
 }

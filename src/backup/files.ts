@@ -1,18 +1,37 @@
-/** Where backups are kept: files in one folder for each tenant. */
+/** The storage of a backup destination: files in one folder for each tenant. */
 
+/** Every method retries transient errors and then throws StorageError. */
 export interface Files {
-  /** With all folders in it; '': everything. Empty if there is no such folder. */
+  /** All files below the folder, or all files for ''. A missing folder is empty. */
   list(folder: string): Promise<File[]>;
-  /** Rejects if there is no such file. */
+  /** A missing file is an error. */
   read(name: string): AsyncIterable<Uint8Array>;
-  /** In place of what the name has stood for. */
+  /** Creates or replaces the file. */
   write(name: string, data: Uint8Array): Promise<void>;
-  /** Does nothing if there is no such file. */
-  remove(name: string): Promise<void>;
+  /** Deletes the files in any order. A missing file is not an error. */
+  remove(names: readonly string[]): Promise<void>;
 }
 
 export interface File {
-  /** With its folder and a slash. */
+  /** The path, including the folder. */
   readonly name: string;
   readonly bytes: number;
+}
+
+/** A destination failed, refused a request, or is not configured. The message gives the reason. */
+export class StorageError extends Error {
+  override readonly name = 'StorageError';
+  /** The same request may succeed in a moment. */
+  readonly isTransient: boolean;
+
+  constructor(message: string, isTransient = false) {
+    super(message);
+    this.isTransient = isTransient;
+  }
+}
+
+/** Node's `fetch` reports "fetch failed" and puts the reason into `cause`. */
+export function reasonOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return (error.cause instanceof Error && error.cause.message) || error.message;
 }

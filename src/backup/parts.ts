@@ -4,36 +4,34 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { isSame } from '../api/join-bytes.ts';
-import type { Files } from './files.ts';
+import { type Files, StorageError } from './files.ts';
 import { callBytes, checksumBytes, wholePart } from './format.ts';
 import { type Backup, partOf } from './saved.ts';
 
-/** What has been saved of a snapshot. */
-export interface Progress {
+/** How much of a snapshot has been saved. */
+export interface SavedParts {
   readonly parts: number;
   readonly bytes: number;
-  /** Of the last part; base64. */
+  /** The checksum of the latest part, in base64. */
   readonly checksum: string;
 }
 
-export const nothingYet: Progress = { parts: 0, bytes: 0, checksum: '' };
+export const nothingYet: SavedParts = { parts: 0, bytes: 0, checksum: '' };
 
-/** `name`: of the backup. `before`: what was saved so far. The same part may be saved again. */
+/** Saves the part that follows `before` in the backup `name`. It is safe to repeat. */
 export async function savePart(
   files: Files,
   name: string,
   frames: readonly Uint8Array[],
   isLast: boolean,
-  before: Progress,
-): Promise<Progress> {
+  before: SavedParts,
+): Promise<SavedParts> {
   const data = await wholePart(frames, base64Decode(before.checksum), isLast);
   const parts = before.parts + 1;
   const file = isLast ? name : partOf(name, parts);
   await files.write(file, data);
-  if (!(await holds(files, file, data))) {
-    await files.remove(file);
-    throw new Error(`${file} was not read as it was written`);
-  }
+  if (!(await holds(files, file, data)))
+    throw new StorageError(`${file} was read back with different content than was written`);
   const checksum = base64Encode(data.subarray(-checksumBytes));
   return { parts, bytes: before.bytes + data.length, checksum };
 }
@@ -47,12 +45,12 @@ async function holds(files: Files, name: string, data: Uint8Array): Promise<bool
   return at === data.length;
 }
 
-/** `frames`: of a snapshot, whose checksum is known to be right when they end. */
+/** Saves a whole snapshot. `frames` must throw if the snapshot's checksum is wrong. */
 export async function saveAll(
   files: Files,
   name: string,
   frames: AsyncIterable<Uint8Array>,
-): Promise<Progress> {
+): Promise<SavedParts> {
   let progress = nothingYet;
   let waiting: readonly Uint8Array[] = [];
   try {
@@ -62,17 +60,24 @@ export async function saveAll(
     }
     return await savePart(files, name, waiting, true, progress);
   } catch (error) {
-    await removeParts(files, name, progress).catch(() => {});
+    await discardParts(files, name, progress);
     throw error;
   }
 }
 
-/** Of a backup that cannot be finished. */
-export async function removeParts(files: Files, name: string, { parts }: Progress): Promise<void> {
-  for (let part = 1; part <= parts; part += 1) await files.remove(partOf(name, part));
+/**
+ * Deletes an abandoned backup, including the part that failed. A refusal is ignored, because a bucket may
+ * forbid deletes; pruning tries again later.
+ */
+export async function discardParts(files: Files, name: string, saved: SavedParts): Promise<void> {
+  const numbered = Array.from({ length: saved.parts + 1 }, (_, at) => partOf(name, at + 1));
+  await files
+    .remove([name])
+    .then(() => files.remove(numbered))
+    .catch(() => {});
 }
 
-/** The bytes of a backup, as one file would have them. */
+/** The parts of a backup, concatenated. */
 export async function* contentOf(
   files: Pick<Files, 'read'>,
   { parts }: Pick<Backup, 'parts'>,
@@ -80,7 +85,7 @@ export async function* contentOf(
   for (const name of parts) yield* files.read(name);
 }
 
-/** The pieces in groups of at least so many bytes. The last group may have less. */
+/** Groups the pieces into batches of at least `bytesMin` bytes. The last batch may be smaller. */
 export async function* together(
   pieces: AsyncIterable<Uint8Array>,
   bytesMin: number,

@@ -1,14 +1,14 @@
-/** Which tenants are saved, and which of their backups are kept. */
+/** The backup interval, the retention rule, and the test for whether a tenant needs a new backup. */
 import { dayMs } from '../api/usage.ts';
 
-/** Twice the pause between two reports of a tenant's leader, because clocks differ. */
+/** Twice the interval between the usage reports of a tenant's leader, to allow for clock skew. */
 const reportedWithinMs = 2 * 3_600_000;
 
 interface Dated {
   readonly atMs: number;
 }
 
-/** Which backups belong to one period. */
+/** Each function gives the same result for all times in one period. */
 const periods = {
   hourly: (atMs: number) => Math.floor(atMs / 3_600_000),
   daily: (atMs: number) => Math.floor(atMs / dayMs),
@@ -21,24 +21,24 @@ export type Rule = readonly (readonly [count: number, period: Period])[];
 
 const units = { m: 60_000, h: 3_600_000, d: dayMs } as const;
 
-/** `6h` in milliseconds; null: the text is no such time. */
-export function everyIn(text: string): number | null {
-  const [, count, unit] = /^([1-9]\d{0,3})([mhd])$/.exec(text) ?? [];
-  return count === undefined ? null : Number(count) * units[unit as keyof typeof units];
+/** Converts an interval such as `6h` to milliseconds. */
+export function parseInterval(text: string): number | 'invalid' {
+  const [, count, unit] = /^([1-9]\d{0,3})([mhd])$/.exec(text.trim()) ?? [];
+  return count === undefined ? 'invalid' : Number(count) * units[unit as keyof typeof units];
 }
 
-/** Null: the text is no rule. */
-export function ruleIn(text: string): Rule | null {
+/** Parses a retention rule such as `24 hourly, 7 daily`. */
+export function parseRule(text: string): Rule | 'invalid' {
   const rule = text.split(',').map((part) => {
     const [, count, period = ''] = /^\s*(\d{1,4})\s+(\w+)\s*$/.exec(part) ?? [];
     const isKnown = Object.hasOwn(periods, period) && Number(count) > 0;
     return isKnown ? ([Number(count), period as Period] as const) : null;
   });
-  return rule.every((part) => part !== null) ? rule : null;
+  return rule.every((part) => part !== null) ? rule : 'invalid';
 }
 
-/** `saved`: the newest first. The newest one always stays. */
-export function outdated<T extends Dated>(saved: readonly T[], rule: Rule): T[] {
+/** The backups that the rule keeps, always including the newest. `saved` is newest first. */
+export function retained<T extends Dated>(saved: readonly T[], rule: Rule): T[] {
   const kept = new Set(saved.slice(0, 1));
   for (const [count, period] of rule) {
     const newest = new Map<string | number, T>();
@@ -48,7 +48,7 @@ export function outdated<T extends Dated>(saved: readonly T[], rule: Rule): T[] 
     }
     for (const one of newest.values()) kept.add(one);
   }
-  return saved.filter((one) => !kept.has(one));
+  return saved.filter((one) => kept.has(one));
 }
 
 interface State extends Dated {
@@ -56,12 +56,11 @@ interface State extends Dated {
 }
 
 /**
- * Whether the last backup has everything. The registry of tenants knows the revision that each leader
- * last reported, so nobody wakes a tenant to learn that it is the same. A leader may report a change
- * an hour after the report before. So a backup counts as the newest state only if it was begun long
- * enough after the last report.
+ * Whether the last backup is current. The registry has the revision that each leader last reported, so an
+ * unchanged tenant need not be woken. A leader may delay a report by an hour, so the backup only counts
+ * as current if it started long enough after the last report.
  */
-export function isSame(reported: State | undefined, last: State | undefined): boolean {
+export function isUpToDate(reported: State | undefined, last: State | undefined): boolean {
   if (last === undefined || reported === undefined) return false;
   return last.atMs >= reported.atMs + reportedWithinMs && reported.revision <= last.revision;
 }

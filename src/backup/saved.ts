@@ -1,145 +1,135 @@
 /**
- * The names of backups, which say everything that is needed to choose among them:
- * `acme/2026-12-22T010000Z.r181.snapshot` is the tenant acme at revision 181. A large one begins with
- * parts that have numbers behind this name, from `.0001` on. The last part has none and is saved
- * last, so a backup without it was never finished.
+ * The names of backups. A name holds everything that is needed to choose among them:
+ *
+ *   acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot
+ *
+ * is the tenant acme, as the Raft group 5f0c… had it at revision 181. Version 0.1.0 wrote no group. An
+ * incremental backup also names its predecessor: `….r190.since-2026-12-22T010000Z.snapshot`.
+ *
+ * A large backup starts with parts that have a number after this name, from `.0001` on. The last part has
+ * no number and is written last, so a backup without it is unfinished.
  */
-import { dayMs } from '../api/usage.ts';
-import type { File } from './files.ts';
-import { outdated, type Rule } from './rule.ts';
+import { type File, StorageError } from './files.ts';
 
-export interface Saved {
-  /** Of the last part. */
-  readonly name: string;
+export interface BackupId {
   readonly atMs: number;
+  /** The Raft group. A tenant that starts empty after a data loss has the same name but a new group. */
+  readonly group?: string | undefined;
   readonly revision: number;
-  /** When the backup before was begun, if this one has only what changed since. Null: it has all. */
+  /** The `atMs` of an incremental backup's predecessor, or null for a full backup. */
   readonly since: number | null;
 }
 
-/** A finished backup. */
-export interface Backup extends Saved {
+export interface Backup extends BackupId {
+  /** The name of the last part. */
+  readonly name: string;
   readonly bytes: number;
-  /** In their order. */
+  /** The files that exist, in order. */
   readonly parts: readonly string[];
 }
 
 const numberDigits = 4;
 
-/** A name that was created anew is another tenant. */
+/** A tenant that reuses a deleted tenant's name has another id, and so another folder. */
 export function folderOf({ name, id }: { readonly name: string; readonly id: string }): string {
   return id === name ? name : `${name}.${id}`;
 }
 
-export function nameOf(
-  folder: string,
-  atMs: number,
-  revision: number,
-  since: number | null = null,
-): string {
-  const changes = since === null ? '' : `.since-${stampOf(since)}`;
-  return `${folder}/${stampOf(atMs)}.r${revision}${changes}.snapshot`;
+export function nameOf(folder: string, { atMs, group, revision, since }: BackupId): string {
+  const ofGroup = group === undefined ? '' : `.g${group}`;
+  const predecessor = since === null ? '' : `.since-${stampOf(since)}`;
+  return `${folder}/${stampOf(atMs)}${ofGroup}.r${revision}${predecessor}.snapshot`;
 }
 
 const stampOf = (ms: number) => `${new Date(ms).toISOString().slice(0, 19).replaceAll(':', '')}Z`;
 
-function timeIn(stamp: string): number {
+function parseStamp(stamp: string): number {
   const [day, time = ''] = stamp.split('T');
   return Date.parse(`${day}T${time.slice(0, 2)}:${time.slice(2, 4)}:${time.slice(4)}`);
 }
 
-/** `number`: from 1 on. */
+/** Parts are numbered from 1. */
 export function partOf(name: string, number: number): string {
   return `${name}.${String(number).padStart(numberDigits, '0')}`;
 }
 
 const stamp = String.raw`[\d-]{10}T\d{6}Z`;
 const pattern = new RegExp(
-  `^((?:.*/)?(${stamp})\\.r(\\d+)(?:\\.since-(${stamp}))?\\.snapshot(?:\\.partial)?)(\\.\\d{4,})?$`,
+  String.raw`^((?:.*/)?(${stamp})(?:\.g([\da-f]+))?\.r(\d+)(?:\.since-(${stamp}))?\.snapshot(?:\.partial)?)(\.\d{4,})?$`,
 );
 
-interface Found extends Saved {
-  /** In any order. */
-  readonly parts: File[];
-}
-
-/** The newest first, unfinished ones too. Files with other names belong to somebody else. */
-function foundIn(files: readonly File[]): Found[] {
-  const found = new Map<string, Found>();
+/** Finished and unfinished backups, newest first. Files with other names are not ours. */
+export function parseListing(files: readonly File[]): Backup[] {
+  const found = new Map<string, BackupId & { name: string; bytes: number; parts: string[] }>();
   for (const file of files) {
-    const [, name, begun = '', revision, since] = pattern.exec(file.name) ?? [];
-    if (name === undefined) continue;
-    const known = found.get(name) ?? {
-      ...{ name, atMs: timeIn(begun), revision: Number(revision) },
-      ...{ since: since ? timeIn(since) : null, parts: [] },
+    const [, name, at = '', group, revision, since] = pattern.exec(file.name) ?? [];
+    if (name === undefined || Number.isNaN(parseStamp(at))) continue;
+    const backup = found.get(name) ?? {
+      ...{ name, atMs: parseStamp(at), group, revision: Number(revision) },
+      ...{ since: since ? parseStamp(since) : null, bytes: 0, parts: [] as string[] },
     };
-    found.set(name, known);
-    known.parts.push(file);
+    found.set(name, backup);
+    backup.parts.push(file.name);
+    backup.bytes += file.bytes;
+  }
+  for (const { name, parts } of found.values()) {
+    const numberOf = (part: string) => Number(part.slice(name.length + 1) || Infinity);
+    parts.sort((a, b) => numberOf(a) - numberOf(b));
   }
   return [...found.values()].sort((a, b) => b.atMs - a.atMs || b.revision - a.revision);
 }
 
-/** While a program writes a file, its name ends so. */
-export const unfinished = '.partial';
-
-function isFinished({ name, parts }: Found): boolean {
-  return !name.endsWith(unfinished) && parts.some((part) => part.name === name);
+/** The CLI writes a local file as `.partial` and renames it when it is complete. */
+export function isFinished({ name, parts }: Backup): boolean {
+  return !name.endsWith('.partial') && parts.at(-1) === name;
 }
 
-/** The newest first. */
+/** The finished backups, newest first. */
 export function backupsIn(files: readonly File[]): Backup[] {
-  return foundIn(files)
-    .filter(isFinished)
-    .map(({ parts, ...saved }) => ({
-      ...saved,
-      bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
-      parts: partsOf(saved.name, parts.length),
-    }));
+  return parseListing(files).filter(isFinished);
 }
 
-/** The files that were saved under this name, which may be any; empty: there is none. */
+/** The parts of a file that may have any name. Empty if the file does not exist. */
 export function partsNamed(files: readonly File[], name: string): string[] {
   const isPart = (one: string) =>
     one.startsWith(`${name}.`) && /^\.\d{4,}$/.test(one.slice(name.length));
-  const isThere = files.some((one) => one.name === name);
-  return isThere ? partsOf(name, 1 + files.filter((one) => isPart(one.name)).length) : [];
-}
-
-function partsOf(name: string, count: number): string[] {
-  return Array.from({ length: count }, (_, at) => (at + 1 === count ? name : partOf(name, at + 1)));
+  if (!files.some((one) => one.name === name)) return [];
+  const numbered = files.filter((one) => isPart(one.name));
+  return [...numbered.map((_, at) => partOf(name, at + 1)), name];
 }
 
 /**
- * What a restore of that backup needs, in the order of time: one that has all, and those that followed.
- * Null: one of them is missing. `all`: the newest first.
+ * The backups that a restore of `backup` reads, oldest first: a full one and the incremental ones after
+ * it. `all` is newest first.
  */
-export function chainOf<T extends Saved>(all: readonly T[], backup: T): T[] | null {
+export function chainOf(all: readonly Backup[], backup: Backup): Backup[] | 'broken' {
   const chain = [backup];
   for (let { since } = backup, at = all.indexOf(backup) + 1; since !== null; at += 1) {
     const before = all[at];
-    if (before === undefined) return null;
-    if (before.atMs !== since) continue;
+    if (before === undefined) return 'broken';
+    if (before.atMs !== since || before.group !== backup.group) continue;
     chain.unshift(before);
     since = before.since;
   }
-  return chain;
+  return chain.some(hasGap) ? 'broken' : chain;
 }
 
-/**
- * What can go: backups that the rule does not keep and no kept one needs, and what was never finished.
- * Another run may still be at work on something that is younger than a day. The last part of a backup
- * comes first, so a backup that is half deleted is never taken for a finished one.
- */
-export function removable(files: readonly File[], rule: Rule | null, nowMs: number): string[] {
-  const found = foundIn(files);
-  const finished = found.filter(isFinished);
-  const old = new Set(rule === null ? [] : outdated(finished, rule));
-  const kept = finished.filter((one) => !old.has(one));
-  const needed = new Set(kept.flatMap((one) => chainOf(finished, one) ?? [one]));
-  return found
-    .filter((one) => (isFinished(one) ? !needed.has(one) : one.atMs < nowMs - dayMs))
-    .flatMap(({ name, parts }) => {
-      const names = parts.map((part) => part.name);
-      return [...names.filter((one) => one === name), ...names.filter((one) => one !== name)];
-    });
+const hasGap = ({ name, parts }: Backup) =>
+  parts.slice(0, -1).some((part, at) => part !== partOf(name, at + 1));
+
+export const brokenChain = 'one of its parts, or an earlier backup that it builds on, is missing';
+
+/** Whether the listing shows this backup at its full size, with everything that a restore needs. */
+export function isRestorable(files: readonly File[], name: string, bytes: number): boolean {
+  const all = backupsIn(files);
+  const backup = all.find((one) => one.name === name);
+  return backup?.bytes === bytes && chainOf(all, backup) !== 'broken';
+}
+
+/** A restore finds a backup through the listing, so a new backup only counts once it is listed. */
+export function assertListed(files: readonly File[], name: string, bytes: number): void {
+  if (isRestorable(files, name, bytes)) return;
+  throw new StorageError(
+    `${name} was written, but it is missing or incomplete in the destination's listing, so it cannot be restored`,
+  );
 }

@@ -1,15 +1,9 @@
 /** Reads the settings of a service from the environment. An invalid value is an error. */
-import { resolve } from 'node:path';
-import { everyIn, ruleIn } from '../backup/rule.ts';
-import { isS3, S3Files, type S3Variables, s3Variables } from '../backup/s3.ts';
 import { settingsFault } from '../node-do/settings.ts';
 import { secretIn } from '../serving/secrets.ts';
-import type {
-  BackupSettings,
-  IdentityProvider,
-  UpkeepVariables,
-} from '../serving/workerd-config.ts';
+import type { IdentityProvider, UpkeepVariables } from '../serving/workerd-config.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
+import { backupSettings } from './backup-settings.ts';
 import { telemetryIn } from './telemetry.ts';
 
 export const variablesHelp = `
@@ -44,6 +38,7 @@ Backups:
   BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d
   BACKUP_TO                    a directory, or s3://bucket/prefix with the usual AWS_* variables
   BACKUP_KEEP                  backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)
+  AWS_CA_BUNDLE              a PEM file with the private CA of the S3 endpoint; none
 
 Monitoring:
   ALERT_URL                    webhook to notify when a tenant needs attention
@@ -85,7 +80,7 @@ export function settingsFromEnvironment(env: NodeJS.ProcessEnv): ServiceSettings
       (ms) => ms >= 0,
     ),
     alertUrl: alertUrl(env),
-    backups: backupsIn(env),
+    backups: backupSettings(env),
     identityProvider: identityProvider(env),
     telemetry: telemetryIn(env),
     apiToken,
@@ -116,34 +111,6 @@ function alertUrl({ ALERT_URL: url, ALERT_SECRET: secret }: NodeJS.ProcessEnv): 
       'ALERT_SECRET is invalid: expected whsec_ followed by base64, such as whsec_$(openssl rand -base64 32)',
     );
   return url;
-}
-
-export function backupsIn(
-  env: Readonly<Record<string, string | undefined>>,
-): BackupSettings | null {
-  const { BACKUP_EVERY = '', BACKUP_TO = '', BACKUP_KEEP = '' } = env;
-  if (BACKUP_EVERY && everyIn(BACKUP_EVERY) === null)
-    throw new Error(
-      `BACKUP_EVERY=${BACKUP_EVERY} is invalid: expected an interval such as 30m, 1h or 1d`,
-    );
-  if (BACKUP_KEEP && ruleIn(BACKUP_KEEP) === null)
-    throw new Error(
-      `BACKUP_KEEP=${BACKUP_KEEP} is invalid: expected a rule such as "24 hourly, 7 daily"`,
-    );
-  if (!BACKUP_TO) {
-    if (!BACKUP_EVERY && !BACKUP_KEEP) return null;
-    throw new Error(
-      'BACKUP_EVERY and BACKUP_KEEP require BACKUP_TO: set it to a directory or s3://bucket/prefix',
-    );
-  }
-  const variables = { BACKUP_EVERY, BACKUP_KEEP, BACKUP_TO };
-  if (!isS3(BACKUP_TO)) {
-    const directory = resolve(BACKUP_TO);
-    return { variables: { ...variables, BACKUP_TO: directory }, secrets: [], directory };
-  }
-  new S3Files(BACKUP_TO, env as S3Variables); // Throws if something is missing.
-  const secrets = s3Variables.filter((name) => env[name]);
-  return { variables, secrets, directory: null };
 }
 
 function identityProvider(env: NodeJS.ProcessEnv): IdentityProvider | null {

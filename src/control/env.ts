@@ -1,8 +1,11 @@
 /** The bindings and variables of the control plane. */
-import type { S3Variables } from '../backup/s3.ts';
+import type { DestinationVariables, Suffix } from '../backup/destination.ts';
 import type { GroupEnv } from '../group/env.ts';
 
-export interface ControlEnv extends GroupEnv, S3Variables {
+/** The R2 buckets for the backups of tenants with a jurisdiction, such as BACKUPS_EU. */
+type JurisdictionBuckets = { readonly [Name in `BACKUPS${Suffix}`]?: R2Bucket };
+
+export interface ControlEnv extends GroupEnv, DestinationVariables, JurisdictionBuckets {
   /** "true": any valid name under /t/ is a tenant. */
   readonly OPEN_TENANTS?: string;
   /** For how many days a deleted tenant can be undeleted: 0 to 365. */

@@ -116,6 +116,8 @@ export interface BackupSettings {
   readonly secrets: readonly string[];
   /** Absolute path; null: they are in S3. */
   readonly directory: string | null;
+  /** Private CAs that the S3 endpoint may use, in PEM. */
+  readonly authorities?: readonly string[];
 }
 
 export interface NodeSettings {
@@ -182,18 +184,23 @@ ${variableBindings(settings)}
 }
 
 /**
- * The runtime's own `fetch` does not reach private addresses. Only spans, alerts, backups and questions for
+ * The runtime's own `fetch` does not reach private addresses. Only spans, alerts and questions for
  * the keys of the identity provider are sent by this service.
  */
 const outside = `    (name = "outside", network = (allow = ["public", "private"], tlsOptions = (trustBrowserCas = true))),`;
 
 function backupService({ backups }: WorkerSettings): string {
-  if (!backups?.directory) return '';
+  if (!backups) return '';
+  if (backups.directory === null) {
+    const trusted = (backups.authorities ?? []).map((one) => JSON.stringify(one)).join(', ');
+    const tls = `(trustBrowserCas = true, trustedCertificates = [${trusted}])`;
+    return `    (name = "backups", network = (allow = ["public", "private"], tlsOptions = ${tls})),`;
+  }
   return `    (name = "backups", disk = (path = ${text(backups.directory, 'BACKUP_TO')}, writable = true)),`;
 }
 
-function asksOutside({ telemetry, alertUrl, backups, identityProvider }: WorkerSettings): boolean {
-  return Boolean(telemetry || alertUrl || backups?.directory === null || identityProvider);
+function asksOutside({ telemetry, alertUrl, identityProvider }: WorkerSettings): boolean {
+  return Boolean(telemetry || alertUrl || identityProvider);
 }
 
 function variableBindings(settings: WorkerSettings): string {
@@ -231,10 +238,8 @@ function variableBindings(settings: WorkerSettings): string {
       '    (name = "ALERTS", service = "outside"),',
     );
   if (settings.backups) {
-    const [binding, service] = settings.backups.directory
-      ? ['BACKUP_DIRECTORY', 'backups']
-      : ['BACKUP_NETWORK', 'outside'];
-    lines.push(`    (name = "${binding}", service = "${service}"),`);
+    const binding = settings.backups.directory ? 'BACKUP_DIRECTORY' : 'BACKUP_NETWORK';
+    lines.push(`    (name = "${binding}", service = "backups"),`);
     for (const name of settings.backups.secrets)
       lines.push(`    (name = "${name}", fromEnvironment = "${name}"),`);
   }

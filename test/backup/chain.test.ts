@@ -5,7 +5,12 @@ import { steadyMs } from '../../src/api/clock.ts';
 import { framesOfChain } from '../../src/backup/chain.ts';
 import type { Files } from '../../src/backup/files.ts';
 import { backupsIn, chainOf } from '../../src/backup/saved.ts';
-import { type Begun, beginBackup, goOn, type Link } from '../../src/control/backups/save.ts';
+import {
+  type BackupProgress,
+  type Base,
+  beginBackup,
+  saveNextPart,
+} from '../../src/control/backups/save.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { Model } from '../kv/model.ts';
 import { anyLeaseStep, anyStepOrCompaction, expectEqualHistory, runStep } from '../kv/steps.ts';
@@ -15,18 +20,26 @@ import { storeLeader } from '../router/support/store.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 
-const tenant = { name: 'acme', id: 'acme' as Begun['tenant']['id'] };
+const tenant = { name: 'acme', id: 'acme' as BackupProgress['tenant']['id'] };
+
+function membersOf(machine: Machine) {
+  const fake = fakeMembers(storeLeader(machine, 2n ** 30n).script);
+  fake.other = () => Response.json({ born: true, groupId: '00112233445566aa' });
+  return fake.env;
+}
 
 class Saved {
   readonly from = new Machine();
   private readonly objects = new Map<string, Uint8Array>();
-  last: Link | null = null;
-  private readonly env = fakeMembers(storeLeader(this.from, 2n ** 30n).script).env;
+  last: Base | undefined;
+  private readonly env = membersOf(this.from);
   readonly files: Files = {
     list: async () => [...this.objects].map(([name, { length: bytes }]) => ({ name, bytes })),
     read: (name) => this.read(name),
     write: async (name, data) => void this.objects.set(name, data),
-    remove: async (name) => void this.objects.delete(name),
+    remove: async (names) => {
+      for (const name of names) this.objects.delete(name);
+    },
   };
 
   private async *read(name: string): AsyncGenerator<Uint8Array> {
@@ -34,24 +47,25 @@ class Saved {
   }
 
   /** After the last one. */
-  async save(): Promise<Begun> {
+  async save(): Promise<BackupProgress> {
     const asker = { env: this.env, deadline: startDeadline(null, steadyMs()) };
     let begun = await beginBackup(asker, tenant, this.last);
-    while (begun.cursor !== null) begun = await goOn(asker, this.files, begun);
-    const { atMs, revision, mark, progress } = begun;
-    this.last = { atMs, revision, mark, checksum: progress.checksum };
+    while (begun.cursor !== null) begun = await saveNextPart(asker, this.files, begun);
+    const { atMs, group, revision, mark, progress } = begun;
+    this.last = { atMs, group, revision, mark, checksum: progress.checksum };
     vi.setSystemTime(atMs + 1_000);
     return begun;
   }
 
-  async restored({ name }: Begun): Promise<Machine> {
+  async restored({ name }: BackupProgress): Promise<Machine> {
     const all = backupsIn(await this.files.list(''));
     const backup = all.find((one) => one.name === name);
-    const chain = backup && chainOf(all, backup);
+    const chain = backup ? chainOf(all, backup) : 'broken';
+    if (chain === 'broken') throw new Error(`${name} cannot be restored`);
     const to = new Machine();
     to.machine.beginReceive('r');
     let number = 0;
-    for await (const frame of framesOfChain(this.files, chain ?? [])) {
+    for await (const frame of framesOfChain(this.files, chain)) {
       const at = number === 0 ? '' : String(number);
       number += 1;
       expect(to.machine.receiveChunk('r', at, frame, String(number))).toBe('received');

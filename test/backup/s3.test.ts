@@ -3,7 +3,7 @@ import { buffer } from 'node:stream/consumers';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { callBytes, framesOf } from '../../src/backup/format.ts';
 import { contentOf, saveAll } from '../../src/backup/parts.ts';
-import { placeIn, S3Files } from '../../src/backup/s3.ts';
+import { locationOf, S3Files } from '../../src/backup/s3.ts';
 import { backupsIn } from '../../src/backup/saved.ts';
 import { type S3Server, startS3 } from '../support/s3-server.ts';
 
@@ -61,17 +61,17 @@ it('a busy bucket is asked again', async () => {
 
 it('a refusal says what the bucket said', async () => {
   const wrong = new S3Files('s3://bucket', { ...s3.env, AWS_SECRET_ACCESS_KEY: 'another' });
-  await expect(wrong.write(name, Uint8Array.of(1))).rejects.toThrow('status 403 no & no');
+  await expect(wrong.write(name, Uint8Array.of(1))).rejects.toThrow('status 403 Refused: no & no');
   await expect(files.list('acme')).resolves.toEqual([]);
 });
 
 it('the variables say where a bucket is', () => {
-  const of = (place: string, variables = {}) => placeIn(place, variables).bucketUrl;
+  const of = (place: string, variables = {}) => locationOf(place, variables).bucketUrl;
   expect(of('s3://b/x')).toBe('https://s3.us-east-1.amazonaws.com/b');
   expect(of('s3://b', { AWS_REGION: 'eu-west-1' })).toBe('https://s3.eu-west-1.amazonaws.com/b');
   expect(of('s3://b', { AWS_ENDPOINT_URL: 'http://s3.test:9000/' })).toBe('http://s3.test:9000/b');
-  expect(placeIn('s3://b//x/y/', {}).prefix).toBe('x/y/');
-  expect(() => of('s3://')).toThrow('s3://bucket/backups');
-  expect(() => of('s3://b', { AWS_ENDPOINT_URL: 's3.test' })).toThrow('no URL');
+  expect(locationOf('s3://b//x/y/', {}).prefix).toBe('x/y/');
+  expect(() => of('s3://')).toThrow('s3://bucket/prefix');
+  expect(() => of('s3://b', { AWS_ENDPOINT_URL: 's3.test' })).toThrow('not an http or https URL');
   expect(() => new S3Files('s3://b', {})).toThrow('AWS_ACCESS_KEY_ID');
 });

@@ -1,6 +1,7 @@
 /** Backups on a schedule: of which tenants, in how many calls, and what a crash or a fault leaves. */
-import { beforeEach, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
+import { StorageError } from '../../src/backup/files.ts';
 import { framesOf } from '../../src/backup/format.ts';
 import { contentOf } from '../../src/backup/parts.ts';
 import { R2Files } from '../../src/backup/r2.ts';
@@ -13,20 +14,23 @@ import { startDeadline } from '../../src/group/deadline.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { failure } from '../router/support/members.ts';
 import { beginIsolate } from '../support/isolate.ts';
-import { asker, type Deployment, deployment, dyingAfter } from './support.ts';
+import { type Answered, asker, type Deployment, deployment, dyingAfter } from './support.ts';
 
 const minute = 60_000;
 const hour = 60 * minute;
 const objects = new Map<string, Uint8Array>();
 /** Called with each object that is written. */
 let written: (name: string) => void;
+let isLocked: boolean;
+/** The bucket's listing omits these objects. */
+let isHidden: (name: string) => boolean;
 let here: Deployment;
 const ask = asker(() => here.fake.env);
 
 /** As much of a bucket of R2 as is used. */
 const bucket = {
   list: async ({ prefix }: { prefix: string }) => {
-    const found = [...objects].filter(([key]) => key.startsWith(prefix));
+    const found = [...objects].filter(([key]) => key.startsWith(prefix) && !isHidden(key));
     return { truncated: false, objects: found.map(([key, { length }]) => ({ key, size: length })) };
   },
   get: async (key: string) => {
@@ -37,7 +41,10 @@ const bucket = {
     written(key);
     objects.set(key, data);
   },
-  delete: async (key: string) => void objects.delete(key),
+  delete: async (keys: string[]) => {
+    if (isLocked) throw new Error('delete: The object is locked. (10069)');
+    for (const key of keys) objects.delete(key);
+  },
 };
 const files = new R2Files(bucket as never);
 
@@ -66,6 +73,8 @@ beforeEach(async () => {
   beginIsolate();
   objects.clear();
   written = () => {};
+  isLocked = false;
+  isHidden = () => false;
   here = deployment({ BACKUP_EVERY: '1h', BACKUPS: bucket as never });
   for (const name of ['acme', 'shop', 'zoo']) {
     await ask('PUT', `/admin/tenants/${name}`);
@@ -97,7 +106,7 @@ test('a large tenant takes several calls, and the others do not wait for it', as
   // A call has 25 s.
   written = () => vi.advanceTimersByTime(9_000);
   let calls = 0;
-  for (; (await saved()).length < 3; calls += 1) {
+  for (; calls < 50 && (await saved()).length < 3; calls += 1) {
     await runDueJobs(env());
     later(6_000);
   }
@@ -133,7 +142,7 @@ test('a round goes on after a crash, wherever that was', async () => {
 test('while the storage is away, few tenants are woken for nothing', async () => {
   await scheduleBackups(env());
   written = () => {
-    throw new Error('the bucket is away');
+    throw new Error('put: Access Denied (10003)');
   };
   await runDueJobs(env());
   expect(await askedBy(() => runDueJobs(env()))).toEqual([]);
@@ -250,7 +259,7 @@ test('the list has the newest backup of each tenant, or all of one, and reads th
 test('a tenant whose backups fail needs somebody', async () => {
   await scheduleBackups(env());
   written = () => {
-    throw new Error('the bucket is away');
+    throw new Error('put: Access Denied (10003)');
   };
   const attention = async () => (await ask('GET', '/admin/tenants/acme')).json.attention;
   await runDueJobs(env());
@@ -259,7 +268,7 @@ test('a tenant whose backups fail needs somebody', async () => {
   await runDueJobs(env());
   expect(await attention()).toEqual(['unsaved']);
   const { items } = (await ask('GET', '/admin/backups')).json;
-  expect(items[0]).toEqual({ tenant: 'acme', fault: 'the bucket is away' });
+  expect(items[0]).toEqual({ tenant: 'acme', fault: expect.stringContaining('Access Denied') });
   written = () => {};
   later(2 * minute);
   await runDueJobs(env());
@@ -274,4 +283,211 @@ test.each([
   ['', 404],
 ])('%j is no backup', async (backup, status) => {
   expect((await ask('POST', '/admin/tenants/new/restore', { backup })).status).toBe(status);
+});
+
+/** Runs the jobs for so long. */
+async function runFor(ms: number, vars: Partial<RouterEnv> = {}): Promise<void> {
+  await scheduleBackups({ ...env(), ...vars });
+  for (let passed = 0; passed <= ms; passed += 6_000) {
+    await runDueJobs({ ...env(), ...vars });
+    later(6_000);
+  }
+}
+
+const noteOf = async (name: string, vars: Partial<RouterEnv> = {}) =>
+  (await asker(() => ({ ...env(), ...vars }))('GET', '/admin/backups')).json.items.find(
+    ({ tenant }: { tenant: string }) => tenant === name,
+  );
+
+function webhook() {
+  const alerts: [name: string, attention: string[]][] = [];
+  const fetch = async (url: string, init: RequestInit) => {
+    const { data } = (await new Request(url, init).json()) as Answered['json'];
+    alerts.push([data.name, data.attention]);
+    return new Response();
+  };
+  return { alerts, vars: { ALERT_URL: 'https://pager.test', ALERTS: { fetch } as never } };
+}
+
+const refuse = (isRefused: (name: string) => boolean) => {
+  written = (name) => {
+    if (isRefused(name)) throw new Error('put: Access Denied (10003)');
+  };
+};
+
+test('tenants that cannot be written stop no others, and each raises an alert', async () => {
+  for (const name of ['a1', 'a2', 'a3', 'a4']) await ask('PUT', `/admin/tenants/${name}`);
+  await ask('PUT', '/v1/kv/a', 'of the default tenant');
+  const { alerts, vars } = webhook();
+  refuse((name) => /^(a\d|default)\//.test(name));
+  await runFor(0, vars);
+  expect(await saved()).toEqual(['acme', 'shop', 'zoo']);
+  await runFor(minute + 6_000, vars);
+  const failing = ['a1', 'a2', 'a3', 'a4', 'default'];
+  expect(alerts.splice(0).sort()).toEqual(failing.map((name) => [name, ['unsaved']]));
+  refuse(() => false);
+  await runFor(2 * minute + 6_000, vars);
+  expect(alerts.sort()).toEqual(failing.map((name) => [name, []]));
+  expect(await saved()).toHaveLength(8);
+});
+
+test('a deployment that starts empty keeps the backups of the lost one', async () => {
+  const vars = { BACKUP_EVERY: '1h', BACKUP_KEEP: '1 daily', BACKUPS: bucket as never };
+  await runFor(0, vars);
+  const lost = await noteOf('acme');
+  beginIsolate();
+  here = deployment(vars);
+  await ask('PUT', '/admin/tenants/acme');
+  for (const value of 'abc') {
+    await ask('PUT', '/t/acme/v1/kv/a', value);
+    await runFor(0);
+    later(hour);
+  }
+  const { items } = (await ask('GET', '/admin/backups?tenant=acme&check=1')).json;
+  expect(items).toMatchObject([
+    { revision: 4, check: 'ok' },
+    { ...lost, check: 'ok' },
+  ]);
+  expect(items[0].group).not.toBe(lost.group);
+});
+
+test('a backup that the bucket does not list is a failure', async () => {
+  isHidden = (name) => name.startsWith('acme/');
+  await runFor(0);
+  expect(await noteOf('acme')).toEqual({ tenant: 'acme', fault: expect.stringMatching('listing') });
+});
+
+async function saveUntilUnchanged(): Promise<void> {
+  for (const name of ['acme', 'shop', 'zoo']) await report(name, 2);
+  await runFor(0);
+  later(5 * hour);
+  await runFor(0);
+}
+
+test('an unchanged tenant whose backup has disappeared is saved again within a day', async () => {
+  await saveUntilUnchanged();
+  objects.delete((await noteOf('shop')).backup);
+  later(20 * hour);
+  expect(await askedBy(() => runFor(0))).toEqual(['shop']);
+  expect(await saved()).toEqual(['acme', 'acme', 'shop', 'shop', 'zoo', 'zoo']);
+  expect(objects.has((await noteOf('shop')).backup)).toBe(true);
+});
+
+test('a lower BACKUP_KEEP frees a full bucket, also of the backups of unchanged tenants', async () => {
+  await saveUntilUnchanged();
+  const room = objects.size / 2;
+  refuse(() => objects.size > room + 2);
+  await report('acme', 3);
+  later(hour);
+  await runFor(minute, { BACKUP_KEEP: '1 daily' });
+  expect(await saved()).toEqual(['acme', 'shop', 'zoo']);
+  expect(await noteOf('acme')).not.toHaveProperty('fault');
+});
+
+describe('a backup in several parts', () => {
+  beforeEach(async () => {
+    for (let n = 0; n < 4; n += 1) await ask('PUT', `/t/acme/v1/kv/${n}`, 'x'.repeat(90_000));
+  });
+
+  test('resumes within seconds after transient errors', async () => {
+    const failed = new Set<string>();
+    written = (name) => {
+      if (!/\.000[23]$/.test(name) || failed.has(name)) return;
+      failed.add(name);
+      // The retries of one request have been used up.
+      vi.advanceTimersByTime(20_000);
+      throw new StorageError('unavailable', true);
+    };
+    const write = vi.spyOn(R2Files.prototype, 'write').mockImplementation(async (name, data) => {
+      await bucket.put(name, data);
+    });
+    await runFor(12_000).finally(() => write.mockRestore());
+    expect(failed.size).toBe(2);
+    expect(new Set([...objects.keys()].map((name) => name.replace(/\.\d+$/, ''))).size).toBe(3);
+    const { items } = (await ask('GET', '/admin/backups?tenant=acme&check=1')).json;
+    expect(items).toMatchObject([{ check: 'ok' }]);
+  });
+
+  test('starts again if its snapshot is lost, although the bucket forbids deletes', async () => {
+    isLocked = true;
+    written = (name) => {
+      if (name.endsWith('.0002')) here.groups.get('acme')?.machine.machine.backups[0]?.end();
+    };
+    await runFor(0);
+    expect(await saved()).toEqual(['shop', 'zoo']);
+    written = () => {};
+    await runFor(minute);
+    expect(await saved()).toEqual(['acme', 'shop', 'zoo']);
+  });
+});
+
+test('the list and a restore report why the bucket refuses', async () => {
+  await runFor(0);
+  const { backup } = await noteOf('acme');
+  isHidden = () => {
+    throw new Error('list: Unauthorized (10002)');
+  };
+  const detail = expect.stringContaining('Unauthorized');
+  const refusal = { status: 503, json: { code: 'backup-storage-failed', detail } };
+  expect(await ask('GET', '/admin/backups?tenant=acme')).toMatchObject(refusal);
+  expect(await ask('POST', '/admin/tenants/new/restore', { backup })).toMatchObject(refusal);
+});
+
+test.each([
+  [{ BACKUP_TO: 'r2://bucket' }, 'not a supported backup destination'],
+  [{ BACKUP_TO: 's3://bucket' }, 'AWS_ACCESS_KEY_ID'],
+  [{ BACKUPS: undefined as never }, 'no backup destination'],
+])('a Worker with %j reports the mistake', async (vars, reason) => {
+  await runFor(0, vars);
+  expect(await saved()).toEqual([]);
+  expect((await noteOf('acme')).fault).toContain(reason);
+});
+
+describe('a tenant with a jurisdiction', () => {
+  let old: string[];
+  const ofBank = () => [...objects.keys()].filter((name) => /bank\..*snapshot$/.test(name)).sort();
+  /** The EU's bucket has its objects in the same map, below `eu:`. */
+  const BACKUPS_EU = {
+    list: async ({ prefix }: { prefix: string }) => {
+      const page = await bucket.list({ prefix: `eu:${prefix}` });
+      return { ...page, objects: page.objects.map((one) => ({ ...one, key: one.key.slice(3) })) };
+    },
+    get: (key: string) => bucket.get(`eu:${key}`),
+    put: (key: string, data: Uint8Array) => bucket.put(`eu:${key}`, data),
+  } as never;
+
+  beforeEach(async () => {
+    const RAFT_NODE = { ...env().RAFT_NODE, jurisdiction: () => RAFT_NODE };
+    Object.assign(here.fake, { env: { ...env(), RAFT_NODE, BACKUP_KEEP: '1 daily' } });
+    const { id } = (await ask('PUT', '/admin/tenants/bank', { jurisdiction: 'eu' })).json;
+    old = [1, 2].map((day) => `bank.${id}/2026-12-0${day}T010000Z.r1.snapshot`);
+    for (const name of old) objects.set(name, Uint8Array.of(1));
+  });
+
+  test('is unsaved without a destination, and its old backups stay', async () => {
+    const { alerts, vars } = webhook();
+    await runFor(2 * minute, { ...vars, BACKUP_OUTSIDE_JURISDICTION: 'us' });
+    expect(ofBank()).toEqual(old);
+    expect(alerts).toEqual([['bank', ['unsaved']]]);
+    expect((await ask('GET', '/admin/tenants/bank')).json.attention).toEqual(['unsaved']);
+    expect((await noteOf('bank')).fault).toContain('BACKUPS_EU');
+    expect((await ask('GET', '/admin/backups?tenant=bank')).json.items).toHaveLength(2);
+  });
+
+  test('is saved to its own destination, and restored in its jurisdiction', async () => {
+    Object.assign(here.fake.env, { BACKUPS_EU, BACKUP_OUTSIDE_JURISDICTION: 'eu' });
+    await runFor(0);
+    const { backup } = await noteOf('bank');
+    expect(ofBank()).toEqual([...old, `eu:${backup}`]);
+    expect([...objects.keys()].filter((name) => /^eu:(?!bank)/.test(name))).toEqual([]);
+    expect((await ask('GET', '/admin/backups?tenant=bank')).json.items).toHaveLength(3);
+    here.fake.others.length = 0;
+    await ask('POST', '/admin/tenants/copy/restore', { backup });
+    expect(here.fake.others).toContainEqual(expect.stringMatching(/^_eu_.*restore/));
+  });
+
+  test('is saved to the general destination if the operator allows it', async () => {
+    await runFor(0, { BACKUP_OUTSIDE_JURISDICTION: 'us, eu' });
+    expect(ofBank()).toEqual([old[1], expect.stringContaining('/2026-12-22')]);
+  });
 });

@@ -1,6 +1,7 @@
 /** Members of any number of tenants, each with a real state machine of its own. */
 import * as v from 'valibot';
 import { memberPaths, parseMemberName, systemTenant } from '../../src/api/member.ts';
+import { randomId } from '../../src/group/snapshot/write.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
@@ -51,7 +52,8 @@ export function deployment(vars: Partial<RouterEnv> = {}, aboutBytes = 0n): Depl
     const role = place === 1 ? 'leader' : 'follower';
     const named = born ? (voters.get(tenant) ?? [1, 2, 3]) : [];
     const revision = groups.get(tenant)?.machine.machine.revision ?? 0;
-    const about = { tenant, place, born, role, revision, term: 1 };
+    const groupId = groupIdOf(groups.get(tenant));
+    const about = { tenant, place, born, groupId, role, revision, term: 1 };
     return Response.json({ ...about, voters: named, learners: [] });
   };
   const asked = () => [
@@ -59,6 +61,14 @@ export function deployment(vars: Partial<RouterEnv> = {}, aboutBytes = 0n): Depl
     ...fake.others.filter((one) => !one.startsWith(systemTenant)),
   ];
   return { fake, groups, voters, wiped, asked };
+}
+
+const groupIds = new WeakMap<object, string>();
+
+function groupIdOf(group: object | undefined): string | null {
+  if (group === undefined) return null;
+  if (!groupIds.has(group)) groupIds.set(group, randomId());
+  return groupIds.get(group) as string;
 }
 
 const app = createRouter();

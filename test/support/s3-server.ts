@@ -1,4 +1,7 @@
-/** A small S3 server of the test's own, in memory. It refuses requests that are not signed with its keys. */
+/**
+ * A small in-memory S3 server. It is as strict as a bucket with Object Lock: it requires a valid signature,
+ * and a valid checksum for each upload.
+ */
 import { createHash, createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
@@ -24,7 +27,7 @@ export async function startS3(): Promise<S3Server> {
   const server = createServer(async (request, response) => {
     const body = await buffer(request);
     const url = new URL(request.url ?? '', 'http://s3');
-    const fault = faults.shift() ?? (isSigned(request, url) ? 0 : 403);
+    const fault = faults.shift() ?? statusOf(request, url, body);
     const path = decodeURIComponent(url.pathname).slice(1);
     const found = objects.get(path);
     if (fault > 0) {
@@ -52,6 +55,12 @@ export async function startS3(): Promise<S3Server> {
     AWS_SECRET_ACCESS_KEY: secret,
   };
   return { env, objects, faults, close: () => server.close() };
+}
+
+function statusOf(request: IncomingMessage, url: URL, body: Buffer): number {
+  if (!isSigned(request, url)) return 403;
+  const md5 = createHash('md5').update(body).digest('base64');
+  return request.method === 'PUT' && request.headers['content-md5'] !== md5 ? 400 : 0;
 }
 
 /** Pages are short, so that clients meet several. */

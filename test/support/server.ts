@@ -9,7 +9,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buildWorker } from '../../scripts/build-worker.ts';
-import { backupsIn } from '../../src/cli/settings.ts';
+import { backupSettings } from '../../src/cli/backup-settings.ts';
 import { telemetryIn } from '../../src/cli/telemetry.ts';
 import type {
   NodeSettings,
@@ -95,7 +95,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
       evictIdle: env.EVICT_IDLE === 'true',
       apiToken: env.API_TOKEN,
       slowRequestMs: env.SLOW_REQUEST_MS ? Number(env.SLOW_REQUEST_MS) : null,
-      backups: backupsIn(env),
+      backups: backupSettings(env),
       telemetry: telemetryIn(env),
       log: { file: logFile },
       ...(options.node && { node: options.node }),

@@ -1,46 +1,51 @@
-/** Where `quorate tenants backup` saves tenants: a directory, or a bucket of S3. */
+/** The destinations of `quorate tenants backup`: a directory or an S3 bucket. */
 import { createReadStream } from 'node:fs';
 import { mkdir, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
+import { rootCertificates } from 'node:tls';
+import { Agent, fetch, type RequestInit } from 'undici';
 import { fileOf, framesOfChain } from '../../backup/chain.ts';
+import { kindOf } from '../../backup/destination.ts';
 import type { File, Files } from '../../backup/files.ts';
 import { BadSnapshot, framesOf } from '../../backup/format.ts';
 import { contentOf, saveAll } from '../../backup/parts.ts';
 import { isS3, S3Files, type S3Variables } from '../../backup/s3.ts';
-import { backupsIn, chainOf, partsNamed } from '../../backup/saved.ts';
+import { backupsIn, brokenChain, chainOf, partsNamed } from '../../backup/saved.ts';
+import { bucketAuthorities } from '../backup-settings.ts';
 import { brokenOff, type Snapshot, saveSnapshot } from './snapshot.ts';
 
 export interface Target extends Omit<Files, 'write'> {
-  /** Reads it back before it counts. Returns its size. */
+  /** Like `list`, but may return the files as they were when the command started. */
+  listCached(folder: string): Promise<File[]>;
+  /** Writes the snapshot, reads it back, and returns its size. */
   save(snapshot: Snapshot, name: string): Promise<number>;
-  /** As other commands take it. */
+  /** The path or URL that `quorate restore` accepts. */
   pathOf(name: string): string;
 }
 
-export function targetAt(place: string): Target {
-  return isS3(place) ? new Bucket(place) : new Directory(place);
+/** Throws if the address is invalid or a variable is missing. */
+export function targetAt(address: string, variables = process.env as S3Variables): Target {
+  return kindOf(address) === 's3' ? new Bucket(address, variables) : new Directory(address);
 }
 
-/** A backup with all its parts, as one file. Rejects if there is none, before anything is sent. */
+/** Streams a backup with all its parts as one file. A missing backup is reported before any upload. */
 export async function openBackup(path: string): Promise<Readable> {
   const [, root = dirname(path), name = basename(path)] = /^(s3:\/\/[^/]+)\/(.+)$/.exec(path) ?? [];
-  const files = isS3(path) ? new S3Files(root, process.env as S3Variables) : new Directory(root);
-  const folder = dirname(name) === '.' ? '' : dirname(name);
-  const found = await files.list(folder);
+  const files = isS3(path) ? new Bucket(root, process.env as S3Variables) : new Directory(root);
+  const found = await files.list(dirname(name) === '.' ? '' : dirname(name));
   const parts = partsNamed(found, name);
-  if (parts.length === 0) throw new Error(`there is no ${path}`);
+  if (parts.length === 0) throw new Error(`${path} does not exist`);
   const all = backupsIn(found);
   const backup = all.find((one) => one.name === name);
-  if (backup && backup.since !== null) {
-    const chain = chainOf(all, backup);
-    if (chain) return Readable.from(fileOf(framesOfChain(files, chain)), { objectMode: false });
-    throw new Error(`${path} has only what changed, and a backup before it is missing`);
-  }
-  return Readable.from(contentOf(files, { parts }), { objectMode: false });
+  const chain = backup ? chainOf(all, backup) : [];
+  if (chain === 'broken') throw new Error(`${path} cannot be restored: ${brokenChain}`);
+  const content =
+    chain.length > 1 ? fileOf(framesOfChain(files, chain)) : contentOf(files, { parts });
+  return Readable.from(content, { objectMode: false });
 }
 
-/** A snapshot is one file there. */
+/** Stores each snapshot as a single file. */
 class Directory implements Target {
   private readonly root: string;
 
@@ -62,6 +67,10 @@ class Directory implements Target {
     return (await Promise.all(names.map(sized))).flat();
   }
 
+  listCached(folder: string): Promise<File[]> {
+    return this.list(folder);
+  }
+
   read(name: string): AsyncIterable<Uint8Array> {
     return createReadStream(this.pathOf(name));
   }
@@ -72,8 +81,8 @@ class Directory implements Target {
     return saveSnapshot(snapshot, path);
   }
 
-  async remove(name: string): Promise<void> {
-    await rm(this.pathOf(name), { force: true });
+  async remove(names: readonly string[]): Promise<void> {
+    for (const name of names) await rm(this.pathOf(name), { force: true });
   }
 
   pathOf(name: string): string {
@@ -81,27 +90,18 @@ class Directory implements Target {
   }
 }
 
-function byFolder(files: readonly File[]): Map<string, File[]> {
-  const folders = new Map<string, File[]>();
-  for (const file of files) {
-    const folder = dirname(file.name);
-    folders.set(folder, [...(folders.get(folder) ?? []), file]);
-  }
-  return folders;
-}
-
 class Bucket extends S3Files implements Target {
   private readonly url: string;
-  private folders: Promise<Map<string, File[]>> | null = null;
+  private folders: Promise<Map<string, File[]>> | undefined;
 
-  constructor(url: string) {
-    super(url, process.env as S3Variables);
+  constructor(url: string, variables: S3Variables) {
+    super(url, variables, networkTrusting(bucketAuthorities(process.env)));
     this.url = url.replace(/\/+$/, '');
   }
 
-  /** As the bucket was at the first call: one list of all costs less than one for each tenant. */
-  override async list(folder: string): Promise<File[]> {
-    this.folders ??= super.list('').then(byFolder);
+  /** One listing of the whole bucket costs less than one for each tenant. */
+  async listCached(folder: string): Promise<File[]> {
+    this.folders ??= this.list('').then(byFolder);
     return (await this.folders).get(folder) ?? [];
   }
 
@@ -112,12 +112,34 @@ class Bucket extends S3Files implements Target {
     } catch (error) {
       const isCut = error instanceof BadSnapshot || error instanceof TypeError;
       throw isCut ? brokenOff(error) : error;
-    } finally {
-      content.destroy();
     }
   }
 
   pathOf(name: string): string {
     return `${this.url}/${name}`;
   }
+}
+
+function byFolder(files: readonly File[]): Map<string, File[]> {
+  const folders = new Map<string, File[]>();
+  for (const file of files) {
+    const folder = folders.get(dirname(file.name)) ?? [];
+    folders.set(dirname(file.name), folder);
+    folder.push(file);
+  }
+  return folders;
+}
+
+/** Node's built-in `fetch` has no option for certificate authorities. */
+function networkTrusting(authorities: readonly string[]) {
+  if (authorities.length === 0) return globalThis;
+  const dispatcher = new Agent({ connect: { ca: [...rootCertificates, ...authorities] } });
+  return {
+    async fetch(request: Request): Promise<Response> {
+      const { url, method, headers, signal, redirect } = request;
+      const body = request.body && (await request.arrayBuffer());
+      const init = { method, headers: [...headers], signal, redirect, body, dispatcher };
+      return (await fetch(url, init as RequestInit)) as unknown as Response;
+    },
+  };
 }

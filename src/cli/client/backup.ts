@@ -1,10 +1,20 @@
-/** `quorate tenants backup`: a file for each tenant that has changed since its last one. */
+/** `quorate tenants backup`: saves each tenant that has changed since its last backup. */
 import { InvalidArgumentError } from 'commander';
 import { dateMs } from '../../api/clock.ts';
-import { isSame, type Rule, ruleIn } from '../../backup/rule.ts';
-import { backupsIn, folderOf, nameOf, removable } from '../../backup/saved.ts';
-import { type Json, ofOperator } from './ask.ts';
-import { targetAt } from './backup-target.ts';
+import {
+  type DestinationVariables,
+  type Jurisdiction,
+  mayLeave,
+  missingDestination,
+  s3VariablesFor,
+  suffixOf,
+} from '../../backup/destination.ts';
+import type { File } from '../../backup/files.ts';
+import { prune } from '../../backup/prune.ts';
+import { isUpToDate, parseRule, type Rule } from '../../backup/rule.ts';
+import { assertListed, backupsIn, chainOf, folderOf, nameOf } from '../../backup/saved.ts';
+import { ask, type Json, ofOperator } from './ask.ts';
+import { type Target, targetAt } from './backup-target.ts';
 import type { Connection } from './connection.ts';
 import { print, table } from './output.ts';
 import { explained } from './run.ts';
@@ -14,44 +24,34 @@ interface Tenant {
   readonly name: string;
   readonly id: string;
   readonly state: string;
+  readonly jurisdiction?: Jurisdiction | null;
   readonly usage?: { readonly revision: number; readonly reported_at: string };
 }
 
 export function keepRule(text: string): Rule {
-  const rule = ruleIn(text);
-  if (rule) return rule;
-  throw new InvalidArgumentError('such as "24 hourly, 7 daily, 4 weekly, 12 monthly"');
+  const rule = parseRule(text);
+  if (rule !== 'invalid') return rule;
+  throw new InvalidArgumentError('Use a rule such as "24 hourly, 7 daily, 4 weekly, 12 monthly".');
 }
 
-/** `place`: a directory, or s3://bucket/prefix. Exits with 4 if a tenant could not be saved. */
+/** `address` is a directory or s3://bucket/prefix. Returns exit code 4 if any tenant was not saved. */
 export async function backUp(
   connection: Connection,
   tenants: readonly Tenant[],
-  place: string,
+  address: string,
   { keep }: { readonly keep?: Rule },
 ): Promise<number> {
-  const target = targetAt(place);
+  const targetOf = targetsAt(address, process.env as DestinationVariables);
   const rows: Json[] = [];
   let failures = 0;
   for (const tenant of tenants) {
-    const { name, state, usage } = tenant;
-    const folder = folderOf(tenant);
-    const files = await target.list(folder);
-    const atMs = dateMs();
-    for (const one of removable(files, null, atMs)) await target.remove(one);
-    const reported = usage && { ...usage, atMs: Date.parse(usage.reported_at) };
-    if (state === 'creating' || isSame(reported, backupsIn(files)[0])) continue;
+    if (tenant.state === 'creating') continue;
     try {
-      const snapshot = await openSnapshot(ofOperator(connection, { tenant: name }));
-      const { revision } = snapshot;
-      const file = nameOf(folder, atMs, revision);
-      const bytes = await target.save(snapshot, file);
-      rows.push({ name, revision, bytes, file: target.pathOf(file) });
-      const old = keep ? removable([...files, { name: file, bytes }], keep, atMs) : [];
-      for (const one of old) await target.remove(one);
+      const result = await backUpTenant(connection, tenant, targetOf(tenant), keep ?? null);
+      if (result !== 'unchanged') rows.push(result);
     } catch (error) {
       failures += 1;
-      console.error(`${name}: ${error instanceof Error ? explained(error) : error}`);
+      console.error(`${tenant.name}: ${error instanceof Error ? explained(error) : error}`);
     }
   }
   const unchanged = tenants.length - rows.length - failures;
@@ -61,4 +61,70 @@ export async function backUp(
     table(rows, ['name', 'revision', 'bytes', 'file']),
   );
   return failures > 0 ? 4 : 0;
+}
+
+/** The returned function throws for a tenant whose jurisdiction has no destination. */
+function targetsAt(address: string, variables: DestinationVariables): (tenant: Tenant) => Target {
+  const general = targetAt(address, variables);
+  const targets = new Map<Jurisdiction, Target>();
+  return ({ jurisdiction }) => {
+    if (!jurisdiction) return general;
+    const own = variables[`BACKUP_TO${suffixOf(jurisdiction)}`]?.trim();
+    if (!own && mayLeave(jurisdiction, variables)) return general;
+    if (!own) throw new Error(missingDestination(jurisdiction));
+    const target =
+      targets.get(jurisdiction) ?? targetAt(own, s3VariablesFor(jurisdiction, variables));
+    targets.set(jurisdiction, target);
+    return target;
+  };
+}
+
+async function backUpTenant(
+  connection: Connection,
+  tenant: Tenant,
+  target: Target,
+  keep: Rule | null,
+): Promise<Json | 'unchanged'> {
+  const { name } = tenant;
+  const folder = folderOf(tenant);
+  const pruneFolder = async (listing: readonly File[]) => {
+    const [error] = await prune(target, listing, keep, dateMs());
+    if (error) console.error(`${name}: old backups were not deleted: ${error}`);
+  };
+  const before = await target.listCached(folder);
+  // Pruning first makes room in a destination that is full.
+  await pruneFolder(before);
+  if (hasCurrentBackup(tenant, before)) return 'unchanged';
+
+  const client = ofOperator(connection, { tenant: name });
+  const atMs = dateMs();
+  const snapshot = await openSnapshot(client);
+  try {
+    const { revision } = snapshot;
+    const file = nameOf(folder, { atMs, group: await groupOf(client), revision, since: null });
+    const bytes = await target.save(snapshot, file);
+    const after = await target.list(folder);
+    assertListed(after, file, bytes);
+    await pruneFolder(after);
+    return { name, revision, bytes, file: target.pathOf(file) };
+  } finally {
+    // An unread response would keep the process alive, and the snapshot open at the member.
+    snapshot.content.destroy();
+  }
+}
+
+function hasCurrentBackup({ usage }: Tenant, listing: readonly File[]): boolean {
+  const all = backupsIn(listing);
+  const newest = all.find((backup) => chainOf(all, backup) !== 'broken');
+  return isUpToDate(usage && { ...usage, atMs: Date.parse(usage.reported_at) }, newest);
+}
+
+async function groupOf(client: Pick<Connection, 'calls'>): Promise<string> {
+  const { leader, members } = await ask<{
+    readonly leader: number | null;
+    readonly members: readonly { readonly place: number; readonly groupId?: string | null }[];
+  }>(client, 'GET', '/v1/status');
+  const group = members.find(({ place }) => place === leader)?.groupId;
+  if (group) return group;
+  throw new Error('the tenant has no leader at the moment; try again');
 }

@@ -1,6 +1,6 @@
 /** Runs a command's work: prints its failure in one line, and makes an exit code of it. */
 import type { Command } from 'commander';
-import { S3Fault } from '../../backup/s3.ts';
+import { StorageError } from '../../backup/files.ts';
 import { QuorateError } from '../../client/index.ts';
 import { type Connection, connectionOf, flagsOf, withConnection } from './connection.ts';
 import { isDiskFault, outputLost } from './output.ts';
@@ -20,7 +20,7 @@ const negative = new Set(['key-not-found', 'precondition-failed', 'lock-held', '
 
 function exitCodeOf(error: unknown): number {
   if (isDiskFault(error)) return outputLost;
-  if (error instanceof S3Fault) return 4;
+  if (error instanceof StorageError) return 4;
   if (!(error instanceof QuorateError)) return 2;
   if (error.outcome === 'unknown') return 5;
   if (negative.has(error.code)) return 1;

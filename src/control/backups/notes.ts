@@ -1,111 +1,122 @@
-/** What the registry knows of each tenant's backups. */
+/** The registry's note on each tenant's backups: the newest good backup, and the current failure. */
 import { dateMs } from '../../api/clock.ts';
-import { folderOf, nameOf } from '../../backup/saved.ts';
+import type { TenantId } from '../../api/member.ts';
+import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
 import { alertsOf } from '../alerts.ts';
 import type { ControlEnv } from '../env.ts';
-import { type ControlContext, commit, type Row, readRow, tenantKey } from '../registry.ts';
+import { type ControlContext, commit, type Row, readRow } from '../registry.ts';
 import type { TenantRecord } from '../tenants/record.ts';
-import { readRecord, rowsBeside } from '../tenants/records.ts';
-import { type Begun, changesBytesMax, type Link, type Named } from './save.ts';
-import { placeOf } from './storage.ts';
+import { rowsBeside } from '../tenants/records.ts';
+import { type BackupProgress, type Base, incrementBytesMax, type TenantRef } from './save.ts';
+import { destinationFor } from './storage.ts';
 
-interface Note {
-  readonly id: string;
-  /** The newest backup, which was read back. Absent: there is none. */
-  readonly last?: Last;
-  /** Why the tenant could not be saved. Absent: it was saved. */
-  readonly fault?: Fault;
+/** The field names are stored, and version 0.1.0 reads them. */
+export interface Note {
+  readonly id: TenantId;
+  /** The newest backup that was read back and listed. */
+  readonly last?: LastBackup;
+  /** Present while the tenant's backups fail. */
+  readonly fault?: {
+    readonly sinceMs: number;
+    readonly times: number;
+    readonly detail: string;
+  };
 }
 
-export interface Last {
-  /** Where it is. */
+export interface LastBackup extends BackupId {
+  /** The id of the destination. */
   readonly place: string;
-  readonly atMs: number;
-  readonly revision: number;
-  /** As the name of the backup has it. */
-  readonly since: number | null;
   readonly bytes: number;
-  /** Absent: the next backup has all. */
-  readonly next?: Changes;
+  /** Present if the next backup may be incremental. */
+  readonly next?: Base & {
+    /** The time of the last full backup. */
+    readonly sinceMs: number;
+    /** The bytes that incremental backups may add before the next full one. */
+    readonly leftBytes: number;
+  };
 }
 
-/** The next backups may have only what changes. */
-export interface Changes extends Link {
-  /** When a backup had all, and how many bytes may follow it until another one has to. */
-  readonly sinceMs: number;
-  readonly leftBytes: number;
-}
-
-interface Fault {
-  readonly sinceMs: number;
-  readonly times: number;
-  readonly detail: string;
-}
-
-export const nameOfLast = (
-  tenant: { readonly name: string; readonly id: string },
-  { atMs, revision, since }: Last,
-) => nameOf(folderOf(tenant), atMs, revision, since);
+export const nameOfLast = (tenant: TenantRef, last: LastBackup) => nameOf(folderOf(tenant), last);
 
 export const noteKey = (name: string) => `backups/${name}`;
 
-/** A backup that is somewhere else than the next one will be is as good as none. */
-export function noteIn({ text }: Row, env: ControlEnv): Note {
+/** A backup in a destination that is no longer configured does not count. */
+export function parseNote({ text }: Row, env: ControlEnv): Note {
   const { last, ...note } = JSON.parse(text) as Note;
-  return last?.place === placeOf(env) ? { ...note, last } : note;
+  const destination = destinationFor(env, note.id);
+  return destination !== 'none' && last?.place === destination.id ? { ...note, last } : note;
 }
 
-/** Null: nothing is known. Another tenant may have had the name before. */
-export async function readNote(context: ControlContext, { name, id }: Named): Promise<Note | null> {
+/** Ignores the note of an earlier tenant with the same name. */
+export async function readNote(context: ControlContext, { name, id }: TenantRef): Promise<Note> {
   const row = await readRow(context, noteKey(name));
-  const note = row && noteIn(row, context.env);
-  return note?.id === id ? note : null;
+  const note = row && parseNote(row, context.env);
+  return note?.id === id ? note : { id };
 }
 
-/** By the ids of tenants, whose records are in the order of their names. */
+/** The notes by tenant id. The records must be sorted by name. */
 export async function notesOf(
   context: ControlContext,
   records: readonly TenantRecord[],
 ): Promise<ReadonlyMap<string, Note>> {
-  const notes = (await rowsBeside(context, noteKey, records)).map((row) =>
-    noteIn(row, context.env),
-  );
+  const rows = await rowsBeside(context, noteKey, records);
+  const notes = rows.map((row) => parseNote(row, context.env));
   return new Map(notes.map((note) => [note.id, note]));
 }
 
-/** One failure may be over at the next attempt. */
-export const isUnsaved = (note: Note | null | undefined) => (note?.fault?.times ?? 0) > 1;
+/** A single failure is not worth an alert, because the retry may succeed. */
+const failuresToAlert = 2;
 
-export function noteSaved(context: ControlContext, begun: Begun): Promise<void> {
-  const { tenant, atMs, revision, since, mark, progress } = begun;
+export const isUnsaved = (note: Note | undefined) => (note?.fault?.times ?? 0) >= failuresToAlert;
+
+export function recordBackup(
+  context: ControlContext,
+  backup: BackupProgress,
+  place: string,
+): Promise<void> {
+  const { tenant, atMs, group, revision, since, mark, progress } = backup;
   const { bytes, checksum } = progress;
-  return write(context, tenant, (known) => {
-    const { sinceMs = atMs, leftBytes = 0 } = (since !== null && known?.last?.next) || {};
-    const left = since === null ? Math.min(changesBytesMax, bytes / 2) : leftBytes - bytes;
+  return update(context, tenant, (known) => {
+    const { sinceMs = atMs, leftBytes = 0 } = (since !== null && known.last?.next) || {};
+    const left = since === null ? Math.min(incrementBytesMax, bytes / 2) : leftBytes - bytes;
     const next = { atMs, revision, checksum, mark, sinceMs, leftBytes: left };
-    const last = { place: placeOf(context.env), atMs, revision, since, bytes };
+    const last = { place, atMs, group, revision, since, bytes };
     return { id: tenant.id, last: { ...last, ...(mark && { next }) } };
   });
 }
 
-export function noteFault(context: ControlContext, tenant: Named, detail: string): Promise<void> {
-  return write(context, tenant, (known) => {
-    const { sinceMs = dateMs(), times = 0 } = known?.fault ?? {};
-    return { ...known, id: tenant.id, fault: { sinceMs, times: times + 1, detail } };
+/** A `permanent` failure needs the operator, so the tenant is `unsaved` at once. */
+export function recordFailure(
+  context: ControlContext,
+  tenant: TenantRef,
+  detail: string,
+  kind: 'retried' | 'permanent',
+): Promise<void> {
+  return update(context, tenant, (known) => {
+    const { sinceMs = dateMs(), times: before = 0 } = known.fault ?? {};
+    const times = kind === 'permanent' ? Math.max(before, failuresToAlert) : before + 1;
+    return { ...known, fault: { sinceMs, times, detail } };
   });
 }
 
-async function write(
+export function clearFailure(context: ControlContext, tenant: TenantRef): Promise<void> {
+  return update(context, tenant, ({ fault: _, ...note }) => note);
+}
+
+async function update(
   context: ControlContext,
-  tenant: Named,
-  change: (known: Note | null) => Note,
+  tenant: TenantRef,
+  change: (known: Note) => Note,
 ): Promise<void> {
   const known = await readNote(context, tenant);
   const note = change(known);
-  const [before, after] = [known, note].map((one) => (isUnsaved(one) ? ['unsaved' as const] : []));
-  const record =
-    before?.join() === after?.join() ? null : await readRecord(context, tenantKey(tenant.name));
-  const alerts = record ? alertsOf(context.env, record, before ?? [], after ?? []) : [];
-  const put = [[noteKey(tenant.name), JSON.stringify(note)] as const, ...alerts];
-  await commit(context, { unchanged: [], put, drop: [] });
+  const text = JSON.stringify(note);
+  if (text === JSON.stringify(known)) return;
+  const reasonsIn = (one: Note) => (isUnsaved(one) ? ['unsaved' as const] : []);
+  const alerts = alertsOf(context.env, { tenant }, reasonsIn(known), reasonsIn(note));
+  await commit(context, {
+    unchanged: [],
+    put: [[noteKey(tenant.name), text], ...alerts],
+    drop: [],
+  });
 }

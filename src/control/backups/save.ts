@@ -1,7 +1,6 @@
 /**
- * Saves a tenant where the deployment keeps its backups, part by part. Whoever does it may stop after any
- * part, and go on elsewhere. A large tenant is saved as a whole, and then only what has changed since
- * (src/backup/chain.ts).
+ * Saves one tenant part by part. The work may stop after any part and resume in another instance. A large
+ * tenant gets a full backup, followed by incremental ones (src/backup/chain.ts).
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
@@ -13,122 +12,126 @@ import {
 } from '../../api/gen/snapshot_pb.js';
 import type { TenantId } from '../../api/member.ts';
 import type { Files } from '../../backup/files.ts';
-import { nothingYet, type Progress, removeParts, savePart } from '../../backup/parts.ts';
-import { folderOf, nameOf } from '../../backup/saved.ts';
+import { discardParts, nothingYet, type SavedParts, savePart } from '../../backup/parts.ts';
+import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
 import { operator } from '../../group/credentials.ts';
 import { within } from '../../group/deadline.ts';
-import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
+import { closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
+import { memberStatus } from '../../group/status.ts';
 import type { ControlContext } from '../registry.ts';
 
-export interface Named {
+export interface TenantRef {
   readonly name: string;
   readonly id: TenantId;
 }
 
-/** What the next backup has to know of this one if it is to have only what changes from now on. */
-export interface Link {
-  readonly atMs: number;
-  readonly revision: number;
-  /** Of the backup; base64. */
+/** What an incremental backup needs to know about its predecessor. */
+export interface Base extends Omit<BackupId, 'since'> {
+  /** The checksum of its last part, in base64. */
   readonly checksum: string;
-  /** Tells this history from another one that has the same revision; empty: nothing does. */
+  /** Distinguishes this history from another one with the same revision. Empty for a small tenant. */
   readonly mark: string;
 }
 
-/** A backup that has begun. */
-export interface Begun {
-  readonly tenant: Named;
-  /** Of the backup. */
+/** A backup in progress. It is stored in the round, where version 0.1.0 may resume it. */
+export interface BackupProgress extends BackupId {
+  readonly tenant: TenantRef;
+  /** The name of the backup. */
   readonly name: string;
-  readonly atMs: number;
-  readonly revision: number;
-  /** When the backup before was begun, if this one has only what changed since; null: it has all. */
-  readonly since: number | null;
   readonly mark: string;
-  /** The snapshot that is saved, and where it is open. */
+  /** The id of the open snapshot, and the member that has it. */
   readonly snapshot: string;
   readonly place: number;
-  /** Of the next part; null: all is saved. */
+  /** The position of the next part, or null when all parts are saved. */
   readonly cursor: string | null;
-  /** An encoded chunk that comes before that part; empty: none does. */
+  /** An encoded chunk to write before the next part, or ''. */
   readonly head: string;
-  readonly progress: Progress;
+  readonly progress: SavedParts;
+  /** The number of steps in which the next part has failed. */
+  readonly failures?: number;
 }
 
-/** The tenant does not give its data. */
-export class NotGiven extends Error {
-  override readonly name = 'NotGiven';
+/** The tenant could not open a snapshot. */
+class SnapshotUnavailable extends Error {
+  override readonly name = 'SnapshotUnavailable';
 }
 
-/** To read a part, to save it, and to read it back. */
+/** The time to read a part, write it and read it back. */
 const partMs = 20_000;
-/** Several parts may be in memory at a time, and each is there more than once. */
+/** Several parts may be in memory at once, each in more than one copy. */
 const partBytes = 2 * 1024 * 1024;
-/** A smaller tenant is saved as a whole each time. */
+/** A smaller tenant always gets a full backup. */
 const largeBytes = 16 * 1024 * 1024;
-/** Who restores a backup of changes keeps some of it in memory. More changes are saved with all the rest. */
-export const changesBytesMax = 32 * 1024 * 1024;
+/** A restore keeps some of an incremental backup in memory, so more changes lead to a full backup. */
+export const incrementBytesMax = 32 * 1024 * 1024;
 /** No revision has more writes (src/kv/position.ts). */
 const lastSub = 2 ** 17 - 1;
 
 type Source = ReturnType<typeof sourceOf>;
-type Opened = Pick<Begun, 'snapshot' | 'place'>;
+type Opened = Pick<BackupProgress, 'snapshot' | 'place'>;
 
-/** `before`: the last backup, if another one may follow it. Throws NotGiven. */
+const fromStart = { since: null, cursor: '', head: '', progress: nothingYet };
+
+/** Opens a snapshot. The backup is incremental if the tenant's history continues from `base`. */
 export async function beginBackup(
   context: ControlContext,
-  tenant: Named,
-  before: Link | null = null,
-): Promise<Begun> {
+  tenant: TenantRef,
+  base?: Base,
+): Promise<BackupProgress> {
   const atMs = dateMs();
   const source = sourceOf(context, tenant);
-  const answer = await openSnapshot(source, 0);
-  if (!answer.ok) {
-    const isBusy = answer.error === 'TooManyRequests';
-    throw new NotGiven(
-      isBusy ? 'too many of its snapshots are open' : answer.detail || answer.error,
-    );
+  const response = await openSnapshot(source, 0);
+  if (!response.ok) {
+    const isBusy = response.error === 'TooManyRequests';
+    const reason = isBusy ? 'too many snapshots are open' : response.detail || response.error;
+    throw new SnapshotUnavailable(`the tenant could not open a snapshot: ${reason}`);
   }
-  const revision = Number(answer.revision);
-  const opened = { snapshot: answer.id, place: answer.place };
-  const all = { ...{ since: null, cursor: '', head: '', progress: nothingYet }, mark: '' };
-  const begun = {
-    ...{ tenant, atMs, revision, name: nameOf(folderOf(tenant), atMs, revision) },
-    ...opened,
-    ...all,
-  };
-  if (answer.aboutBytes < largeBytes) return begun;
+  const revision = Number(response.revision);
+  const opened = { snapshot: response.id, place: response.place };
   try {
+    const group = await groupAt(source, opened);
+    const full = named({ tenant, atMs, group, revision, mark: '', ...opened, ...fromStart });
+    if (response.aboutBytes < largeBytes) return full;
     const mark = await markOf(source, opened, revision);
-    const head = before && (await headOfChanges(source, opened, before));
-    if (!before || !head) return { ...begun, mark };
-    const { atMs: since, checksum } = before;
-    return {
-      ...{ ...begun, mark, since, head, cursor: endOf(before.revision) },
-      name: nameOf(folderOf(tenant), atMs, revision, since),
-      progress: { ...nothingYet, checksum },
-    };
+    if (base?.group !== group) return { ...full, mark };
+    const head = await incrementHead(source, opened, base);
+    if (head === 'needs-full') return { ...full, mark };
+    const progress = { ...nothingYet, checksum: base.checksum };
+    return named({ ...full, mark, since: base.atMs, head, cursor: endOf(base.revision), progress });
   } catch (error) {
-    throw error instanceof BackupLost ? new NotGiven(error.message) : error;
+    await closeBackup(context, { tenant, ...opened });
+    throw error;
   }
+}
+
+function named(backup: Omit<BackupProgress, 'name'>): BackupProgress {
+  return { ...backup, name: nameOf(folderOf(backup.tenant), backup) };
+}
+
+async function groupAt({ env, tenant }: Source, { place }: Opened): Promise<string> {
+  const status = await memberStatus(env, tenant, place, {});
+  if ('born' in status && status.groupId) return status.groupId;
+  const reason = 'error' in status ? status.error : 'it has left the group';
+  throw new SnapshotUnavailable(`member ${place} did not report its Raft group: ${reason}`);
 }
 
 const endOf = (revision: number) => `${revision}.${lastSub}`;
 
-/** The beginning of a backup of what has changed. Null: it would lack something. */
-async function headOfChanges(
+/** The first chunk of an incremental backup, in base64. */
+async function incrementHead(
   source: Source,
   opened: Opened,
-  { revision, mark }: Link,
-): Promise<string | null> {
+  { revision, mark }: Base,
+): Promise<string | 'needs-full'> {
   const { header } = await chunkAt(source, opened, '');
-  // What was compacted after the last backup is in neither.
-  const isThere = header && header.revision >= revision && header.compactRevision <= revision;
-  if (!isThere || mark === '' || (await markOf(source, opened, revision)) !== mark) return null;
+  // Versions that were compacted after the base would be in neither backup.
+  const hasHistory = header && header.revision >= revision && header.compactRevision <= revision;
+  if (!hasHistory || mark === '' || (await markOf(source, opened, revision)) !== mark)
+    return 'needs-full';
   return base64Encode(toBinary(SnapshotChunkSchema, create(SnapshotChunkSchema, { header })));
 }
 
-/** Of the first write of that revision, with its time. Empty: it is not there. */
+/** A digest of the revision's first write and its time, or '' if that write has been compacted. */
 async function markOf(source: Source, opened: Opened, revision: number): Promise<string> {
   const { versions } = await chunkAt(source, opened, endOf(revision - 1));
   const [first] = versions;
@@ -146,39 +149,36 @@ async function chunkAt(source: Source, { snapshot: id, place }: Opened, cursor: 
   return fromBinary(SnapshotChunkSchema, chunks[0] ?? new Uint8Array());
 }
 
-/**
- * Saves the next part. Throws NotGiven if the backup has to begin anew, and errors of the storage, after
- * which the same part may be saved again.
- */
-export async function goOn(context: ControlContext, files: Files, begun: Begun): Promise<Begun> {
-  const { tenant, name, snapshot: id, place, cursor, head, progress } = begun;
+/** After a StorageError or TimeIsUp the same part may be saved again. After BackupLost it may not. */
+export function saveNextPart(
+  context: ControlContext,
+  files: Files,
+  backup: BackupProgress,
+): Promise<BackupProgress> {
+  const { tenant, name, snapshot: id, place, cursor, head, progress } = backup;
   const source = sourceOf(context, tenant);
-  try {
-    return await within(partMs, async () => {
-      const part = await readPart(source, place, { id, cursor: cursor ?? '', bytes: partBytes });
-      const isLast = part.next === undefined;
-      const frames = head === '' ? part.chunks : [base64Decode(head), ...part.chunks];
-      const saved = await savePart(files, name, frames, isLast, progress);
-      if (begun.since !== null && saved.bytes > changesBytesMax) return allOf(files, begun, saved);
-      if (isLast) await closeSnapshot(source, place, id);
-      return { ...begun, cursor: part.next ?? null, head: '', progress: saved };
-    });
-  } catch (error) {
-    if (!(error instanceof BackupLost)) throw error;
-    await removeParts(files, name, progress);
-    throw new NotGiven(error.message);
-  }
+  return within(partMs, async () => {
+    const part = await readPart(source, place, { id, cursor: cursor ?? '', bytes: partBytes });
+    const isLast = part.next === undefined;
+    const frames = head === '' ? part.chunks : [base64Decode(head), ...part.chunks];
+    const saved = await savePart(files, name, frames, isLast, progress);
+    if (backup.since !== null && saved.bytes > incrementBytesMax) {
+      await discardParts(files, name, saved);
+      return named({ ...backup, ...fromStart });
+    }
+    if (isLast) await closeBackup(context, backup);
+    return { ...backup, cursor: part.next ?? null, head: '', progress: saved };
+  });
 }
 
-/** The same snapshot from its beginning. */
-async function allOf(files: Files, begun: Begun, saved: Progress): Promise<Begun> {
-  const { tenant, name, atMs, revision } = begun;
-  await files.remove(name);
-  await removeParts(files, name, saved);
-  const all = { since: null, cursor: '', head: '', progress: nothingYet };
-  return { ...begun, ...all, name: nameOf(folderOf(tenant), atMs, revision) };
+/** A member has room for only a few open snapshots, and each one delays compaction. */
+export function closeBackup(
+  context: ControlContext,
+  { tenant, place, snapshot }: Opened & Pick<BackupProgress, 'tenant'>,
+): Promise<void> {
+  return closeSnapshot(sourceOf(context, tenant), place, snapshot);
 }
 
-function sourceOf({ env, deadline }: ControlContext, { id }: Named) {
+function sourceOf({ env, deadline }: ControlContext, { id }: TenantRef) {
   return { env, tenant: id, deadline, credentials: operator };
 }

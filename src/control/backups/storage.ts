@@ -1,38 +1,104 @@
-/** What the deployment says about its backups: where they are kept, how often one is made, and for how long. */
+/** The deployment's backup settings: the destinations, the interval and the retention rule. */
+import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
+import type { TenantId } from '../../api/member.ts';
 import { limited } from '../../api/subrequests.ts';
+import {
+  kindOf,
+  mayLeave,
+  missingDestination,
+  s3VariablesFor,
+  suffixOf,
+} from '../../backup/destination.ts';
 import { DiskFiles } from '../../backup/disk.ts';
-import type { Files } from '../../backup/files.ts';
+import { type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { R2Files } from '../../backup/r2.ts';
-import { everyIn, type Rule, ruleIn } from '../../backup/rule.ts';
-import { isS3, S3Files } from '../../backup/s3.ts';
+import { parseInterval, parseRule, type Rule } from '../../backup/rule.ts';
+import { endpointOf, isS3, S3Files } from '../../backup/s3.ts';
 import type { ControlEnv } from '../env.ts';
 
 export interface Schedule {
-  readonly files: Files;
   readonly everyMs: number;
-  /** Null: all are kept. */
+  /** Without a rule, all backups are kept. */
   readonly keep: Rule | null;
 }
 
-/** Null: there are no backups. Throws an error that says which variable is missing. */
-export function backupFiles(env: ControlEnv): Files | null {
-  const { BACKUP_TO: place = '', BACKUP_DIRECTORY: directory, BACKUPS: bucket } = env;
-  const { BACKUP_NETWORK: network = globalThis } = env;
-  if (isS3(place)) return new S3Files(place, env, limited(env, 'external', network));
-  if (directory) return new DiskFiles(directory);
-  return bucket ? new R2Files(limited(env, 'internal', bucket)) : null;
+export interface Destination {
+  /** Changes when the operator configures another destination. A Worker cannot see an R2 bucket's name. */
+  readonly id: string;
+  /** Throws StorageError if the destination's settings are invalid. */
+  open(): Files;
 }
 
-/** Tells the place of backups from another one. Nobody knows the name of a bucket of R2. */
-export function placeOf(env: ControlEnv): string {
-  const { BACKUP_TO = '', AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL = '' } = env;
-  return isS3(BACKUP_TO) ? `${BACKUP_TO} ${AWS_ENDPOINT_URL_S3 || AWS_ENDPOINT_URL}` : BACKUP_TO;
+export function scheduleOf(env: ControlEnv): Schedule | 'off' {
+  const everyMs = parseInterval(env.BACKUP_EVERY ?? '');
+  if (everyMs === 'invalid') return 'off';
+  const keep = parseRule(env.BACKUP_KEEP ?? '');
+  return { everyMs, keep: keep === 'invalid' ? null : keep };
 }
 
-/** Null: the service makes none by itself. */
-export function scheduleOf(env: ControlEnv): Schedule | null {
-  const everyMs = everyIn(env.BACKUP_EVERY ?? '');
-  const files = everyMs === null ? null : backupFiles(env);
-  if (everyMs === null || files === null) return null;
-  return { files, everyMs, keep: ruleIn(env.BACKUP_KEEP ?? '') };
+/** `quorate serve` refuses to start with these mistakes, but on Cloudflare they can only be logged. */
+export function scheduleErrors({ BACKUP_EVERY: every, BACKUP_KEEP: keep }: ControlEnv): string[] {
+  const errors: string[] = [];
+  if (every && parseInterval(every) === 'invalid')
+    errors.push(`BACKUP_EVERY=${every} is invalid, so no backups are taken; use 30m, 1h or 1d`);
+  if (keep && parseRule(keep) === 'invalid')
+    errors.push(
+      `BACKUP_KEEP=${keep} is invalid, so all backups are kept; use "24 hourly, 7 daily"`,
+    );
+  return errors;
+}
+
+/** Where the tenant's new backups go. No other destination is ever written to or pruned for it. */
+export function destinationFor(env: ControlEnv, tenant: TenantId): Destination | 'none' {
+  const jurisdiction = jurisdictionOf(tenant);
+  const own = configured(env, jurisdiction);
+  const mayUseGeneral = jurisdiction !== null && mayLeave(jurisdiction, env);
+  return own === 'none' && mayUseGeneral ? configured(env, null) : own;
+}
+
+export const noDestination =
+  'no backup destination is configured; set BACKUP_TO, or bind an R2 bucket as BACKUPS';
+
+/** Why `destinationFor` has found none. */
+export function whyNoDestination(env: ControlEnv, tenant: TenantId): string {
+  const jurisdiction = jurisdictionOf(tenant);
+  const isGeneral = jurisdiction === null || mayLeave(jurisdiction, env);
+  return isGeneral ? noDestination : missingDestination(jurisdiction);
+}
+
+/** Where a tenant's backups may be found. The general destination may have some from earlier. */
+export function destinationsToRead(
+  env: ControlEnv,
+  jurisdiction: Jurisdiction | null,
+): Destination[] {
+  const all = [...new Set([jurisdiction, null])].map((one) => configured(env, one));
+  return all.filter((one) => one !== 'none');
+}
+
+/** The jurisdiction's own destination, or the general one for null. */
+function configured(env: ControlEnv, jurisdiction: Jurisdiction | null): Destination | 'none' {
+  const suffix = jurisdiction === null ? '' : suffixOf(jurisdiction);
+  const address = env[`BACKUP_TO${suffix}`]?.trim() ?? '';
+  const bucket = env[`BACKUPS${suffix}`];
+  const directory = jurisdiction === null ? env.BACKUP_DIRECTORY : undefined;
+  if (!address && !bucket && !directory) return 'none';
+  const variables = s3VariablesFor(jurisdiction, env);
+  const open = (): Files => {
+    const network = env.BACKUP_NETWORK ?? globalThis;
+    if (kindOf(address) === 's3')
+      return new S3Files(address, variables, limited(env, 'external', network));
+    if (directory) return new DiskFiles(directory);
+    if (bucket) return new R2Files(limited(env, 'internal', bucket));
+    throw new Error(`a Worker cannot write to the directory ${address}; use s3://bucket/prefix`);
+  };
+  return {
+    id: isS3(address) ? `${address} ${endpointOf(variables)}` : address + suffix,
+    open() {
+      try {
+        return open();
+      } catch (error) {
+        throw new StorageError(`BACKUP_TO${suffix}: ${reasonOf(error)}`);
+      }
+    },
+  };
 }

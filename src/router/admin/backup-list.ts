@@ -1,13 +1,15 @@
-/** GET /admin/backups: the newest backup of each tenant, or all of one. No tenant is asked. */
+/** GET /admin/backups: the newest backup of each tenant, or all backups of one. It wakes no tenant. */
 import * as v from 'valibot';
-import { tenantPattern } from '../../api/member.ts';
+import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
+import { type TenantId, tenantPattern } from '../../api/member.ts';
 import { framesOfChain } from '../../backup/chain.ts';
-import type { Files } from '../../backup/files.ts';
+import { type Files, reasonOf } from '../../backup/files.ts';
 import { framesOf } from '../../backup/format.ts';
 import { contentOf } from '../../backup/parts.ts';
-import { type Backup, backupsIn, chainOf, folderOf } from '../../backup/saved.ts';
-import { nameOfLast, noteIn, noteKey } from '../../control/backups/notes.ts';
-import { backupFiles } from '../../control/backups/storage.ts';
+import { type Backup, backupsIn, brokenChain, chainOf, folderOf } from '../../backup/saved.ts';
+import { nameOfLast, noteKey, parseNote } from '../../control/backups/notes.ts';
+import { destinationsToRead, noDestination } from '../../control/backups/storage.ts';
+import { listWithin } from '../../control/backups/tenant.ts';
 import { readRows, tenantKey } from '../../control/registry.ts';
 import { readRecord } from '../../control/tenants/records.ts';
 import { remainingMs, TimeIsUp, within } from '../../group/deadline.ts';
@@ -18,9 +20,9 @@ import { Refusal } from '../rest/problems.ts';
 
 const pageDefault = 100;
 const pageMax = 1_000;
-/** What is left of the time then is for the answer. */
+/** The last second of a request is kept for the response. */
 const reserveMs = 1_000;
-const missing = 'a backup that it goes on from is missing';
+const restoreListMs = 30_000;
 
 const tenantName = (expected: string) =>
   param({ type: 'string' }, (text) => (tenantPattern.test(text) ? text : null), expected);
@@ -29,7 +31,7 @@ export const backupsQuery = {
   tenant: tenantName('the name of a tenant'),
   check: flag,
   limit: integer(1, pageMax),
-  cursor: tenantName('the next_cursor of the page before'),
+  cursor: tenantName('the next_cursor of the previous page'),
   timeout,
 };
 
@@ -38,14 +40,16 @@ export const backupsSchema = v.strictObject({
   items: v.array(
     v.strictObject({
       tenant: v.string(),
-      /** What a restore takes. Absent, with the next three: the tenant has no backup yet. */
+      /** The name to restore. It and the next four fields are absent if there is no backup yet. */
       backup: v.optional(v.string()),
       taken_at: v.optional(v.string()),
       revision: v.optional(whole),
       bytes: v.optional(whole),
-      /** Why the tenant could not be saved since. Absent: it could. */
+      /** The Raft group that was saved. Backups of version 0.1.0 have none. */
+      group: v.optional(v.string()),
+      /** Why the tenant's backups currently fail. */
       fault: v.optional(v.string()),
-      /** `ok`, or what is wrong with it. Absent: it was not read. */
+      /** `ok`, or why the backup cannot be restored. Absent if it was not checked. */
       check: v.optional(v.string()),
     }),
   ),
@@ -58,9 +62,10 @@ export async function listBackups(
   query: QueryOf<typeof backupsQuery>,
 ): Promise<Response> {
   const { tenant, check } = query;
-  if (check && tenant === null) throw new Refusal('bad-request', 'check: name a tenant');
-  const answer = tenant === null ? await newest(call, query) : await allOf(call, tenant, check);
-  return json(answer, { 'cache-control': 'no-store' });
+  if (check && tenant === null)
+    throw new Refusal('bad-request', 'check requires the tenant parameter');
+  const page = tenant === null ? await newest(call, query) : await allOf(call, tenant, check);
+  return json(page, { 'cache-control': 'no-store' });
 }
 
 async function newest(call: Call, { limit, cursor }: QueryOf<typeof backupsQuery>) {
@@ -69,7 +74,7 @@ async function newest(call: Call, { limit, cursor }: QueryOf<typeof backupsQuery
   const rows = await readRows(call, from, noteKey('').replace('/', '0'), wanted + 1);
   const items = rows.slice(0, wanted).map((row): Item => {
     const tenant = row.key.slice(noteKey('').length);
-    const { id, last, fault } = noteIn(row, call.env);
+    const { id, last, fault } = parseNote(row, call.env);
     return {
       tenant,
       ...(last && shown({ ...last, name: nameOfLast({ name: tenant, id }, last) })),
@@ -79,43 +84,53 @@ async function newest(call: Call, { limit, cursor }: QueryOf<typeof backupsQuery
   return { items, next_cursor: rows.length > wanted ? (items.at(-1)?.tenant ?? null) : null };
 }
 
-const shown = ({ name, atMs, revision, bytes }: Omit<Backup, 'parts' | 'since'>) => ({
+const shown = ({ name, atMs, group, revision, bytes }: Omit<Backup, 'parts' | 'since'>) => ({
   ...{ backup: name, taken_at: new Date(atMs - (atMs % 1_000)).toISOString() },
-  ...{ revision, bytes },
+  ...{ revision, bytes, ...(group && { group }) },
 });
 
-/** The newest first, with those of the first tenant of that name. */
+/** Newest first within each folder. The backups of the first tenant with that name come last. */
 async function allOf(call: Call, tenant: string, isChecked: boolean) {
-  const files = filesOf(call.env);
   const record = await readRecord(call, tenantKey(tenant));
   const folders = new Set([folderOf(record?.tenant ?? { name: tenant, id: tenant }), tenant]);
-  const found = await Promise.all([...folders].map((folder) => files.list(folder)));
+  const sources = [...folders].flatMap((folder) =>
+    destinationsOf(call.env, folder).map((one) => ({ files: one.open(), folder })),
+  );
+  if (sources.length === 0) throw new Refusal('bad-request', noDestination);
+  const leftMs = () => remainingMs(call.deadline) - reserveMs;
   const checksums: Checksums = new Map();
-  const items: Item[] = [];
-  for (const all of found.map(backupsIn))
-    for (const backup of all) {
-      const leftMs = remainingMs(call.deadline) - reserveMs;
-      const isRead = isChecked && leftMs > 0;
-      const check = isRead ? await checked(files, chainOf(all, backup), checksums, leftMs) : null;
-      items.push({ tenant, ...shown(backup), ...(check && { check }) });
+  const listings = await Promise.all(
+    sources.map(async ({ files, folder }) => ({
+      files,
+      all: backupsIn(await listWithin(Math.max(reserveMs, leftMs()), files, folder)),
+    })),
+  );
+  const items = new Map<string, Item>();
+  for (const { files, all } of listings)
+    for (const backup of all.filter(({ name }) => !items.has(name))) {
+      const chain = chainOf(all, backup);
+      let check = chain === 'broken' ? brokenChain : undefined;
+      if (chain !== 'broken' && isChecked && leftMs() > 0)
+        check = await checkChain(files, chain, checksums, leftMs());
+      items.set(backup.name, { tenant, ...shown(backup), ...(check && { check }) });
     }
-  return { items, next_cursor: null };
+  return { items: [...items.values()], next_cursor: null };
 }
 
-/** Of the backups that were read, by name. */
+/** The checksums of the backups that have been read, by name. */
 type Checksums = Map<string, Uint8Array>;
 
-/** Null: there was no time to read all of it. */
-async function checked(
+/** Returns `ok` or the problem, and nothing if the time ran out. */
+async function checkChain(
   files: Files,
-  chain: readonly Backup[] | null,
+  chain: readonly Backup[],
   checksums: Checksums,
   ms: number,
-): Promise<string | null> {
+): Promise<string | undefined> {
   let isLate = false;
   const readAll = async () => {
     let before: Uint8Array | undefined;
-    for (const backup of chain ?? []) {
+    for (const backup of chain) {
       const frames = framesOf(contentOf(files, backup), before);
       before = checksums.get(backup.name);
       while (before === undefined && !isLate) {
@@ -124,38 +139,44 @@ async function checked(
       }
       if (before !== undefined) checksums.set(backup.name, before);
     }
-    return chain === null ? missing : 'ok';
+    return 'ok';
   };
   try {
     return await within(ms, readAll);
   } catch (error) {
     isLate = true;
-    return error instanceof TimeIsUp ? null : String((error as Error).message);
+    return error instanceof TimeIsUp ? undefined : reasonOf(error);
   }
 }
 
-/** Throws Refusal if the deployment has no place for backups. */
-function filesOf(env: RouterEnv): Files {
-  const files = backupFiles(env);
-  if (files) return files;
-  throw new Refusal(
-    'bad-request',
-    'this deployment keeps no backups: set BACKUP_TO, or bind BACKUPS',
-  );
+/** The folder of a tenant with a jurisdiction ends with its id, which names the jurisdiction. */
+const jurisdictionOfFolder = (folder: string) =>
+  jurisdictionOf((folder.split('.')[1] ?? '') as TenantId);
+
+const destinationsOf = (env: RouterEnv, folder: string) =>
+  destinationsToRead(env, jurisdictionOfFolder(folder));
+
+interface StoredBackup {
+  readonly frames: AsyncIterable<Uint8Array>;
+  /** The jurisdiction of the tenant that was saved. */
+  readonly jurisdiction: Jurisdiction | null;
 }
 
-/** The frames of a snapshot. Throws Refusal if there is no such backup. `name`: as the list has it. */
-export async function openBackup(env: RouterEnv, name: string): Promise<AsyncIterable<Uint8Array>> {
+/** Takes a name from the list. Throws Refusal or StorageError. */
+export async function openBackup(env: RouterEnv, name: string): Promise<StoredBackup> {
   const [, folder = ''] = /^([a-z0-9-]+(?:\.[a-z0-9_-]+)?)\/[\w.-]+$/.exec(name) ?? [];
-  const files = filesOf(env);
-  const all = folder === '' ? [] : backupsIn(await files.list(folder));
-  const backup = all.find((one) => one.name === name);
-  if (backup === undefined)
-    throw new Refusal(
-      'backup-not-found',
-      `there is no backup ${JSON.stringify(name.slice(0, 200))}`,
-    );
-  const chain = chainOf(all, backup);
-  if (chain === null) throw new Refusal('bad-snapshot', missing);
-  return framesOfChain(files, chain);
+  const destinations = destinationsOf(env, folder);
+  if (destinations.length === 0) throw new Refusal('bad-request', noDestination);
+  for (const destination of folder === '' ? [] : destinations) {
+    const files = destination.open();
+    const all = backupsIn(await listWithin(restoreListMs, files, folder));
+    const backup = all.find((one) => one.name === name);
+    if (backup === undefined) continue;
+    const chain = chainOf(all, backup);
+    if (chain === 'broken')
+      throw new Refusal('bad-snapshot', `the backup cannot be restored: ${brokenChain}`);
+    return { frames: framesOfChain(files, chain), jurisdiction: jurisdictionOfFolder(folder) };
+  }
+  const quoted = JSON.stringify(name.slice(0, 200));
+  throw new Refusal('backup-not-found', `the backup ${quoted} does not exist`);
 }

@@ -11,6 +11,7 @@ import { steadyMs } from '../../api/clock.ts';
 import { AuthQuerySchema } from '../../api/gen/member_pb.js';
 import { AuthUserListRequestSchema, AuthUserListResponseSchema } from '../../api/gen/rpc_pb.js';
 import { ApiTokensSchema, ListTokensSchema } from '../../api/gen/tenant_pb.js';
+import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import { defaultTenant, systemTenant } from '../../api/member.ts';
 import { RegistryError, readRow, tenantKey } from '../../control/registry.ts';
 import { checkNewName, newTenant } from '../../control/tenants/create.ts';
@@ -72,17 +73,19 @@ export async function restoreBackup(
   keepGoing: KeepGoing,
 ): Promise<Response> {
   if (name === defaultTenant) checkNewName(name);
-  const frames = await openBackup(call.env, backup);
+  const { frames, jurisdiction } = await openBackup(call.env, backup);
   const source = { frames, refuse: (refusal: Response) => refusal };
-  return restoreNamed(call, name, source, { bump_revision: null }, keepGoing);
+  return restoreNamed(call, name, source, { bump_revision: null }, keepGoing, jurisdiction);
 }
 
+/** A new tenant is created in `jurisdiction`. An empty one that is replaced keeps its own. */
 async function restoreNamed(
   given: Call,
   raw: string,
   source: Source,
   query: QueryOf<typeof restoreQuery>,
   keepGoing: KeepGoing,
+  jurisdiction: Jurisdiction | null = null,
 ): Promise<Response> {
   const name = tenantNameOf(raw);
   // The upload may take long, so each step has a time of its own.
@@ -92,7 +95,7 @@ async function restoreNamed(
   const present = record?.tenant ?? null;
   if (present !== null && !(await isEmpty(call(), present)))
     throw new Refusal('tenant-exists', `${name} ${whyNot(present)}; restore under another name`);
-  const tenant = await successorOf(call(), name, present);
+  const tenant = await successorOf(call(), name, present, jurisdiction);
   const restored = { ...given, env: envFor(given.env, tenant), tenant: tenant.id };
   const naming = new RestoredName(call, tenant, record, (one) => isEmpty(call(), one));
   return restoreTenant(restored, source, query, keepGoing, {
@@ -101,13 +104,23 @@ async function restoreNamed(
   });
 }
 
-async function successorOf(call: Call, name: string, present: Tenant | null): Promise<Tenant> {
+async function successorOf(
+  call: Call,
+  name: string,
+  present: Tenant | null,
+  jurisdiction: Jurisdiction | null,
+): Promise<Tenant> {
   if (present !== null) {
     const revision = present.revision + revisionsToReplace;
     return { ...present, id: newIdIn(present.jurisdiction), revision, state: 'creating' };
   }
   const retired = await readRow(call, retiredKey(name));
-  return newTenant(call, name, { labels: {}, adopt: false }, retired !== null);
+  return newTenant(
+    call,
+    name,
+    { labels: {}, adopt: false, ...(jurisdiction && { jurisdiction }) },
+    retired !== null,
+  );
 }
 
 const whyNot = ({ state }: Tenant) =>

@@ -34,7 +34,7 @@ const disk = { database_bytes: 77_824, log_entries: 15 };
 const held = { token: 6, lease: '1092378597165430008', expires_in: 60 };
 const ofHolder = { headers: { 'if-match': '"6"' } };
 const group = 'a2eb8fc1a1b84cfc';
-const backup = 'acme/2026-12-22T010000Z.r181.snapshot';
+const backup = 'acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot';
 const created_at = '2026-12-22T18:25:54.317Z';
 const expires_at = '2027-01-21T18:25:54.000Z';
 
@@ -417,12 +417,13 @@ await db.put('session', 'me', { lease });`,
   },
   'POST /admin/tenants/{name}/restore': {
     text: 'Restore a backup. Creates a new tenant from the backup, or replaces an empty one.',
-    problems: ['backup-not-found', 'bad-snapshot', 'tenant-exists'],
+    problems: ['backup-not-found', 'backup-storage-failed', 'bad-snapshot', 'tenant-exists'],
     ...{ path: '/admin/tenants/acme-restored/restore', body: { backup }, status: 201 },
     answer: { group, revision: 181, voters: members },
   },
   'GET /admin/backups': {
     text: 'List backups. Returns the latest backup of each tenant, or all backups of one tenant. With `check`, also verifies them.',
+    problems: ['backup-storage-failed'],
     path: '/admin/backups?tenant=acme&check=1',
     answer: {
       items: [

@@ -60,6 +60,11 @@ export const problems = {
   },
   'data-corrupt': { status: 500, title: 'Data corruption detected', retryable: false },
   'internal-error': { status: 500, title: 'Internal error', retryable: false },
+  'backup-storage-failed': {
+    status: 503,
+    title: 'The backup destination returned an error',
+    retryable: false,
+  },
   'no-leader': { status: 503, title: 'No leader is available', retryable: true },
   'leader-changed': {
     status: 503,

@@ -4,6 +4,7 @@
  */
 
 import type { TenantId } from '../../api/member.ts';
+import { StorageError } from '../../backup/files.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { SourceError, TenantError } from '../../control/tenants/errors.ts';
 import { withClient } from '../auth/client-address.ts';
@@ -84,6 +85,7 @@ export async function serveTable(
 
 function answerTo(error: unknown): Response {
   if (error instanceof Refusal) return error.answer();
+  if (error instanceof StorageError) return problem('backup-storage-failed', error.message);
   if (error instanceof SourceError) return storeRefusal(error.error, false, error.detail).answer();
   if (error instanceof TenantError) {
     const { tenant } = error;

@@ -1,0 +1,97 @@
+/**
+ * Deletes the backups of one tenant that the retention rule does not keep.
+ *
+ * The rule applies to each lineage separately, so a tenant that starts empty after a data loss never
+ * displaces the backups of the lost data. A backup that cannot be restored never displaces one that can.
+ */
+import { dayMs } from '../api/usage.ts';
+import { type File, type Files, reasonOf } from './files.ts';
+import { type Rule, retained } from './rule.ts';
+import { type Backup, chainOf, isFinished, parseListing } from './saved.ts';
+
+const partsPerBatch = 100;
+/** A bucket that refuses so many deletes probably refuses all newer ones too. */
+const refusalsMax = 3;
+
+/**
+ * Returns the errors instead of throwing, because a bucket may forbid deletes on purpose. Without a rule,
+ * only abandoned uploads are deleted. If `hasTime` ends the work early, a later call finishes it.
+ */
+export async function prune(
+  files: Pick<Files, 'remove'>,
+  listing: readonly File[],
+  rule: Rule | null,
+  nowMs: number,
+  hasTime = () => true,
+): Promise<string[]> {
+  const errors: string[] = [];
+  for (const chain of expiredChains(listing, rule, nowMs)) {
+    try {
+      for (const batch of chain.flatMap(batchesOf)) {
+        if (!hasTime()) return errors;
+        await files.remove(batch);
+      }
+    } catch (error) {
+      if (errors.push(reasonOf(error)) === refusalsMax) break;
+    }
+  }
+  return errors;
+}
+
+/** The last part goes first, so a half-deleted backup never looks finished. */
+function batchesOf({ name, parts }: Backup): string[][] {
+  const numbered = parts.filter((part) => part !== name);
+  const batches = parts.includes(name) ? [[name]] : [];
+  for (let at = 0; at < numbered.length; at += partsPerBatch)
+    batches.push(numbered.slice(at, at + partsPerBatch));
+  return batches;
+}
+
+/**
+ * The oldest chain comes first, because its retention lock expires first. Within a chain the newest backup
+ * comes first, so a refused delete leaves no incremental backup without its base.
+ */
+function expiredChains(listing: readonly File[], rule: Rule | null, nowMs: number): Backup[][] {
+  const found = parseListing(listing);
+  const finished = found.filter(isFinished);
+  const kept = new Set(rule === null ? finished : keptOf(finished, rule));
+  const chains = new Map<Backup, Backup[]>();
+  for (const backup of found) {
+    // Another run may still be writing an unfinished backup that is less than a day old.
+    if (isFinished(backup) ? kept.has(backup) : backup.atMs >= nowMs - dayMs) continue;
+    const chain = isFinished(backup) ? chainOf(finished, backup) : 'broken';
+    const base = chain === 'broken' ? backup : (chain[0] as Backup);
+    chains.set(base, [...(chains.get(base) ?? []), backup]);
+  }
+  return [...chains.values()].reverse();
+}
+
+/**
+ * A lineage is the backups of one Raft group, newest first, for as long as its revision does not fall. A
+ * lower revision means that data was lost: the data directory was rolled back, or a new group has begun
+ * among the backups of version 0.1.0, whose names have no group.
+ */
+function lineagesOf(backups: readonly Backup[]): Backup[][] {
+  const lineages: Backup[][] = [];
+  const ofGroup = new Map<string | undefined, Backup[]>();
+  for (const backup of backups) {
+    const lineage = ofGroup.get(backup.group);
+    if (lineage && backup.revision <= (lineage.at(-1) as Backup).revision) lineage.push(backup);
+    else {
+      lineages.push([backup]);
+      ofGroup.set(backup.group, lineages.at(-1) as Backup[]);
+    }
+  }
+  return lineages;
+}
+
+/** What the rule keeps, and the backups that those build on. */
+function keptOf(all: readonly Backup[], rule: Rule): Backup[] {
+  const isWhole = (backup: Backup) => chainOf(all, backup) !== 'broken';
+  return lineagesOf(all)
+    .flatMap((lineage) => [...retained(lineage, rule), ...retained(lineage.filter(isWhole), rule)])
+    .flatMap((backup) => {
+      const chain = chainOf(all, backup);
+      return chain === 'broken' ? [backup] : chain;
+    });
+}

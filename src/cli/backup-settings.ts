@@ -1,0 +1,53 @@
+/** Reads the backup settings from the environment. An invalid value is an error that names its variable. */
+import { resolve } from 'node:path';
+import { kindOf } from '../backup/destination.ts';
+import { reasonOf } from '../backup/files.ts';
+import { parseInterval, parseRule } from '../backup/rule.ts';
+import { S3Files, type S3Variables, s3Variables } from '../backup/s3.ts';
+import { certificatesIn, readPem } from '../serving/certificates.ts';
+import type { BackupSettings } from '../serving/workerd-config.ts';
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+export function backupSettings(env: Environment): BackupSettings | null {
+  const [every = '', to = '', keep = ''] = [env.BACKUP_EVERY, env.BACKUP_TO, env.BACKUP_KEEP].map(
+    (value) => value?.trim(),
+  );
+  if (every && parseInterval(every) === 'invalid')
+    throw new Error(`BACKUP_EVERY=${every} is invalid; use an interval such as 30m, 1h or 1d`);
+  if (keep && parseRule(keep) === 'invalid')
+    throw new Error(`BACKUP_KEEP=${keep} is invalid; use a rule such as "24 hourly, 7 daily"`);
+  if (!to) {
+    if (!every && !keep) return null;
+    throw new Error(
+      'BACKUP_EVERY and BACKUP_KEEP require BACKUP_TO: a directory, or s3://bucket/prefix',
+    );
+  }
+  const variables = { BACKUP_EVERY: every, BACKUP_KEEP: keep, BACKUP_TO: to };
+  try {
+    if (kindOf(to) === 'directory') {
+      const directory = resolve(to);
+      return { variables: { ...variables, BACKUP_TO: directory }, secrets: [], directory };
+    }
+    new S3Files(to, env as S3Variables); // Throws if a variable is missing.
+  } catch (error) {
+    throw new Error(`BACKUP_TO: ${reasonOf(error)}`);
+  }
+  const secrets = s3Variables.filter((name) => env[name]);
+  return { variables, secrets, directory: null, authorities: bucketAuthorities(env) };
+}
+
+/** The private CAs that may have signed the S3 endpoint's certificate, in PEM. */
+export function bucketAuthorities(env: Environment): string[] {
+  const read = (name: string) => {
+    const path = env[name]?.trim();
+    return path ? certificatesIn(name, path, readPem(name, path)).map(String) : [];
+  };
+  const own = read('AWS_CA_BUNDLE');
+  try {
+    return [...own, ...read('NODE_EXTRA_CA_CERTS')];
+  } catch {
+    // Node has already warned about this file, and runs without it.
+    return own;
+  }
+}

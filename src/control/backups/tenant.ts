@@ -1,0 +1,191 @@
+/**
+ * One tenant's turn in a round: prune its folder, save it, check that the backup is listed, and record
+ * the result. A failure affects no other tenant.
+ */
+import { dateMs, steadyMs } from '../../api/clock.ts';
+import { dayMs } from '../../api/usage.ts';
+import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
+import { discardParts } from '../../backup/parts.ts';
+import { prune } from '../../backup/prune.ts';
+import type { Rule } from '../../backup/rule.ts';
+import { assertListed, backupsIn, folderOf, isRestorable } from '../../backup/saved.ts';
+import { remainingMs, startDeadline, TimeIsUp, within } from '../../group/deadline.ts';
+import { type ControlContext, RegistryError } from '../registry.ts';
+import {
+  clearFailure,
+  type LastBackup,
+  type Note,
+  nameOfLast,
+  recordBackup,
+  recordFailure,
+} from './notes.ts';
+import {
+  type BackupProgress,
+  beginBackup,
+  closeBackup,
+  saveNextPart,
+  type TenantRef,
+} from './save.ts';
+import { destinationFor, whyNoDestination } from './storage.ts';
+
+export type Task = { readonly tenant: TenantRef } & (
+  | { readonly action: 'save'; readonly note: Note | undefined }
+  /** The tenant is unchanged, so it is only saved if its last backup is gone. */
+  | { readonly action: 'verify'; readonly note: Note | undefined }
+  | { readonly action: 'resume'; readonly backup: BackupProgress }
+);
+
+/** `skipped`: the tenant has no destination, which no retry can change. Progress is to be resumed. */
+export type TaskResult = 'done' | 'skipped' | 'failed' | BackupProgress;
+
+/** No new work starts in the last seconds of a step. */
+export const reserveMs = 5_000;
+/** The limit for one call to the registry, a tenant or the destination, including its retries. */
+const callMs = 10_000;
+const listMs = 15_000;
+/** A large backup is abandoned when one part has failed in so many steps. */
+const partFailuresMax = 4;
+/** A large tenant gets a full backup at least this often. */
+const fullEveryMs = dayMs;
+
+export const hasTime = ({ deadline }: ControlContext) => remainingMs(deadline) > reserveMs;
+
+/** Work that has started is finished and recorded even if the step's time is over. */
+const withOwnDeadline = (context: ControlContext): ControlContext => ({
+  ...context,
+  deadline: startDeadline(callMs, steadyMs()),
+});
+
+/** Throws only RegistryError. */
+export async function runTask(
+  context: ControlContext,
+  keep: Rule | null,
+  task: Task,
+): Promise<TaskResult> {
+  const { tenant } = task;
+  const destination = destinationFor(context.env, tenant.id);
+  if (destination === 'none') {
+    const reason = whyNoDestination(context.env, tenant.id);
+    const isKnown = task.action !== 'resume' && task.note?.fault?.detail === reason;
+    if (!isKnown) await reportFailure(context, tenant, reason, 'permanent');
+    return 'skipped';
+  }
+  try {
+    const folder = new Folder(context, destination.open(), tenant, keep);
+    const begun = task.action === 'resume' ? task.backup : await begin(context, folder, task);
+    if (begun === 'unchanged') return 'done';
+    const backup = await saveParts(context, folder.files, begun);
+    if (backup.cursor !== null) return backup;
+    const listing = await folder.list();
+    assertListed(listing, backup.name, backup.progress.bytes);
+    await recordBackup(withOwnDeadline(context), backup, destination.id);
+    await folder.prune(listing);
+    return 'done';
+  } catch (error) {
+    if (error instanceof RegistryError) throw error;
+    await reportFailure(context, tenant, reasonOf(error), 'retried');
+    return 'failed';
+  }
+}
+
+export function reportFailure(
+  context: ControlContext,
+  tenant: TenantRef,
+  reason: string,
+  kind: 'retried' | 'permanent',
+): Promise<void> {
+  console.error(`backup of ${tenant.name} failed: ${reason}`);
+  return recordFailure(withOwnDeadline(context), tenant, reason, kind);
+}
+
+/** The listing comes first, so that no tenant is woken while the destination is unreachable. */
+async function begin(
+  context: ControlContext,
+  folder: Folder,
+  { tenant, action, note }: Exclude<Task, { action: 'resume' }>,
+): Promise<BackupProgress | 'unchanged'> {
+  const listing = await folder.list();
+  // Pruning first makes room in a destination that is full.
+  await folder.prune(listing);
+  const last = note?.last && isIntact(listing, tenant, note.last) ? note.last : undefined;
+  if (action === 'verify' && last) {
+    if (note?.fault) await clearFailure(withOwnDeadline(context), tenant);
+    return 'unchanged';
+  }
+  const next = last?.next;
+  const isBase = next && next.leftBytes > 0 && dateMs() - next.sinceMs <= fullEveryMs;
+  const base = isBase ? { ...next, group: last.group } : undefined;
+  return beginBackup(withOwnDeadline(context), tenant, base);
+}
+
+/** If the CLI has saved a newer backup in the same folder, retention may delete this one at any time. */
+function isIntact(listing: readonly File[], tenant: TenantRef, last: LastBackup): boolean {
+  const newest = backupsIn(listing).find(({ group }) => group === last.group);
+  const name = nameOfLast(tenant, last);
+  return newest?.name === name && isRestorable(listing, name, last.bytes);
+}
+
+/** Saves parts until the backup is finished, the step ends, or a part should be retried in the next step. */
+async function saveParts(
+  context: ControlContext,
+  files: Files,
+  from: BackupProgress,
+): Promise<BackupProgress> {
+  let backup = from;
+  try {
+    while (backup.cursor !== null && hasTime(context))
+      backup = { ...(await saveNextPart(context, files, backup)), failures: 0 };
+    return backup;
+  } catch (error) {
+    const isLate = error instanceof TimeIsUp;
+    const isTransient = isLate || (error instanceof StorageError && error.isTransient);
+    const failures = (backup.failures ?? 0) + 1;
+    if (isTransient && backup.progress.parts > 0 && failures < partFailuresMax)
+      return { ...backup, failures };
+    const cleanUp = async () => {
+      await closeBackup(context, backup);
+      // A late write may still finish the backup, so its parts are left to pruning.
+      if (!isLate) await discardParts(files, backup.name, backup.progress);
+    };
+    await within(callMs, cleanUp).catch(() => {});
+    throw isLate ? new Error(`saving a part timed out: ${error.message}`) : error;
+  }
+}
+
+/** A tenant's folder in its destination. */
+class Folder {
+  readonly files: Files;
+  private readonly context: ControlContext;
+  private readonly tenant: TenantRef;
+  private readonly keep: Rule | null;
+
+  constructor(context: ControlContext, files: Files, tenant: TenantRef, keep: Rule | null) {
+    this.context = context;
+    this.files = files;
+    this.tenant = tenant;
+    this.keep = keep;
+  }
+
+  list(): Promise<File[]> {
+    return listWithin(listMs, this.files, folderOf(this.tenant));
+  }
+
+  /** A refused delete is logged, and does not make the backup fail. */
+  async prune(listing: readonly File[]): Promise<void> {
+    const { context, files, keep, tenant } = this;
+    const work = () => prune(files, listing, keep, dateMs(), () => hasTime(context));
+    const [error] = await within(callMs, work).catch(() => []);
+    if (error) console.error(`old backups of ${tenant.name} were not deleted: ${error}`);
+  }
+}
+
+/** Throws StorageError if the destination does not respond in time. */
+export async function listWithin(ms: number, files: Files, folder: string): Promise<File[]> {
+  try {
+    return await within(ms, () => files.list(folder));
+  } catch (error) {
+    if (!(error instanceof TimeIsUp)) throw error;
+    const seconds = Math.round(ms / 1_000);
+    throw new StorageError(`the backup destination did not list ${folder} in ${seconds} s`, true);
+  }
+}
