@@ -98,10 +98,7 @@ async function restoreNamed(
   const tenant = await successorOf(call(), name, present, jurisdiction);
   const restored = { ...given, env: envFor(given.env, tenant), tenant: tenant.id };
   const naming = new RestoredName(call, tenant, record, (one) => isEmpty(call(), one));
-  return restoreTenant(restored, source, query, keepGoing, {
-    beforeBirth: () => naming.beforeBirth(),
-    afterBirth: () => naming.afterBirth().then(() => null),
-  });
+  return restoreTenant(restored, source, query, keepGoing, naming);
 }
 
 async function successorOf(

@@ -3,16 +3,14 @@
  * stream, and keep one chunk in memory. src/backup/format.ts describes the file.
  */
 
-import { create } from '@bufbuild/protobuf';
 import { steadyMs } from '../../api/clock.ts';
-import { etcdErrors } from '../../api/errors.ts';
 import { RestoreReply_Outcome as Outcome } from '../../api/gen/backup_pb.js';
-import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import { foundingPlaces } from '../../api/limits.ts';
 import type { Moment } from '../../api/time-text.ts';
 import { BadSnapshot, framesOf } from '../../backup/format.ts';
-import { askGroup } from '../../group/ask.ts';
-import { operator } from '../../group/credentials.ts';
+import { changeMembers } from '../../control/membership.ts';
+import { desiredVoters } from '../../control/placement.ts';
+import { Unfinished } from '../../control/tenants/errors.ts';
 import { startDeadline, TimeIsUp } from '../../group/deadline.ts';
 import { groupSize, type KeepGoing } from '../../group/env.ts';
 import { type OpenBackup, openBackup } from '../../group/snapshot/read.ts';
@@ -76,11 +74,10 @@ export function uploadOf({ body }: Request): Source {
 /** What else has to be done for a restored group. */
 export interface Naming {
   beforeBirth(): Promise<void>;
-  /** Null: done. Otherwise the answer. */
-  afterBirth(): Promise<Response | null>;
+  afterBirth(): Promise<void>;
 }
 
-const unnamed: Naming = { beforeBirth: async () => {}, afterBirth: async () => null };
+const unnamed: Naming = { beforeBirth: async () => {}, afterBirth: async () => {} };
 
 export async function restoreTenant(
   call: Call,
@@ -93,12 +90,15 @@ export async function restoreTenant(
   const { env, tenant } = call;
   // A failed attempt is cleaned up even if the client has disconnected.
   const work = restoreFrom(source.frames, env, tenant, bump, () => naming.beforeBirth()).then(
-    async (restored) => (restored.kind === 'done' && (await naming.afterBirth())) || restored,
+    async (restored) => {
+      if (restored.kind === 'done') await naming.afterBirth();
+      return restored;
+    },
   );
   keepGoing(work.catch(() => {}));
   const restored = await work.catch(faultOf);
   if (!(restored instanceof Response) && restored.kind === 'done')
-    return grown(call, restored.group, restored.revision);
+    return addMembers(call, restored.group, restored.revision);
   return source.refuse(restored instanceof Response ? restored : refusal(restored));
 }
 
@@ -109,33 +109,27 @@ function faultOf(error: unknown): Response {
   throw error;
 }
 
-/** The restored group has one member; this adds the others. */
-async function grown(call: Call, group: string, revision: number): Promise<Response> {
-  const wanted = foundingPlaces.slice(0, groupSize(call.env));
-  const missing = wanted.length === 1 ? null : await grow(call, wanted);
-  const headers = { ...noStore, 'kv-revision': String(revision) };
-  if (missing === null) return json({ group, revision, voters: wanted }, headers, 201);
-  const body = { group, revision, voters: [foundingPlaces[0]], wanted, detail: missing };
-  return json(body, headers, 202);
-}
-
-/** null: all of them are voters. Otherwise the reason why some are not. */
-async function grow(call: Call, voters: number[]): Promise<string | null> {
+/** The restored group has one member. This adds the others. */
+async function addMembers(call: Call, group: string, revision: number): Promise<Response> {
   const { env, tenant, request } = call;
-  const value = create(ChangeMembershipSchema, { voters, stepwise: true });
-  let why = 'the client disconnected';
+  const size = groupSize(env);
+  const headers = { ...noStore, 'kv-revision': String(revision) };
+  const restored = { group, revision, voters: [foundingPlaces[0]] };
+  if (size === 1) return json(restored, headers, 201);
+  const wanted = desiredVoters(env, tenant, restored, { members: [] }, size);
+  let detail = 'the client disconnected';
   for (let attempt = 0; attempt < growAttempts && !request.signal?.aborted; attempt += 1) {
-    const deadline = startDeadline(growTimeoutMs, steadyMs());
-    // The users of the snapshot are in force already, but the caller needs no right of theirs.
-    const answer = await askGroup({
-      ...{ env, tenant, credentials: operator, kind: 'write', deadline },
-      op: { case: 'changeMembership', value },
-    });
-    if (answer.ok) return null;
-    why = `${attempt} ${etcdErrors[answer.error].message} ${answer.detail}`.trimEnd();
+    try {
+      const deadline = startDeadline(growTimeoutMs, steadyMs());
+      await changeMembers({ env, deadline }, tenant, wanted);
+      return json({ ...restored, voters: wanted }, headers, 201);
+    } catch (error) {
+      if (!(error instanceof Unfinished)) throw error;
+      detail = error.message;
+    }
     await new Promise((resolve) => setTimeout(resolve, growPauseMs));
   }
-  return why;
+  return json({ ...restored, wanted, detail }, headers, 202);
 }
 
 function refusal(restored: Exclude<Restored, { kind: 'done' }>): Response {
