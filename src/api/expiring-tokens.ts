@@ -2,6 +2,8 @@
  * API tokens that are in use and expire soon. A leader knows only the uses since it last started, so
  * the registry merges each report with what it already has.
  */
+import { defaultTenant, systemTenant } from './member.ts';
+
 const dayMs = 86_400_000;
 const warnAheadMs = 14 * dayMs;
 /** A token that is issued for less than this is meant to expire. */
@@ -24,6 +26,9 @@ export interface TokenReport {
   /** IDs of expiring tokens that were revoked. Only reports have this; the registry does not store it. */
   readonly revokedTokens?: readonly string[];
 }
+
+/** These tenants have no record in the registry, and report nothing but their tokens. */
+export const isBuiltIn = (id: string) => id === defaultTenant || id === systemTenant;
 
 export function expiresSoon(createdMs: number, expiresMs: number, nowMs: number): boolean {
   // The expiry is rounded down to a second.

@@ -5,7 +5,8 @@
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { sha256 } from '@noble/hashes/sha2.js';
 import { dateMs } from '../api/clock.ts';
-import { defaultTenant } from '../api/member.ts';
+import { isBuiltIn } from '../api/expiring-tokens.ts';
+import { systemTenant } from '../api/member.ts';
 import { dayMs } from '../api/usage.ts';
 import type { ControlEnv } from './env.ts';
 import { dueKey, jobIds, type Outcome, type Reconciler } from './jobs/job.ts';
@@ -13,6 +14,7 @@ import { type ControlContext, readRow, tenantKey } from './registry.ts';
 import { attentionReasons, type Tenant } from './tenants/record.ts';
 import { readRecord } from './tenants/records.ts';
 import { withUsage } from './usage/reports.ts';
+import { builtInTokens } from './usage/tokens.ts';
 import { deliver } from './webhook.ts';
 
 const retriedForMs = 3 * dayMs;
@@ -21,7 +23,7 @@ const pausedForMs = dayMs;
 const pauseKey = 'alerts/paused';
 
 type Reason = (typeof attentionReasons)[number];
-type Subject = Pick<Tenant, 'id' | 'name' | 'attention' | 'expiring_tokens'>;
+type Subject = { readonly id: string } & Pick<Tenant, 'name' | 'attention' | 'expiring_tokens'>;
 
 const reasonTexts: Readonly<Record<Reason, string>> = {
   unfinished: 'a change has not finished',
@@ -52,7 +54,7 @@ interface Alert {
 /** The jobs to commit together with a change of reasons. Both lists may omit unchanged reasons. */
 export function alertsOf(
   { ALERT_URL: url }: ControlEnv,
-  { tenant: { id, name } }: { readonly tenant: Pick<Tenant, 'id' | 'name'> },
+  { tenant: { id, name } }: { readonly tenant: Subject },
   before: readonly Reason[],
   after: readonly Reason[],
 ): [key: string, text: string][] {
@@ -79,7 +81,7 @@ export const alertReconciler: Reconciler = {
 };
 
 async function subjectOf(context: ControlContext, id: string, name: string) {
-  if (id === defaultTenant) return { id: defaultTenant, name };
+  if (isBuiltIn(id)) return { id, name, ...(await builtInTokens(context, id)) };
   const record = await readRecord(context, tenantKey(name));
   return record?.tenant.id === id ? ((await withUsage(context, [record]))[0] ?? null) : null;
 }
@@ -100,14 +102,15 @@ function bodyOf(env: ControlEnv, alert: Alert, atMs: number, subject: Subject): 
 
 /** Leaves out names of tokens: customers choose them, and chat services interpret markup. */
 function summaryOf({ name, attention = [], expiring_tokens: tokens = [] }: Subject): string {
-  if (attention.length === 0) return `Quorate: tenant ${name} no longer needs attention`;
+  const who = name === systemTenant ? 'the admin API' : `tenant ${name}`;
+  if (attention.length === 0) return `Quorate: ${who} no longer needs attention`;
   const expiries = tokens.map(({ id, expires_at }) => `${id} on ${expires_at.slice(0, 10)}`);
   const reasons = attention.map((reason) =>
     reason === 'token-expiring' && expiries.length > 0
       ? `${reasonTexts[reason]}: ${expiries.join(', ')}`
       : reasonTexts[reason],
   );
-  return `Quorate: tenant ${name} needs attention: ${reasons.join('; ')}`;
+  return `Quorate: ${who} needs attention: ${reasons.join('; ')}`;
 }
 
 async function send(

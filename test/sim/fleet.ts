@@ -128,7 +128,10 @@ export class Fleet {
         () => true,
         () => false,
       );
-    const work = isRegistry ? { doChores } : this.reportsUsage && { reportUsage: report };
+    const work = {
+      ...(isRegistry && { doChores }),
+      ...(this.reportsUsage && { reportUsage: report }),
+    };
     const group = new Cluster({ world: this.world, tenant, ...work });
     this.groups.set(tenant, group);
     return group;

@@ -3,7 +3,7 @@
  * own, so a report never gets in the way of a change of the record.
  */
 import { dateMs, steadyMs } from '../../api/clock.ts';
-import { type ExpiringToken, tokensInUse } from '../../api/expiring-tokens.ts';
+import { isBuiltIn, tokensInUse } from '../../api/expiring-tokens.ts';
 import { isNews, type TenantUsage } from '../../api/usage.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
@@ -21,6 +21,7 @@ import {
 import { attentionTo } from '../tenants/attention.ts';
 import { type Tenant, type TenantRecord, usageKey } from '../tenants/record.ts';
 import { readRecord, rowsBeside, writeRecord } from '../tenants/records.ts';
+import { hasNewToken, saveBuiltInTokens, shownToken } from './tokens.ts';
 
 const workMs = 10_000;
 
@@ -43,6 +44,7 @@ async function saveReport(
   report: TenantUsage,
   isRetry: boolean,
 ): Promise<void> {
+  if (isBuiltIn(report.id)) return saveBuiltInTokens(context, report);
   const { env } = context;
   const record = await readRecord(context, tenantKey(report.name));
   if (record?.tenant.id !== report.id) return;
@@ -59,7 +61,9 @@ async function saveReport(
   const grown = { ...tenant, size, revision: tenant.revision + 1 };
   const next = hasGrown ? { ...record, tenant: grown, growsWithNodes: false } : record;
   const nowMs = dateMs();
-  const before = attentionTo(record, known ?? undefined, nowMs);
+  const before = attentionTo(record, known ?? undefined, nowMs).filter(
+    (reason) => reason !== 'token-expiring' || !hasNewToken(known, usage),
+  );
   const put = [
     [usageKey(usage.name), JSON.stringify(usage)] as const,
     ...alertsOf(env, record, before, attentionTo(next, usage, nowMs)),
@@ -111,11 +115,6 @@ function withTokensInUse(report: TenantUsage, earlier: TenantUsage | null = null
   const reports = earlier?.id === report.id ? [earlier, report] : [report];
   const expiringTokens = tokensInUse(reports, dateMs());
   return { ...rest, ...(expiringTokens.length > 0 && { expiringTokens }) };
-}
-
-function shownToken({ id, name, expiresMs, usedMs }: ExpiringToken) {
-  const timestamp = (ms: number) => new Date(ms).toISOString();
-  return { id, name, expires_at: timestamp(expiresMs), last_used_at: timestamp(usedMs) };
 }
 
 /** By the ids of tenants. */

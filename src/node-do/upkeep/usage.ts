@@ -8,6 +8,7 @@
  * Trouble is told at once: refused requests and expiring tokens by the leader, and the lack of a leader by each member.
  */
 
+import { isBuiltIn } from '../../api/expiring-tokens.ts';
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
 import { isNews, type TenantUsage, usageEveryMs } from '../../api/usage.ts';
 import { allMembers, type Configuration } from '../../raft/configuration.ts';
@@ -67,7 +68,9 @@ export class UsageReports implements Part {
       records === this.records;
     const mayTell = core.role === 'leader' || this.isLeaderless;
     if (!isTroubleNew && (isSame || !mayTell)) return;
-    const name = machine.settings.current?.name;
+    const { tenant } = this.platform;
+    const hasTokens = this.tokenChanges > 0 && isBuiltIn(tenant);
+    const name = machine.settings.current?.name || (hasTokens && tenant);
     if (!name || !this.platform.reportUsage) return;
     if (now < this.quietUntil && !this.group.atRest && !isTroubleNew) return;
     this.quietUntil = now + usageEveryMs;

@@ -1,0 +1,53 @@
+/** What the registry knows of tokens that are about to expire (api/expiring-tokens.ts). */
+import { dateMs } from '../../api/clock.ts';
+import {
+  type ExpiringToken,
+  type TokenReport,
+  tokenState,
+  tokensInUse,
+} from '../../api/expiring-tokens.ts';
+import type { TenantUsage } from '../../api/usage.ts';
+import { alertsOf } from '../alerts.ts';
+import { type ControlContext, commit, readRow } from '../registry.ts';
+import type { Tenant } from '../tenants/record.ts';
+
+/** For `default` and for the registry, which holds the operator tokens. Neither has a record. */
+const tokensKey = (id: string) => `expiring-tokens/${id}`;
+
+export async function saveBuiltInTokens(context: ControlContext, report: TenantUsage) {
+  const key = tokensKey(report.id);
+  const row = await readRow(context, key);
+  const known = JSON.parse(row?.text ?? '{}') as TokenReport;
+  const next = { expiringTokens: tokensInUse([known, report], dateMs()) };
+  if (JSON.stringify(tokenState(known)) === JSON.stringify(tokenState(next))) return;
+  const reasons = ({ expiringTokens = [] }: TokenReport) =>
+    expiringTokens.length > 0 ? (['token-expiring'] as const) : [];
+  const before = hasNewToken(known, next) ? [] : reasons(known);
+  const alerts = alertsOf(context.env, { tenant: report }, before, reasons(next));
+  await commit(context, {
+    unchanged: [[key, row?.modRevision ?? 0n]],
+    put: [[key, JSON.stringify(next)], ...alerts],
+    drop: [],
+  });
+}
+
+export async function builtInTokens(
+  context: ControlContext,
+  id: string,
+): Promise<Pick<Tenant, 'attention' | 'expiring_tokens'>> {
+  const row = await readRow(context, tokensKey(id));
+  const tokens = tokensInUse([JSON.parse(row?.text ?? '{}')], dateMs());
+  if (tokens.length === 0) return {};
+  return { attention: ['token-expiring'], expiring_tokens: tokens.map(shownToken) };
+}
+
+/** Each token gets an alert, even if the tenant already needs attention because of another. */
+export function hasNewToken(known: TokenReport | null, next: TokenReport): boolean {
+  const knownIds = new Set(known?.expiringTokens?.map(({ id }) => id));
+  return (next.expiringTokens ?? []).some(({ id }) => !knownIds.has(id));
+}
+
+export function shownToken({ id, name, expiresMs, usedMs }: ExpiringToken) {
+  const timestamp = (ms: number) => new Date(ms).toISOString();
+  return { id, name, expires_at: timestamp(expiresMs), last_used_at: timestamp(usedMs) };
+}
