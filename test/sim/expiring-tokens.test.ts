@@ -1,11 +1,27 @@
 /** A tenant needs attention while a token that is in use is about to expire. */
-import { afterEach, expect, test } from 'vitest';
+import { createHmac } from 'node:crypto';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { restoreClock } from '../support/real-clock.ts';
 import { Fleet } from './fleet.ts';
 
 const dayMs = 86_400_000;
 
-afterEach(restoreClock);
+// Web Crypto runs on other threads, and virtual time would pass while a request waits for it.
+beforeEach(() => {
+  const mac = (key: unknown, data: unknown) =>
+    new Uint8Array(createHmac('sha256', key as Uint8Array).update(data as Uint8Array).digest());
+  const { subtle } = crypto;
+  vi.spyOn(subtle, 'importKey').mockImplementation(async (_, secret) => secret as never);
+  vi.spyOn(subtle, 'sign').mockImplementation(async (_, key, data) => mac(key, data).buffer);
+  vi.spyOn(subtle, 'verify').mockImplementation(async (_, key, signature, data) =>
+    Buffer.from(mac(key, data)).equals(signature as Uint8Array),
+  );
+});
+
+afterEach(() => {
+  restoreClock();
+  vi.restoreAllMocks();
+});
 
 test('tokens are reported from their first use in their last 14 days until they are revoked', async () => {
   const fleet = new Fleet(1);
