@@ -43,6 +43,7 @@ Backups:
 Monitoring:
   ALERT_URL                    webhook to notify when a tenant needs attention
   ALERT_SECRET                 key for signing webhook requests: whsec_ followed by base64
+  ALERT_FORMAT                 text: send only the text field, for Mattermost and Google Chat
   SLOW_REQUEST_MS              log requests that fail or take at least this many milliseconds
   OTEL_EXPORTER_OTLP_ENDPOINT  OpenTelemetry collector to send traces to, such as http://127.0.0.1:4318
 `;
@@ -102,10 +103,16 @@ function integer<Fallback extends number | null>(
   return parsed;
 }
 
-function alertUrl({ ALERT_URL: url, ALERT_SECRET: secret }: NodeJS.ProcessEnv): string | undefined {
+function alertUrl({
+  ALERT_URL: url,
+  ALERT_SECRET: secret,
+  ALERT_FORMAT: format,
+}: NodeJS.ProcessEnv): string | undefined {
   if (!url) return undefined;
   if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol))
-    throw new Error(`ALERT_URL=${url} is invalid: expected an http or https URL`);
+    throw new Error('ALERT_URL is invalid: expected an http or https URL');
+  if (format && format !== 'text')
+    throw new Error(`ALERT_FORMAT=${format} is invalid: expected text, or no value`);
   if (secret && !/^(whsec_)?[\w+/]{16,}={0,2}\s*$/.test(secret))
     throw new Error(
       'ALERT_SECRET is invalid: expected whsec_ followed by base64, such as whsec_$(openssl rand -base64 32)',

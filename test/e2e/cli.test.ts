@@ -461,7 +461,7 @@ describe('operators', () => {
   it('are told which token the tenants take', async () => {
     const { code, errors } = await run(['tenants'], '', { QUORATE_TOKEN: 'wrong' });
     expect(code).toBe(3);
-    expect(errors).toContain("takes API_TOKEN or an operator's token");
+    expect(errors).toContain('requires API_TOKEN or an operator token');
     expect(errors).toContain('pass it as --token');
   });
 });

@@ -9,7 +9,11 @@ const dayMs = 86_400_000;
 // Web Crypto runs on other threads, and virtual time would pass while a request waits for it.
 beforeEach(() => {
   const mac = (key: unknown, data: unknown) =>
-    new Uint8Array(createHmac('sha256', key as Uint8Array).update(data as Uint8Array).digest());
+    new Uint8Array(
+      createHmac('sha256', key as Uint8Array)
+        .update(data as Uint8Array)
+        .digest(),
+    );
   const { subtle } = crypto;
   vi.spyOn(subtle, 'importKey').mockImplementation(async (_, secret) => secret as never);
   vi.spyOn(subtle, 'sign').mockImplementation(async (_, key, data) => mac(key, data).buffer);

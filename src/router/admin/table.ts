@@ -194,7 +194,7 @@ export async function serveAdmin(
     return problem(
       'unauthenticated',
       env.API_TOKEN
-        ? "this takes API_TOKEN or an operator's token, even if the deployment allows anonymous access"
+        ? 'this requires API_TOKEN or an operator token, even if the deployment allows anonymous access'
         : 'this requires API_TOKEN, which is not set yet: set the secret API_TOKEN and send it as Authorization: Bearer',
     );
   const found = find(request, site.path);
