@@ -1,6 +1,7 @@
 /** The pages that `/docs` shows. The README's list of pages decides their order and their groups. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { movedPages } from '../src/console/reference/moved-pages.ts';
 
 const root = join(import.meta.dirname, '..');
 
@@ -29,9 +30,20 @@ export function listedPages(readme: string): ListedPage[] {
   return [...pages.values()];
 }
 
-export function readDocsPages(): (ListedPage & { title: string; text: string })[] {
+interface DocsPage extends ListedPage {
+  readonly title: string;
+  readonly text: string;
+  /** Old names under which the router still serves the page's Markdown. */
+  readonly formerNames: readonly string[];
+}
+
+export function readDocsPages(): DocsPage[] {
   return listedPages(readFileSync(join(root, 'README.md'), 'utf8')).map((page) => {
     const text = readFileSync(join(root, 'docs', `${page.name}.md`), 'utf8');
-    return { ...page, title: /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', '') ?? page.name, text };
+    const title = /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', '') ?? page.name;
+    const formerNames = Object.entries(movedPages)
+      .filter(([from, to]) => !from.includes('#') && to.split('#')[0] === page.name)
+      .map(([from]) => from);
+    return { ...page, title, text, formerNames };
   });
 }

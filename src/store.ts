@@ -12,7 +12,7 @@ import { rawPath, rawQuery } from './router/http/path.ts';
 import { serveRest } from './router/rest/routes.ts';
 import { orSuccessor, restCalls, undecidedOr } from './router/surfaces.ts';
 
-/** Bindings and variables; docs/running.md has what the variables mean. */
+/** Bindings and variables; docs/configuration.md has what the variables mean. */
 export interface QuorateEnv {
   /** The binding of the class `RaftNode`. */
   // biome-ignore lint/suspicious/noExplicitAny: to TypeScript 5, no one parameter takes what `wrangler types` writes

@@ -22,10 +22,12 @@ test('no redirect hides a current page', () => {
 test.each([
   ['old', 'part', { page: 'new', path: 'part' }],
   ['merged', 'part', { page: 'new', path: 'section' }],
+  ['old', 'split', { page: 'other', path: 'section' }],
   ['new', '', null],
   ['constructor', '', null],
 ])('a link to %s#%s redirects to %j', (page, path, target) => {
-  expect(redirectOf({ page, path }, { old: 'new', merged: 'new#section' })).toEqual(target);
+  const moved = { old: 'new', merged: 'new#section', 'old#split': 'other#section' };
+  expect(redirectOf({ page, path }, moved)).toEqual(target);
 });
 
 test.each([

@@ -37,7 +37,7 @@ it('flags of etcd set what they set there, or are said to have no meaning', {
 it('the page for them lists exactly the flags that are taken', () => {
   const command = new Command();
   defineServe(command, { worker: () => Promise.reject() });
-  const [, list = ''] = page('from-etcd.md').split('## Flags');
+  const [, list = ''] = page('migrating-from-etcd.md').split('## Flags');
   const [listed = ''] = list.split('## ');
   const named = new Set(listed.match(/(?<=`)--[\w-]+/g));
   expect([...named].sort()).toEqual(command.options.map(({ long }) => long).sort());
@@ -46,7 +46,7 @@ it('the page for them lists exactly the flags that are taken', () => {
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;
 
 it.skipIf(!hasSystemd)('systemd finds no fault in the unit of the page', () => {
-  const unit = /```ini\n(.*?)```/s.exec(page('own-machines.md'))?.[1] ?? '';
+  const unit = /```ini\n(.*?)```/s.exec(page('self-hosting.md'))?.[1] ?? '';
   expect(unit).toContain('ExecStart=');
   const directory = mkdtempSync(join(tmpdir(), 'quorate-unit-'));
   const file = join(directory, 'quorate.service');

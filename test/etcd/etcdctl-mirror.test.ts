@@ -233,9 +233,9 @@ describe.skipIf(isMissing)('make-mirror under writes leaves equal keys and value
   );
 });
 
-it.skipIf(isMissing)('the command of docs/from-etcd.md copies all keys', async () => {
+it.skipIf(isMissing)('the command of docs/migrating-from-etcd.md copies all keys', async () => {
   const command = /^ {3}```sh\n(.*?split .*?)^ {3}```/ms.exec(
-    readFileSync('docs/from-etcd.md', 'utf8'),
+    readFileSync('docs/migrating-from-etcd.md', 'utf8'),
   )?.[1];
   await withBoth(async (etcd, quorate) => {
     await fill(etcd, keysBeforeAll);

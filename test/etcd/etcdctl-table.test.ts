@@ -74,7 +74,7 @@ const commands = isMissing ? [] : helpOf('').commands;
 
 it('docs/clients.md names each command that is not offered, and no other', () => {
   const [, list = ''] =
-    /^Not offered: (.*?)\.\n/ms.exec(readFileSync('docs/clients.md', 'utf8')) ?? [];
+    /^Not supported: (.*?)\.\n/ms.exec(readFileSync('docs/clients.md', 'utf8')) ?? [];
   const told = [...list.matchAll(/`([^`]+)`/g)].map(([, command = '']) => command);
   const missing = rows
     .filter(({ verdict }) => verdict === 'not offered')

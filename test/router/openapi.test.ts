@@ -135,7 +135,10 @@ test('llms.txt names all operations, and pages of the documentation that are the
     for (const method of Object.keys(operations))
       expect(index).toContain(`\`${method.toUpperCase()} ${path}\``);
   const links = [...index.matchAll(/\]\((.+)\)/g)].map(([, link = '']) => link);
-  expect(links).toContain('/kv/docs/running.md');
+  expect(links).toContain('/kv/docs/quickstart.md');
+  const formerName = 'running';
+  const renamed = await below.request(`/kv/docs/${formerName}.md`, {}, closed);
+  expect(await renamed.text()).toMatch(/^# Quickstart\n/);
   for (const link of links) expect((await below.request(link, {}, closed)).status).toBe(200);
   expect((await below.request('/kv/docs/no.such.md', {}, closed)).status).toBe(404);
 });

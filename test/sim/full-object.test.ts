@@ -14,7 +14,7 @@ import { clear } from '../kv/maintenance.ts';
 import type { Cluster } from './cluster.ts';
 import { born, compactOp, getOp, messageKinds, persist, putOp } from './support.ts';
 
-/** Of the paid plan and of the free one, with the quota that docs/running.md has for it. */
+/** Of the paid plan and of the free one, with the quota that docs/deploy.md has for it. */
 const plans = [
   { objectBytes: 10e9, quotaBytes: maxQuotaBytes },
   { objectBytes: 1e9, quotaBytes: 209_715_200 },

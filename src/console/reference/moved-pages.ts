@@ -1,9 +1,20 @@
 /**
  * Pages of docs/ that were renamed, merged or removed, so that old links to `/docs` still work.
- * Each entry maps an old name to a current one, both without `.md`: `running: 'quickstart'`. The
- * target may name a section: `'self-hosting#backups'`.
+ * Each entry maps an old name to a current one, both without `.md`: `running: 'quickstart'`. Either
+ * side may name a section: `'self-hosting#backups'`.
  */
-export const movedPages: Readonly<Record<string, string>> = {};
+export const movedPages: Readonly<Record<string, string>> = {
+  'from-etcd': 'migrating-from-etcd',
+  'own-machines': 'self-hosting',
+  running: 'quickstart',
+  'running#a-full-tenant': 'troubleshooting#a-tenant-is-full',
+  'running#as-a-package': 'quickstart#install-the-package',
+  'running#members': 'operations#manage-members',
+  'running#on-cloudflare': 'deploy#deploy',
+  'running#settings': 'configuration#configuration',
+  'running#the-free-plan': 'deploy#free-plan',
+  'running#where-members-are': 'deploy#member-locations',
+};
 
 interface Location {
   readonly page: string;
@@ -13,7 +24,8 @@ interface Location {
 
 /** Where an old link leads now, or null if its page has not moved. */
 export function redirectOf({ page, path }: Location, moved = movedPages): Location | null {
-  const target = Object.hasOwn(moved, page) ? moved[page] : undefined;
+  const key = [`${page}#${path}`, page].find((name) => Object.hasOwn(moved, name));
+  const target = key && moved[key];
   if (target === undefined) return null;
   const [name = '', section = path] = target.split('#');
   return { page: name, path: section };

@@ -1,6 +1,6 @@
 /**
  * The documentation for assistants: `/llms.txt` names its pages and all operations, and each page has
- * a path of its own, such as `/docs/running.md`.
+ * a path of its own, such as `/docs/quickstart.md`.
  */
 import { pages } from '../../api/gen/console.ts';
 import { unpacked } from '../http/packed.ts';
@@ -8,6 +8,7 @@ import type { OpenApi } from './document.ts';
 
 interface Chapter {
   readonly name: string;
+  readonly formerNames: readonly string[];
   readonly title: string;
   /** Markdown. */
   readonly text: string;
@@ -23,7 +24,10 @@ async function readBook(): Promise<readonly Chapter[]> {
 /** null: there is no such page. */
 export async function chapterAt(file: string): Promise<string | null> {
   const chapters = await readBook();
-  return chapters.find(({ name }) => `${name}.md` === file)?.text ?? null;
+  const isFile = (name: string) => `${name}.md` === file;
+  return (
+    chapters.find(({ name, formerNames }) => [name, ...formerNames].some(isFile))?.text ?? null
+  );
 }
 
 /** `root`: where the service's paths begin. */

@@ -49,7 +49,7 @@ export async function serveIndex({ method }: Request, root: string): Promise<Res
   return markdown(await indexOf(described(), root));
 }
 
-/** A page of the documentation, `running.md`. */
+/** A page of the documentation, `quickstart.md`. */
 export async function serveChapter({ method }: Request, file: string): Promise<Response> {
   if (method !== 'GET' && method !== 'HEAD') return getOnly();
   const text = await chapterAt(file);

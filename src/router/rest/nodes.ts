@@ -1,4 +1,4 @@
-/** GET /v1/nodes: whether one of one's own machines may be touched now (docs/own-machines.md). */
+/** GET /v1/nodes: whether one of one's own machines may be touched now (docs/self-hosting.md). */
 import { nodeList } from '../../api/node-list.ts';
 import { standingOf } from '../../control/nodes/standing.ts';
 import { type Call, json } from './call.ts';
