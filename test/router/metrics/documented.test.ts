@@ -26,7 +26,7 @@ function namesIn(title: string): string[] {
 }
 
 const offered = [...namesIn('Members'), ...namesIn('Routers')];
-const missing = namesIn('Missing');
+const missing = namesIn('Unsupported etcd metrics');
 const isMissing = (name: string) =>
   missing.some((pattern) => new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(name));
 
