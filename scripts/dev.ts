@@ -28,7 +28,7 @@ Environment variables:
   CORS_ORIGINS  comma-separated origins that may call /v1 from a browser, or * for all
   CONSOLE       serve the web console at /console/: on or off (default: on)
 
-QUOTA_BYTES, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION and PACKED_ROWS also work; see
+QUOTA_BYTES, AUTO_COMPACTION_MODE and AUTO_COMPACTION_RETENTION also work; see
 npm run serve -- --help.
 `;
 

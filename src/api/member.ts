@@ -4,6 +4,7 @@
  * A member's object is found by the name `{tenant}/{place}`; internal requests go to a fixed,
  * meaningless host, since `stub.fetch` needs a URL.
  */
+import type { ConversionStatus } from './conversion.ts';
 
 export const memberPaths = {
   /** Router to member: MemberRequest -> MemberReply (member.proto). */
@@ -134,6 +135,8 @@ export interface MemberStatus {
   readonly region?: string | null;
   /** How long the other members took to answer calls of this life, on average. */
   readonly roundTrips?: readonly { readonly place: number; readonly ms: number }[];
+  /** Present until the member has converted its store to packed rows. */
+  readonly conversion?: ConversionStatus;
   /** Counters of this life (since `boot`). */
   readonly counters: MemberCounters;
   /** Only for /metrics. Absent: not asked for, no member, or older code. */

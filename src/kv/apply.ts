@@ -52,6 +52,7 @@ import { applyDowngrade } from './downgrade.ts';
 import { expireLease, grantLease, type LeaseExpired, revokeLease } from './lease-commands.ts';
 import { applyMemberChange } from './members.ts';
 import { applyOnce } from './once.ts';
+import { startCompaction } from './packed/compaction.ts';
 import { drain, hasMoreThan } from './range.ts';
 import { header, ReplyBudget } from './reply.ts';
 import { revert } from './revert.ts';
@@ -63,7 +64,6 @@ import { applyTenantChange } from './tenant/changes.ts';
 import { isOfSettings, refusedBySettings, rulesOfSettings } from './tenant/settings.ts';
 import { checkChanges, checkPath, decide, execute } from './txn.ts';
 import { type UsualCommand, usualCommandIn } from './usual-command.ts';
-import { startCompaction } from './versions/compaction.ts';
 import { Change, changesFault, type EntryBudget, type PutOutcome, replyFault } from './write.ts';
 
 export type CommandResponse =
@@ -392,7 +392,7 @@ function* runChange<T extends Outcome<unknown>>(
   const running = run(change, reply);
   const outcome = 'ok' in running ? running : yield* running;
   if (!outcome.ok) {
-    yield* change.undo();
+    change.undo();
     return outcome.error === 'ReplyTooLarge' ? failure(replyFault(store, entry)) : outcome;
   }
   change.finish();

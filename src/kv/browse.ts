@@ -19,16 +19,14 @@ import { grantsTo } from './auth/rights.ts';
 import { boundsOf } from './bounds.ts';
 import { type LeftOf, leasePage } from './lease-list.ts';
 import { lockPage } from './lock-list.ts';
-import type { Position } from './position.ts';
-import { rangeAt, unboundedVisits } from './range.ts';
+import { KeyScan } from './packed/scan.ts';
+import { rangeAt, unboundedVisits, type ValuePlace } from './range.ts';
 import { header, type ReplyBudget } from './reply.ts';
 import { searchKeys, searchWork } from './search.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { KeyScan } from './versions/key-scan.ts';
-import { countValues } from './versions/scan.ts';
-import { valueBeginnings, valueSizes } from './versions/values.ts';
+import { countValues } from './versions/lookup.ts';
 
-/** Values that one statement reads. It reads no more after so many bytes: SQLite reads each to its end. */
+/** One step reads so many values, or so many bytes: each value is read to its end. */
 const valuesAtOnce = 256;
 const bytesAtOnce = 1024 * 1024;
 /** Versions that one request counts. The interval that exceeds it, and later ones, are not counted. */
@@ -70,35 +68,26 @@ export class Browse {
     const { store } = this;
     const { revision } = store.progress;
     const asked = { ...request, keysOnly: true };
-    const places: Position[] = [];
+    const places: ValuePlace[] = [];
     const found = yield* rangeAt(
       ...([store, asked, revision, reply, unboundedVisits(), withCount, places] as const),
     );
     if (!found.ok) return found;
     const { kvs } = found.response;
-    const sizesRead: number[] = [];
-    while (sizesRead.length < kvs.length) {
-      yield;
-      const { length } = sizesRead;
-      const sizes = valueSizes(store.sql, places.slice(length, length + valuesAtOnce));
-      // A compaction has come in between.
-      if (sizes === null) return failure('Compacted');
-      sizesRead.push(...sizes);
-    }
+    const valueSizes = places.map((place) => place.valueBytes);
     for (let from = 0; valueBytes > 0 && from < kvs.length; ) {
       yield;
-      const to = from + stretchOf(sizesRead, from);
-      const beginnings = valueBeginnings(store.sql, places.slice(from, to), valueBytes);
-      if (beginnings === null) return failure('Compacted');
-      for (const beginning of beginnings) {
-        const kv = kvs[from] as KeyValue;
-        kv.value = (beginning ?? kv.value) as Uint8Array;
-        if (!reply.takeRecord(0, kv.value.length)) return failure('ReplyTooLarge');
-        countValues(store.sql, sizesRead[from] as number);
-        from += 1;
+      for (const to = from + stretchOf(valueSizes, from); from < to; from += 1) {
+        const value = store.versions.find(places[from] as ValuePlace)?.value;
+        // A compaction has come in between.
+        if (!value) return failure('Compacted');
+        (kvs[from] as KeyValue).value = value.slice(0, valueBytes);
+        if (!reply.takeRecord(0, Math.min(value.length, valueBytes)))
+          return failure('ReplyTooLarge');
+        countValues(store, value.length);
       }
     }
-    return { ok: true, response: { range: found.response, valueSizes: sizesRead } };
+    return { ok: true, response: { range: found.response, valueSizes } };
   }
 
   /** Keys with a text in their names or values. `valueBytes` undefined: their values are whole. */
@@ -115,14 +104,14 @@ export class Browse {
     { revision, intervals }: CountKeys,
     atMost = versionsMax,
   ): Generator<void, Outcome<KeyCounts>> {
-    const { sql, progress, limits } = this.store;
+    const { progress } = this.store;
     const current = progress.revision;
     const rev = Number(revision) || current;
     if (rev > current) return failure('FutureRev');
     const answer = create(KeyCountsSchema, { header: header(current) });
     let left = atMost;
     for (const { key, rangeEnd } of intervals) {
-      const scan = new KeyScan(sql, boundsOf(key, rangeEnd), rev, limits.pages);
+      const scan = new KeyScan(this.store, boundsOf(key, rangeEnd), rev);
       let [count, newest] = [0, 0];
       while (!scan.done) {
         if (rev < progress.compactRevision) return failure('Compacted');

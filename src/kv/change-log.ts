@@ -15,29 +15,34 @@ import {
   type ReadChanges,
 } from '../api/gen/history_pb.js';
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
-import { boundsOf } from './bounds.ts';
-import { endOf, type Position } from './position.ts';
+import { type Bounds, boundsOf } from './bounds.ts';
+import { endOf, type Position, startOf } from './position.ts';
 import { header, keyValue, type ReplyBudget } from './reply.ts';
-import type { Row } from './sql.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { datedVersions, isReadByKey, positionAfter, type Stretch } from './versions/history.ts';
+import {
+  type DatedVersion,
+  datedIn,
+  type Order,
+  ofOneKey,
+  type Stretch,
+  within,
+} from './versions/history.ts';
+import { readValue } from './versions/lookup.ts';
 import { firstSince, lastUntil, oldestOf } from './versions/revision-times.ts';
-import { readValue } from './versions/scan.ts';
 
 /** Changed keys of a page. */
 const limitMax = 1_000;
 /** A page ends with the change that reaches this size. */
 const pageBytesMax = 4 * 1024 * 1024;
-/** Rows of the history that one step looks at, and the changes that it finds at most. */
-const rowsPerStep = 1_000;
+/** Versions and bytes of the history that one step looks at, and the changes that it finds at most. */
+const versionsPerStep = 1_000;
+const bytesPerStep = 8 * 1024 * 1024;
 const changesPerStep = 100;
 const stepsPerPage = 20;
-/** A range with no more versions is read by key, however long the history is. */
-const fewVersions = 2_000;
 
 interface Step {
-  readonly rows: readonly Row[];
-  /** Up to here everything was read; null: nothing follows. */
+  readonly found: readonly DatedVersion[];
+  /** Everything up to here has been read; null if nothing follows. */
   readonly end: Position | null;
 }
 
@@ -60,20 +65,23 @@ export function* readChanges(
   const asked = { from, to };
   const limit = Math.min(request.limit || limitMax, limitMax);
   const bytesMax = reply.bytesSpent + pageBytesMax;
-  const read = stepper(store, request);
+  const bounds = boundsOf(request.key, request.rangeEnd);
+  const order = request.descending ? 'descending' : 'ascending';
   const changes: KeyChange[] = [];
   const { after } = request;
   let at: Position | null = after ? { rev: Number(after.revision), sub: after.sub } : null;
   for (let count = 1; ; count += 1) {
-    const { rows, end } = read(asked, at, Math.min(changesPerStep, limit - changes.length));
-    for (const row of rows) {
-      const change = changeOf(store, row, request.keysOnly);
+    const stretch = stretchOf(asked, oldestOf(store), at, request.descending);
+    const wanted = Math.min(changesPerStep, limit - changes.length);
+    const { found, end }: Step = readStep(store, bounds, stretch, order, wanted);
+    for (const version of found) {
+      const change = changeOf(store, version, request.keysOnly);
       const { key, value } = change.kv as KeyValue;
       const isFull = reply.bytesSpent >= bytesMax || !reply.fits(key.length, value.length);
       if (isFull && changes.length > 0) return answer(store, asked, changes, at);
       if (!reply.takeRecord(key.length, value.length)) return failure('ReplyTooLarge');
       changes.push(change);
-      at = { rev: row[0] as number, sub: row[1] as number };
+      at = version;
     }
     at = end;
     if (end === null || changes.length >= limit || count >= stepsPerPage)
@@ -99,29 +107,28 @@ function answer(
   return { ok: true, response: page };
 }
 
-/** Reads the next changes after `at`, at most `count`; null: from the beginning. */
-type Read = (asked: Asked, at: Position | null, count: number) => Step;
-
-function stepper(store: Store, { key, rangeEnd, descending }: ReadChanges): Read {
-  const { sql } = store;
-  const bounds = boundsOf(key, rangeEnd);
-  const order = descending ? 'descending' : 'ascending';
-  const isByKey = isReadByKey(sql, bounds, order, fewVersions);
-  return (asked, at, count) => {
-    const stretch = stretchOf(asked, oldestOf(store), at, descending);
-    const last = isByKey ? null : positionAfter(sql, stretch, rowsPerStep - 1, order);
-    const window = last ? upTo(stretch, last, descending) : stretch;
-    // One more row shows that something follows.
-    return stepOf(datedVersions(store, window, order, bounds, isByKey, count + 1), count, last);
-  };
-}
-
-/** `rows`: one more than `count`, if there are as many. */
-function stepOf(rows: readonly Row[], count: number, last: Position | null): Step {
-  if (rows.length <= count) return { rows, end: last };
-  const taken = rows.slice(0, count);
-  const [rev, sub] = taken.at(-1) as Row;
-  return { rows: taken, end: { rev: rev as number, sub: sub as number } };
+/** Reads the first `count` changes of the stretch, or fewer if the step has looked at enough. */
+function readStep(
+  { versions }: Store,
+  bounds: Bounds,
+  stretch: Stretch,
+  order: Order,
+  count: number,
+): Step {
+  const ofKey = bounds.single ? ofOneKey(versions, bounds.start, stretch, order) : undefined;
+  const found: DatedVersion[] = [];
+  let [looked, bytes] = [0, 0];
+  let end: Position | null = null;
+  for (const version of ofKey ?? within(versions, stretch, order)) {
+    const dated = datedIn(bounds, version);
+    if (dated && found.length === count) return { found, end: found.at(-1) ?? end };
+    if (looked >= versionsPerStep || bytes >= bytesPerStep) return { found, end };
+    if (dated) found.push(dated);
+    looked += 1;
+    bytes += version.key.length + (version.value?.length ?? 0);
+    end = { rev: version.rev, sub: version.sub };
+  }
+  return { found, end: null };
 }
 
 /** What is asked for and left to read: in ascending order behind `at`, in descending order before it. */
@@ -131,29 +138,16 @@ function stretchOf(
   at: Position | null,
   descending: boolean,
 ): Stretch {
-  const end = endOf(to);
-  const first = Math.max(from, oldest);
-  if (at && descending) return [first, 0, at.rev, at.sub - 1];
-  if (at && at.rev >= first) return [at.rev, at.sub + 1, end.rev, end.sub];
-  return [first, 0, end.rev, end.sub];
+  const [first, last] = [startOf(Math.max(from, oldest)), endOf(to)];
+  if (at && descending) return { first, last: { rev: at.rev, sub: at.sub - 1 } };
+  if (at && at.rev >= first.rev) return { first: { rev: at.rev, sub: at.sub + 1 }, last };
+  return { first, last };
 }
 
-function upTo(
-  [firstRev, firstSub, lastRev, lastSub]: Stretch,
-  { rev, sub }: Position,
-  descending: boolean,
-): Stretch {
-  return descending ? [rev, sub, lastRev, lastSub] : [firstRev, firstSub, rev, sub];
-}
-
-function changeOf({ sql }: Store, row: Row, keysOnly: boolean): KeyChange {
-  const [rev, sub, key, created, version, lease, time, who] = row;
-  const numbers = { created: created as number, version: version as number };
-  const place = { key: key as Uint8Array, rev: rev as number, sub: sub as number };
-  const found = { ...place, ...numbers, lease: lease as string, value: null };
-  const hasValue = !keysOnly && found.version > 0;
-  const change = create(KeyChangeSchema, { who: (who as string | null) ?? '' });
-  change.kv = keyValue(found, hasValue ? readValue(sql, found.rev, found.sub) : undefined);
-  change.timeMs = BigInt((time as number | null) ?? 0);
+function changeOf(store: Store, version: DatedVersion, keysOnly: boolean): KeyChange {
+  const hasValue = !keysOnly && version.version > 0;
+  const change = create(KeyChangeSchema, { who: version.who });
+  change.kv = keyValue(version, hasValue ? readValue(store, version) : undefined);
+  change.timeMs = BigInt(version.time ?? 0);
   return change;
 }

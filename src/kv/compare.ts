@@ -9,10 +9,10 @@ import {
   Compare_CompareTarget as CompareTarget,
 } from '../api/gen/rpc_pb.js';
 import { boundsOf, compareBytes } from './bounds.ts';
+import { KeyScan, type LiveVersion } from './packed/scan.ts';
 import { chargeValue, type Visits } from './range.ts';
 import type { Store } from './store.ts';
-import { KeyScan } from './versions/key-scan.ts';
-import { type LiveVersion, readLive } from './versions/scan.ts';
+import { readLive } from './versions/lookup.ts';
 
 const nothing: LiveVersion = {
   key: new Uint8Array(0),
@@ -22,6 +22,7 @@ const nothing: LiveVersion = {
   version: 0,
   lease: '',
   value: null,
+  valueBytes: 0,
 };
 
 const noBytes = new Uint8Array(0);
@@ -39,11 +40,11 @@ export function* holds(
   const bounds = boundsOf(compare.key, compare.rangeEnd);
   const byValue = compare.target === CompareTarget.VALUE;
   if (bounds.single) {
-    const version = readLive(store.sql, bounds.start, rev, byValue);
+    const version = readLive(store, bounds.start, rev, byValue);
     if (version && !chargeValue(store, visits, version.value)) return 'TooManyVisits';
     return version ? matches(compare, version) : holdsForNothing(compare);
   }
-  const scan = new KeyScan(store.sql, bounds, rev, store.limits.pages);
+  const scan = new KeyScan(store, bounds, rev);
   let empty = true;
   while (!scan.done) {
     const page = byValue ? scan.valuePage(Number.POSITIVE_INFINITY) : scan.indexPage();

@@ -5,7 +5,7 @@ import { type Bounds, keyAfter } from './bounds.ts';
 import { keyValue } from './reply.ts';
 import type { Store } from './store.ts';
 import type { Change } from './versions/change-page.ts';
-import { readLive } from './versions/scan.ts';
+import { readLive } from './versions/lookup.ts';
 
 /** The encoded mvccpb.Event. `previous` is what etcd calls prev_kv. */
 export function encodeEvent(change: Change, previous?: KeyValue): Uint8Array {
@@ -21,9 +21,9 @@ export function encodeEvent(change: Change, previous?: KeyValue): Uint8Array {
 }
 
 /** The key as it was before the change; undefined when it did not exist or that is compacted. */
-export function previousOf({ sql, progress }: Store, { key, rev }: Change): KeyValue | undefined {
-  if (rev - 1 < progress.compactRevision) return undefined;
-  const version = readLive(sql, key, rev - 1, true);
+export function previousOf(store: Store, { key, rev }: Change): KeyValue | undefined {
+  if (rev - 1 < store.progress.compactRevision) return undefined;
+  const version = readLive(store, key, rev - 1, true);
   return version && keyValue(version, version.value ?? undefined);
 }
 

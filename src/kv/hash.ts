@@ -9,11 +9,11 @@
  * which keys are attached to a lease. A tenant that never had auth adds nothing for it.
  */
 
+import { addKeys } from './history-hash.ts';
 import type { Lease } from './leases.ts';
 import { oncePage } from './once.ts';
 import type { RecordPosition } from './records.ts';
 import type { Store } from './store.ts';
-import { addKeys } from './versions/history.ts';
 
 /**
  * 16 hex digits, of the revision at which the leases were read; most often that is the one at which
@@ -34,7 +34,7 @@ function* hashNow(store: Store): Generator<void, string | null> {
   if (!(yield* addLeases(hash, store))) return null;
   const { revision, compactRevision, onceFirst, onceLast } = progress;
   hash.addText(`${revision} ${compactRevision}`);
-  if ((yield* addKeys(hash, store, revision, compactRevision)) === null) return null;
+  if ((yield* addKeys(hash, store, revision, compactRevision)) === 'compacted') return null;
   if (!(yield* addOnces(hash, store, onceFirst, onceLast))) return null;
   return (yield* addRecords(hash, store)) ? hash.digest() : null;
 }

@@ -7,7 +7,7 @@ import { numberTagOf, tagOf } from '../api/encoded-fields.ts';
 import { type Command, CommandSchema } from '../api/gen/command_pb.js';
 import { PutRequestSchema, type RequestOp } from '../api/gen/rpc_pb.js';
 import type { Store } from './store.ts';
-import { liveValueBytes } from './versions/scan.ts';
+import { liveValueBytes } from './versions/lookup.ts';
 
 export interface KeptValues {
   readonly count: number;
@@ -58,7 +58,7 @@ function ofOps(store: Store, ops: readonly Pick<RequestOp, 'request'>[]): KeptVa
   for (const { request } of ops) {
     if (request.case === 'requestPut' && request.value.ignoreValue) {
       count += 1;
-      bytes += liveValueBytes(store.sql, request.value.key, store.progress.revision);
+      bytes += liveValueBytes(store, request.value.key, store.progress.revision);
     } else if (request.case === 'requestTxn') {
       const branches = [request.value.success, request.value.failure].map((one) =>
         ofOps(store, one),

@@ -11,10 +11,10 @@
 import { boundsOf } from './bounds.ts';
 import { previousCompaction } from './compactions.ts';
 import { Fnv64, folded } from './hash.ts';
+import { addKeys } from './history-hash.ts';
+import { KeyScan } from './packed/scan.ts';
 import { endOf } from './position.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { addKeys } from './versions/history.ts';
-import { KeyScan } from './versions/key-scan.ts';
 import { WordHash } from './word-hash.ts';
 
 export interface HashedKeys {
@@ -49,14 +49,14 @@ const beginningsMax = 16;
 
 /** `asked`: the revision; 0 or less: the one at which this begins. */
 export function* keysHash(store: Store, asked: bigint): Generator<void, Outcome<HashedKeys>> {
-  const { progress, limits, sql } = store;
+  const { progress, limits } = store;
   if (asked > progress.revision) return failure('FutureRev');
   const revision = asked > 0n ? Number(asked) : progress.revision;
   const newestRevision = progress.revision;
   const compactRevision = previousCompaction(store, asked) ?? progress.compactRevision;
   const hash = new Fnv64();
   hash.addText(String(revision));
-  const scan = new KeyScan(sql, boundsOf(zero, zero), revision, limits.pages);
+  const scan = new KeyScan(store, boundsOf(zero, zero), revision);
   for (;;) {
     if (revision < progress.compactRevision) return failure('Compacted');
     for (const { key, value, rev, sub, created, version, lease } of scan.valuePage(
@@ -95,7 +95,7 @@ export function* historyHash(
     const hash = part.hash.copy();
     const from = endOf(part.revision);
     const rowsRead = yield* addKeys(hash, store, revision, compactRevision, from);
-    if (rowsRead === null) continue;
+    if (rowsRead === 'compacted') continue;
     store.hashed.history = { compactRevision, revision, hash };
     const whole = hash.copy();
     whole.addBytes(new TextEncoder().encode(`${revision} ${compactRevision}`));

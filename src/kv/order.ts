@@ -8,8 +8,8 @@ import {
   RangeRequest_SortTarget as SortTarget,
 } from '../api/gen/rpc_pb.js';
 import { compareBytes } from './bounds.ts';
-import type { SetSql } from './table-sets.ts';
-import { type LiveVersion, readValue } from './versions/scan.ts';
+import type { LiveVersion } from './packed/scan.ts';
+import { readValue, type VersionSource } from './versions/lookup.ts';
 
 /** A version with its place in key order. */
 export interface Placed {
@@ -31,7 +31,7 @@ export const wholeBytesMax = 8 * 1024 * 1024;
 
 /** null: the order in which keys are scanned anyway. */
 export function orderOf(
-  sql: SetSql,
+  store: VersionSource,
   request: RangeRequest,
 ): ((a: Placed, b: Placed) => number) | null {
   const { sortTarget, sortOrder } = request;
@@ -41,12 +41,12 @@ export function orderOf(
   if (ascending && sortTarget === SortTarget.KEY) return null;
   // No order, or one that is not known: etcd leaves the keys as they come.
   if (!ascending && sortOrder !== SortOrder.DESCEND) return null;
-  const compare = comparator(sql, sortTarget);
+  const compare = comparator(store, sortTarget);
   const sign = ascending ? 1 : -1;
   return (a, b) => sign * compare(a, b) || a.position - b.position;
 }
 
-function comparator(sql: SetSql, target: SortTarget): (a: Placed, b: Placed) => number {
+function comparator(store: VersionSource, target: SortTarget): (a: Placed, b: Placed) => number {
   switch (target) {
     case SortTarget.KEY:
       return (a, b) => a.position - b.position;
@@ -57,20 +57,20 @@ function comparator(sql: SetSql, target: SortTarget): (a: Placed, b: Placed) => 
     case SortTarget.MOD:
       return (a, b) => a.version.rev - b.version.rev;
     case SortTarget.VALUE:
-      return (a, b) => compareValues(sql, a, b);
+      return (a, b) => compareValues(store, a, b);
     default:
       return target satisfies never;
   }
 }
 
-function compareValues(sql: SetSql, a: Placed, b: Placed): number {
+function compareValues(store: VersionSource, a: Placed, b: Placed): number {
   const left = a.prefix as Uint8Array;
   const right = b.prefix as Uint8Array;
   const difference = compareBytes(left, right);
   if (difference !== 0 || left.length < valuePrefixBytes) return difference;
-  return compareBytes(wholeOf(sql, a), wholeOf(sql, b));
+  return compareBytes(wholeOf(store, a), wholeOf(store, b));
 }
 
-function wholeOf(sql: SetSql, { whole, version }: Placed): Uint8Array {
-  return whole ?? readValue(sql, version.rev, version.sub);
+function wholeOf(store: VersionSource, { whole, version }: Placed): Uint8Array {
+  return whole ?? readValue(store, version);
 }

@@ -1,8 +1,7 @@
 /**
- * Positions in the history: a revision, and the write inside it. kv_data has both in one integer
+ * Positions in the history: a revision, and the write inside it. Tables have both in one integer
  * key, because SQLite searches such a table by the number alone. In a table WITHOUT ROWID with two
- * key columns, SQLite reads each record that it compares to its end. Every search would then read
- * the values of 1 MiB that lie on its way.
+ * key columns, SQLite reads each record that it compares to its end, large values included.
  */
 
 export interface Position {
@@ -45,11 +44,6 @@ export function positionIn(integer: bigint): Position {
  */
 export function positionOf(rev: string, sub: string): string {
   return `((${rev} << ${subBits}) + CAST(${sub} AS INTEGER))`;
-}
-
-/** The same for the last position of a revision. */
-export function endOfSql(rev: string): string {
-  return positionOf(rev, `${lastSub}`);
 }
 
 /** SQL for the two parts of such an integer. */

@@ -18,13 +18,12 @@ import { valueBytesPerVersion } from '../api/limits.ts';
 import { roomRulesVersion } from './batch.ts';
 import { type Bounds, boundsOf, keyAfter } from './bounds.ts';
 import { orderOf, type Placed, valuePrefixBytes, wholeBytesMax } from './order.ts';
+import { FallingKeyScan, KeyScan, type LiveVersion } from './packed/scan.ts';
 import type { Position } from './position.ts';
 import { header, keyValue, ReplyBudget } from './reply.ts';
 import { failure, type Outcome, type Store } from './store.ts';
 import { Top } from './top.ts';
-import { knownCount } from './versions/counts.ts';
-import { FallingKeyScan, KeyScan } from './versions/key-scan.ts';
-import { type LiveVersion, readLive, readValue, versionsIn } from './versions/scan.ts';
+import { readLive, readValue } from './versions/lookup.ts';
 
 /** Values loaded one by one between two yields, at most. */
 const loadsPerPage = 256;
@@ -34,6 +33,11 @@ const sortWorkPerPage = 1_000;
 const workPerSortStep = 10;
 
 type RangeOutcome = Outcome<RangeResponse>;
+
+/** Where a value is, and its length. */
+export interface ValuePlace extends Position {
+  readonly valueBytes: number;
+}
 
 interface Read {
   readonly store: Store;
@@ -48,7 +52,7 @@ interface Read {
   /** False: nobody asks how many keys follow the page. */
   readonly withCount: boolean;
   /** Gets the position of each version that is returned; null: nobody asks. */
-  readonly places: Position[] | null;
+  readonly places: ValuePlace[] | null;
 }
 
 interface Found {
@@ -94,7 +98,7 @@ export function* rangeAt(
   budget: ReplyBudget,
   visits: Visits,
   withCount = true,
-  places: Position[] | null = null,
+  places: ValuePlace[] | null = null,
 ): Generator<void, RangeOutcome> {
   if (request.revision > current) return failure('FutureRev');
   const rev = request.revision <= 0n ? current : Number(request.revision);
@@ -132,7 +136,7 @@ export function* countKeys(
   rev: number,
   atMost = Number.POSITIVE_INFINITY,
 ): Generator<void, number> {
-  return yield* countRest(new KeyScan(store.sql, bounds, rev, store.limits.pages), atMost);
+  return yield* countRest(new KeyScan(store, bounds, rev), atMost);
 }
 
 /** Whether more than `atMost` keys of the interval are live now. */
@@ -141,7 +145,7 @@ export function* hasMoreThan(
   bounds: Bounds,
   atMost: number,
 ): Generator<void, boolean> {
-  if (versionsIn(store.sql, bounds, atMost) !== null) return false;
+  if (!store.versions.mayHaveMoreKeys(bounds, atMost)) return false;
   return (yield* countKeys(store, bounds, store.progress.revision, atMost)) > atMost;
 }
 
@@ -160,11 +164,11 @@ function* countRest(
 function findOne(read: Read): Found | Refusal {
   const { store, request, bounds, rev, budget } = read;
   const withValue = !request.countOnly && !request.keysOnly;
-  const version = readLive(store.sql, bounds.start, rev, withValue);
+  const version = readLive(store, bounds.start, rev, withValue);
   if (!version) return { kvs: [], more: false, count: 0 };
   if (request.countOnly || !passes(request, version)) return { kvs: [], more: false, count: 1 };
   const value = version.value ?? undefined;
-  read.places?.push({ rev: version.rev, sub: version.sub });
+  read.places?.push(placeOf(version));
   if (!budget.takeRecord(version.key.length, value?.length ?? 0)) return 'ReplyTooLarge';
   return { kvs: [keyValue(version, value)], more: false, count: 1 };
 }
@@ -176,18 +180,18 @@ function* find(read: Read): Generator<void, Found | Refusal> {
     if (overtaken(read)) return 'Compacted';
     return charge(read, { kvs: [], more: false, count });
   }
-  const order = orderOf(store.sql, request);
+  const order = orderOf(store, request);
   const scan = isFalling(read)
-    ? new FallingKeyScan(store.sql, bounds, rev, store.limits.pages)
-    : new KeyScan(store.sql, bounds, rev, store.limits.pages);
+    ? new FallingKeyScan(store, bounds, rev)
+    : new KeyScan(store, bounds, rev);
   const isScanned = order === null || scan instanceof FallingKeyScan;
   return yield* isScanned ? findInOrder(read, scan) : findSorted(read, order);
 }
 
 function* countAll({ store, bounds, rev, visits }: Read): Generator<void, number> {
-  const known = isApplied(visits) ? undefined : knownCount(store, rev, bounds);
+  const known = isApplied(visits) ? undefined : store.counts.find(rev, bounds);
   if (known !== undefined) return known;
-  const scan = new KeyScan(store.sql, bounds, rev, store.limits.pages);
+  const scan = new KeyScan(store, bounds, rev);
   const count = yield* countRest(scan, visits.visitsLeft);
   if (!isApplied(visits)) store.counts.remember(rev, bounds, count);
   return count;
@@ -243,7 +247,7 @@ function* findInOrder(
     if (!scan.done) yield;
   }
   const isPage = more && read.withCount && isRising && !isApplied(read.visits);
-  const known = isPage ? knownCount(store, read.rev, read.bounds) : undefined;
+  const known = isPage ? store.counts.find(read.rev, read.bounds) : undefined;
   if (known !== undefined) count = known;
   else if (read.withCount) count += yield* countRest(scan, read.visits.visitsLeft);
   if (overtaken(read)) return 'Compacted';
@@ -266,7 +270,7 @@ function* findSorted(
   // Values that the reply has anyway are read with their keys: one by one takes many times as long.
   const isAnswered = limit === Number.POSITIVE_INFINITY && !request.keysOnly && !filtered;
   const withValues = byValue || isAnswered;
-  const scan = new KeyScan(store.sql, read.bounds, read.rev, store.limits.pages);
+  const scan = new KeyScan(store, read.bounds, read.rev);
   const top = new Top<Placed>(limit, order);
   // Bounds what is kept while sorting; the reply itself is measured below.
   const kept = new ReplyBudget(2 * store.limits.replyBytes);
@@ -337,12 +341,14 @@ function valuePrefix({ value }: LiveVersion): Uint8Array {
 /** The record as the reply shows it, or null when the reply would become too large. */
 function take(read: Read, version: LiveVersion, budget: ReplyBudget): KeyValue | null {
   const { store, request } = read;
-  const value = request.keysOnly
-    ? undefined
-    : (version.value ?? readValue(store.sql, version.rev, version.sub));
+  const value = request.keysOnly ? undefined : (version.value ?? readValue(store, version));
   if (!budget.takeRecord(version.key.length, value?.length ?? 0)) return null;
-  read.places?.push({ rev: version.rev, sub: version.sub });
+  read.places?.push(placeOf(version));
   return keyValue(version, value);
+}
+
+function placeOf({ rev, sub, valueBytes }: LiveVersion): ValuePlace {
+  return { rev, sub, valueBytes };
 }
 
 /** True once versions at the revision of this read may have been deleted. */

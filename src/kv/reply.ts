@@ -3,7 +3,7 @@
  */
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
 import type { PutResponse, ResponseHeader } from '../api/gen/rpc_pb.js';
-import type { LiveVersion } from './versions/scan.ts';
+import type { LiveVersion } from './packed/scan.ts';
 
 /**
  * Charged per record beside its key and value, because a record in memory is several objects.
@@ -54,7 +54,10 @@ export class ReplyBudget {
 
 const noValue = new Uint8Array(0);
 
-export function keyValue(version: LiveVersion, value: Uint8Array = noValue): KeyValue {
+export function keyValue(
+  version: Pick<LiveVersion, 'key' | 'rev' | 'created' | 'version' | 'lease'>,
+  value: Uint8Array = noValue,
+): KeyValue {
   return {
     $typeName: 'mvccpb.KeyValue',
     key: version.key,

@@ -18,17 +18,18 @@ import {
 } from '../api/gen/history_pb.js';
 import { maxVersionsPerEntry, valueBytesPerVersion } from '../api/limits.ts';
 import { boundsOf, compareBytes } from './bounds.ts';
+import { workOfChange } from './packed/packed.ts';
+import { KeyScan, type LiveVersion } from './packed/scan.ts';
 import { header } from './reply.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { KeyScan } from './versions/key-scan.ts';
+import { countValues, haveEqualValues } from './versions/lookup.ts';
 import { pastFault } from './versions/revision-times.ts';
-import { type Versions, workOfChange } from './versions/rows.ts';
-import { countValues, type LiveVersion, newestVersion } from './versions/scan.ts';
-import { equalValues, valueSizes } from './versions/values.ts';
-import type { Change, EntryBudget } from './write.ts';
+import type { Change, EntryBudget, Versions } from './write.ts';
 
 /** Values that are compared and written at once have so many bytes; one may have more. */
 const stepBytesMax = 1_024 * 1_024;
+/** Work of a key that differs. */
+const workPerKey = 2;
 
 /** A look at a revert names so many of the keys that would change. */
 const namedMax = 100;
@@ -79,10 +80,10 @@ class Comparison {
 
   constructor(store: Store, { key, rangeEnd, revision }: Revert) {
     this.store = store;
-    const { sql, limits, progress } = store;
+    const { progress } = store;
     const bounds = boundsOf(key, rangeEnd);
-    this.past = new Keys(new KeyScan(sql, bounds, Number(revision), limits.pages));
-    this.present = new Keys(new KeyScan(sql, bounds, progress.revision, limits.pages));
+    this.past = new Keys(new KeyScan(store, bounds, Number(revision)));
+    this.present = new Keys(new KeyScan(store, bounds, progress.revision));
   }
 
   get rowsRead(): number {
@@ -130,13 +131,12 @@ class Comparison {
   }
 
   private *stepsFor(keys: readonly Versions[]): Generator<Step, void> {
-    const places = keys.map(({ past, now }) => (past ?? now) as LiveVersion);
-    const sizes = valueSizes(this.store.sql, places);
+    this.store.sql.work += workPerKey * keys.length;
     let step: Versions[] = [];
     let bytes = 0;
-    for (const [at, versions] of keys.entries()) {
+    for (const versions of keys) {
       step.push(versions);
-      if (versions.past) bytes += sizes?.[at] as number;
+      bytes += versions.past?.valueBytes ?? 0;
       if (bytes < stepBytesMax) continue;
       yield this.stepOf(step, bytes);
       step = [];
@@ -147,20 +147,22 @@ class Comparison {
 
   /** Without keys that have their old value again. */
   private stepOf(keys: readonly Versions[], valueBytes: number): Step {
-    const { sql } = this.store;
-    countValues(sql, valueBytes);
-    const pairs = keys.map(({ past, now }) =>
-      past && past.lease === now?.lease ? ([past, now] as const) : null,
-    );
-    const equal = equalValues(sql, pairs);
-    return { changed: keys.filter((_, at) => !equal.has(at)), valueBytes };
+    const { store } = this;
+    countValues(store, valueBytes);
+    const isEqual = ({ past, now }: Versions) =>
+      past && past.lease === now?.lease && haveEqualValues(store, past, now);
+    return { changed: keys.filter((pair) => !isEqual(pair)), valueBytes };
   }
 }
 
-function haveChangedSince({ sql, progress }: Store, { changed }: Step, since: bigint): boolean {
+function haveChangedSince(
+  { versions, progress }: Store,
+  { changed }: Step,
+  since: bigint,
+): boolean {
   const newestOf = ({ past, now }: Versions) =>
-    now?.rev ?? (newestVersion(sql, (past as LiveVersion).key, progress.revision)?.[0] as number);
-  return since > 0n && changed.some((versions) => newestOf(versions) > since);
+    now?.rev ?? versions.at((past as LiveVersion).key, progress.revision)?.rev ?? 0;
+  return since > 0n && changed.some((pair) => newestOf(pair) > since);
 }
 
 function count(reverted: Reverted, { changed }: Step, { leased }: Comparison): void {

@@ -1,10 +1,9 @@
 /**
- * Runs of usual commands, applied together in a few SQL statements. Rows, revisions and answers are
- * the same as one by one. Most of a busy leader's log entries are such runs, and in a Durable Object
- * a statement costs more than the row it touches.
+ * Runs of usual commands, applied together. Versions, revisions and responses are the same as one by one. Most of
+ * a busy leader's log entries are such runs.
  *
- * The newest version of each key is read first. Then the commands are judged in memory, each by what
- * those before it have written, and all rows are written at the end.
+ * The newest version of each key is read first. Then the commands are evaluated in memory, each against what
+ * those before it have written, and all versions are added at the end.
  */
 import type { EtcdErrorName } from '../api/errors.ts';
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
@@ -20,15 +19,16 @@ import { binaryString } from '../api/intervals.ts';
 import { isWrite, type UsualCompare, type UsualOp } from '../api/usual-txn.ts';
 import type { CommandResult } from './apply.ts';
 import { isMet } from './compare.ts';
+import { workOfChange } from './packed/packed.ts';
+import type { Attachment } from './packed/version.ts';
+import type { Position } from './position.ts';
 import { type Newest, noVersion } from './recent-versions.ts';
 import { header, keyValue, putResponse, ReplyBudget } from './reply.ts';
-import type { SqlValue } from './sql.ts';
 import { failure, type Store } from './store.ts';
 import type { UsualCommand } from './usual-command.ts';
-import { type Attachment, attach } from './versions/attachments.ts';
+import { attach } from './versions/attachments.ts';
+import { readLive } from './versions/lookup.ts';
 import { eachNewest } from './versions/newest.ts';
-import { insertRows, noValue, workOfChange } from './versions/rows.ts';
-import { readLive } from './versions/scan.ts';
 import { changesFault, checkLease, type EntryBudget, replyFault } from './write.ts';
 
 /** A key, and what the run knows of it. */
@@ -38,6 +38,14 @@ interface Slot {
   newest: Newest;
   /** What the run has put last; null: it has deleted the key. Undefined: it has written nothing. */
   value: Uint8Array | null | undefined;
+}
+
+/** A version that the run has made. */
+interface Added extends Position {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | null;
+  readonly next: Newest;
+  readonly before: Newest;
 }
 
 export function applyRun(
@@ -66,8 +74,8 @@ export function readAhead(store: Store, commands: readonly UsualCommand[]): void
 
 function readNewest(store: Store, slots: readonly Slot[]): void {
   const keys = slots.map(({ key }) => key);
-  eachNewest(store, keys, false, (at, [, rev, sub, created, version, lease]) => {
-    (slots[at] as Slot).newest = { rev, sub, created, version, lease, valueBytes: null } as Newest;
+  eachNewest(store, keys, (at, { rev, sub, created, version, lease }) => {
+    (slots[at] as Slot).newest = { rev, sub, created, version, lease, valueBytes: null };
   });
   for (const { name, newest } of slots) store.recent.set(name, newest);
 }
@@ -77,10 +85,8 @@ class Run {
   private readonly entry: EntryBudget;
   private readonly slots = new Map<string, Slot>();
   private readonly unread: Slot[] = [];
-  private readonly index: SqlValue[][] = [];
-  private readonly data: SqlValue[][] = [];
-  /** The version that each row of `index` follows. */
-  private readonly before: Newest[] = [];
+  private readonly added: Added[] = [];
+  private addedBytes = 0;
   private readonly attached: Attachment[] = [];
   /** As text. Null: clients see no such lease. */
   private readonly leases = new Map<bigint, string | null>([[0n, '']]);
@@ -126,12 +132,30 @@ class Run {
     return result;
   }
 
-  /** Writes all rows. */
+  /** Adds all versions to the store. */
   write(): void {
-    const { sql, stamp } = this.store;
-    const { index, data } = this;
-    sql.work += data.length * workOfChange;
-    insertRows(sql, index, data, stamp, this.before);
+    const { sql, versions, stamp } = this.store;
+    const { time, who } = stamp;
+    // A view would keep the whole log entry in memory.
+    const copy = copier(this.addedBytes);
+    sql.work += this.added.length * workOfChange;
+    for (const { rev, sub, key, value, next, before } of this.added) {
+      const { created, version, lease } = next;
+      versions.add(
+        {
+          key: copy(key),
+          value: value && copy(value),
+          rev,
+          sub,
+          created,
+          version,
+          lease,
+          time,
+          who,
+        },
+        before,
+      );
+    }
     for (const attachment of this.attached) attach(sql, attachment);
     for (const slot of this.slots.values()) this.remember(slot);
   }
@@ -248,12 +272,10 @@ class Run {
 
   private change(slot: Slot, value: Uint8Array | null, next: Newest): void {
     const { key, newest } = slot;
-    const { created, version, lease } = next;
-    const sub = this.written;
+    const { lease } = next;
+    this.added.push({ rev: this.rev, sub: this.written, key, value, next, before: newest });
+    this.addedBytes += key.length + (value?.length ?? 0);
     this.written += 1;
-    this.index.push([key, this.rev, sub, created, version, lease]);
-    this.data.push([this.rev, sub, key, value ?? noValue]);
-    this.before.push(newest);
     if (newest.lease !== lease) {
       if (newest.lease !== '') this.store.detached.push({ lease: newest.lease, key });
       if (lease !== '') this.attached.push({ lease, key });
@@ -266,16 +288,13 @@ class Run {
   private recordOf(slot: Slot, withValue: boolean): KeyValue | null {
     const { key, newest } = slot;
     if (newest.version === 0) return null;
-    return keyValue(
-      { ...newest, key, sub: 0, value: null },
-      withValue ? this.valueOf(slot) : undefined,
-    );
+    return keyValue({ ...newest, key }, withValue ? this.valueOf(slot) : undefined);
   }
 
   private valueOf({ name, key, value }: Slot): Uint8Array | undefined {
-    const { sql, recent, progress } = this.store;
+    const { recent, progress } = this.store;
     const known = value ?? recent.reads.find(name)?.value;
-    return known ?? readLive(sql, key, progress.revision, true)?.value ?? undefined;
+    return known ?? readLive(this.store, key, progress.revision, true)?.value ?? undefined;
   }
 
   private found({ newest }: Slot, kv: KeyValue | null): RangeResponse {
@@ -287,6 +306,17 @@ class Run {
       count: newest.version > 0 ? 1n : 0n,
     };
   }
+}
+
+/** Its copies share one buffer of so many bytes, because V8 is slow to allocate and free a buffer. */
+function copier(bytes: number): (data: Uint8Array) => Uint8Array {
+  const buffer = new Uint8Array(bytes);
+  let end = 0;
+  return (data) => {
+    buffer.set(data, end);
+    end += data.length;
+    return buffer.subarray(end - data.length, end);
+  };
 }
 
 /** The numbers of a missing key are 0. */

@@ -1,22 +1,18 @@
 /**
  * The tables of the state machine, and its one row of progress (kv_meta), which also names the
- * active set (table-sets.ts).
+ * active set (table-sets.ts). The versions of keys are in packed rows (packed/tables.ts).
  *
- * kv_index holds one row per key and revision, newest first, so that "this key at that revision" is
- * one seek. kv_data holds keys and values by revision, so that history can be replayed in order. A
- * put without a lease writes one row into each and nothing else. Version 0 in kv_index and value
- * NULL in kv_data mark a tombstone. A lease is its int64 as decimal text, '' for none, because a JS
- * number could not hold it. If one transaction writes a key twice, kv_index keeps only the last
- * write of the revision. kv_data keeps both, told apart by `sub`, the position inside the revision.
- * `time` and `who` say when and by whom the version was written (stamp.ts).
+ * kv_index and kv_data are empty unless the store is still to be converted (packed/row-tables.ts). Version
+ * 0.1.0 needs them to open the store after a rollback. A lease is its int64 as decimal text, '' for none,
+ * because a JS number could not hold it.
  *
  * kv_lease holds one row per lease: `granted` is the log index of its grant, `ttl` is in seconds.
  * From log index `ended` on, clients do not see the lease, but some of its keys are left; a lease
  * that came with a snapshot has a TTL of 0 instead. From log index `gone` on, the lease does not
  * exist; its row stays only for an open snapshot.
  *
- * kv_lease_key has a row for each key that is attached to a lease, and may have others: kv_index
- * shows which ones count.
+ * kv_lease_key has a row for each key that is attached to a lease, and may have others: the newest
+ * version of each key shows which ones count.
  *
  * kv_once holds the results of commands that take effect once, numbered without gaps. Those from
  * once_first to once_last of kv_meta count (once.ts).
@@ -25,41 +21,47 @@
  * log index that wrote the row. From log index `gone` on the record does not exist; its row stays
  * only for an open snapshot.
  */
-import { backlogTable } from './packed/backlog.ts';
-import { historyTable } from './packed/history.ts';
-import { pageIndex, pageTable } from './packed/pages.ts';
 import { spillTable } from './packed/spill.ts';
+import { createPackedTables } from './packed/staging.ts';
 import { positionColumns } from './position.ts';
 import type { Sql } from './sql.ts';
 import { type SetNumber, tableSets } from './table-sets.ts';
 
-/** Version of the layout below. */
-const schemaVersion = 6;
-/** The same with the versions of the active set in packed rows (packed/packed.ts). */
+/** The schema that this code creates. */
 const packedVersion = 7;
-/**
- * The layout without columns for times. Such a store is opened, too, and gets the columns when it first
- * needs them (`addTimes`). Until then the code that has made it can open it again.
- */
+/** The versions of keys are in kv_index and kv_data. */
+const rowsVersion = 6;
+/** The same without the columns for times, which are added before the first write (`addTimes`). */
 const timelessVersion = 5;
 
-/** Columns of kv_index and kv_meta that a timeless store lacks. */
 const indexTimes = ['time INTEGER', 'who TEXT'] as const;
-const metaTimes = ['time INTEGER NOT NULL DEFAULT 0'] as const;
+const metaTime = 'time INTEGER NOT NULL DEFAULT 0';
 
-const packedTables = [pageTable, pageIndex, backlogTable, historyTable, spillTable];
-
-const setsOf = (hasTimes: boolean) =>
-  tableSets.map(({ index, data, lease, leaseKey, once, record }) => [
-    `CREATE TABLE ${index} (
+/** The statements that create kv_index and kv_data of both sets, by table name. */
+export const rowTableSchemas: ReadonlyMap<string, string> = new Map(
+  tableSets.flatMap(({ index, data }) => [
+    [
+      index,
+      `CREATE TABLE ${index} (
     key BLOB NOT NULL, rev INTEGER NOT NULL, sub INTEGER NOT NULL,
     created INTEGER NOT NULL, version INTEGER NOT NULL, lease TEXT NOT NULL,
-    ${hasTimes ? `${indexTimes.join()},` : ''} PRIMARY KEY (key, rev DESC)
+    ${indexTimes.join()}, PRIMARY KEY (key, rev DESC)
   ) WITHOUT ROWID`,
-    `CREATE TABLE ${data} (
+    ],
+    [
+      data,
+      `CREATE TABLE ${data} (
     position INTEGER PRIMARY KEY, key BLOB NOT NULL, value BLOB,
     ${positionColumns}
   )`,
+    ],
+  ]),
+);
+
+const [firstSet = [], secondSet = []] = tableSets.map(
+  ({ index, data, lease, leaseKey, once, record }) => [
+    rowTableSchemas.get(index) as string,
+    rowTableSchemas.get(data) as string,
     `CREATE TABLE ${lease} (
     id TEXT NOT NULL, granted INTEGER NOT NULL, ttl INTEGER NOT NULL,
     ended INTEGER, gone INTEGER, PRIMARY KEY (id, granted)
@@ -80,20 +82,21 @@ const setsOf = (hasTimes: boolean) =>
   ) WITHOUT ROWID`,
     // Only records that an open snapshot still sees have a row in it.
     `CREATE INDEX ${record}_gone ON ${record} (gone) WHERE gone IS NOT NULL`,
-  ]);
+  ],
+);
 
-const commonTables = (hasTimes: boolean) => [
+const commonTables = [
   `CREATE TABLE kv_meta (
     id INTEGER NOT NULL PRIMARY KEY, schema INTEGER NOT NULL, rules INTEGER NOT NULL,
     applied INTEGER NOT NULL, revision INTEGER NOT NULL, compacted INTEGER NOT NULL,
     purged INTEGER NOT NULL, scan_rev INTEGER NOT NULL, scan_sub INTEGER NOT NULL,
     active INTEGER NOT NULL,
     once_first INTEGER NOT NULL DEFAULT 1, once_last INTEGER NOT NULL DEFAULT 0,
-    auth_revision INTEGER NOT NULL DEFAULT 1, auth_enabled INTEGER NOT NULL DEFAULT 0
-    ${hasTimes ? `, ${metaTimes.join()}` : ''}
+    auth_revision INTEGER NOT NULL DEFAULT 1, auth_enabled INTEGER NOT NULL DEFAULT 0,
+    ${metaTime}
   ) WITHOUT ROWID`,
   // One row for each open snapshot, the first for another member. `header` is an encoded
-  // SnapshotHeader.
+  // SnapshotHeader. A conversion to packed rows has a row here, too (conversion.ts).
   `CREATE TABLE kv_snapshot (
     one INTEGER NOT NULL PRIMARY KEY, id TEXT NOT NULL, header BLOB NOT NULL
   ) WITHOUT ROWID`,
@@ -117,7 +120,7 @@ export interface Progress {
   compactRevision: number;
   /** Versions superseded at or below it are gone from disk. purged <= max(compactRevision, 0). */
   purgedRevision: number;
-  /** The next row of kv_data that physical compaction looks at, while purged < compacted. */
+  /** The next version that physical compaction looks at, while purged < compacted. */
   scanRevision: number;
   scanSub: number;
   /** Number of the oldest result that is kept of a command that takes effect once. */
@@ -132,48 +135,50 @@ export interface Progress {
 }
 
 const findTable = "SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = 'kv_meta'";
-const findReception = findTable.replace('kv_meta', 'kv_reception');
+const selectTables =
+  "SELECT group_concat(name) FROM sqlite_master WHERE type = 'table' AND name GLOB 'kv_*'";
 const insertMeta = `INSERT INTO kv_meta (id, schema, rules, applied, revision, compacted, purged, scan_rev,
   scan_sub, active) VALUES (1, ?, 0, 0, 1, -1, 0, 0, 0, 0)`;
 const selectMeta = 'SELECT * FROM kv_meta WHERE id = 1';
 const setProgress = `rules = ?, applied = ?, revision = ?, compacted = ?, purged = ?, scan_rev = ?,
-  scan_sub = ?, once_first = ?, once_last = ?, auth_revision = ?, auth_enabled = ?`;
-const updateMeta = metaUpdate((time) => `UPDATE kv_meta SET ${setProgress} ${time} WHERE id = 1`);
-// A snapshot is received into tables without packed rows.
-const switchMeta = metaUpdate(
-  (time) =>
-    `UPDATE kv_meta SET active = ?, schema = min(schema, ${schemaVersion}), ${setProgress} ${time} WHERE id = 1`,
-);
+  scan_sub = ?, once_first = ?, once_last = ?, auth_revision = ?, auth_enabled = ?, time = ?`;
+const updateMeta = `UPDATE kv_meta SET ${setProgress} WHERE id = 1`;
+const switchMeta = `UPDATE kv_meta SET active = ?, ${setProgress} WHERE id = 1`;
 const selectTimeless = `SELECT name FROM sqlite_master
   WHERE type = 'table' AND name IN (?, ?) AND instr(sql, ?) = 0`;
-const raiseSchema = `UPDATE kv_meta SET schema = ${schemaVersion}`;
-
-function metaUpdate(text: (time: string) => string) {
-  return { timed: text(', time = ?'), timeless: text('') };
-}
+const raiseSchema = 'UPDATE kv_meta SET schema = ?1 WHERE schema < ?1';
 
 /** Reads only: a schema statement would count as a write even when it changes nothing. */
 export function tablesExist(sql: Sql): boolean {
   return sql.first(findTable) !== undefined;
 }
 
-/** Without the tables for a snapshot to receive, which most members never need. */
-export function createTables(sql: Sql, hasTimes: boolean): void {
-  const [firstSet = []] = setsOf(hasTimes);
-  for (const table of [...firstSet, ...commonTables(hasTimes)]) sql.run(table);
-  sql.run(insertMeta, hasTimes ? schemaVersion : timelessVersion);
+/** The tables of the state machine that exist. */
+export function tableNames(sql: Sql): ReadonlySet<string> {
+  return new Set((sql.first(selectTables)?.[0] as string | null)?.split(','));
 }
 
-export function createPackedTables(sql: Sql): void {
-  for (const table of packedTables) sql.run(table);
+/** Without the tables for a snapshot to receive, which most members never need. */
+export function createTables(sql: Sql): void {
+  for (const table of [...firstSet, ...commonTables, spillTable]) sql.run(table);
+  createPackedTables(sql);
+  sql.run(insertMeta, packedVersion);
 }
 
 /** From now on the versions are in the packed tables. */
 export function storePacked(sql: Sql): void {
-  sql.run(`UPDATE kv_meta SET schema = ${packedVersion}`);
+  addTimes(sql);
+  sql.run(spillTable);
+  sql.run(raiseSchema, packedVersion);
+  endOldConversion(sql);
 }
 
-/** Adds the columns that a timeless store lacks. A refused write may have ended it halfway before. */
+/** Version 0.1.0 has a row in this slot of kv_snapshot while it fills the packed tables itself. */
+export function endOldConversion(sql: Sql): void {
+  sql.run('DELETE FROM kv_snapshot WHERE one = 6');
+}
+
+/** Adds the columns that schema 5 lacks, unless they exist. */
 export function addTimes(sql: Sql): void {
   const indexes = tableSets.map(({ index }) => index) as [string, string];
   const add = (column: string, ...tables: readonly [string, string]) => {
@@ -181,27 +186,19 @@ export function addTimes(sql: Sql): void {
       sql.run(`ALTER TABLE ${name} ADD COLUMN ${column}`);
   };
   for (const column of indexTimes) add(column, ...indexes);
-  for (const column of metaTimes) add(column, 'kv_meta', 'kv_meta');
-  sql.run(raiseSchema);
+  add(metaTime, 'kv_meta', 'kv_meta');
+  sql.run(raiseSchema, rowsVersion);
 }
 
-/** Reads only. */
-export function canReceive(sql: Sql): boolean {
-  return sql.first(findReception) !== undefined;
-}
-
-export function createReception(sql: Sql, hasTimes: boolean): void {
-  const [, secondSet = []] = setsOf(hasTimes);
+/** Creates the inactive set of tables, unless it exists. */
+export function createReception(sql: Sql): void {
+  if (tableNames(sql).has('kv_reception')) return;
   for (const table of [...secondSet, receptionTable]) sql.run(table);
 }
 
-/** Forgets the whole state. */
+/** Deletes the whole state. */
 export function dropTables(sql: Sql): void {
-  const tables = [...setsOf(true).flat(), ...packedTables, ...commonTables(true), receptionTable];
-  for (const table of tables) {
-    const name = /^CREATE TABLE (?:IF NOT EXISTS )?(\w+)/.exec(table)?.[1];
-    if (name) sql.run(`DROP TABLE IF EXISTS ${name}`);
-  }
+  for (const name of tableNames(sql)) sql.run(`DROP TABLE ${name}`);
 }
 
 export interface Stored {
@@ -257,19 +254,17 @@ export function hasMoved(before: Progress, now: Progress): boolean {
   );
 }
 
-export function storeProgress(sql: Sql, progress: Progress, hasTimes: boolean): void {
-  const query = hasTimes ? updateMeta.timed : updateMeta.timeless;
-  sql.run(query, ...columns(progress, hasTimes));
+export function storeProgress(sql: Sql, progress: Progress): void {
+  sql.run(updateMeta, ...columns(progress));
 }
 
 /** Makes `set` the active one, together with the progress of its rows, by writing one row. */
-export function storeSwitch(sql: Sql, set: SetNumber, progress: Progress, hasTimes: boolean): void {
-  const query = hasTimes ? switchMeta.timed : switchMeta.timeless;
-  sql.run(query, set, ...columns(progress, hasTimes));
+export function storeSwitch(sql: Sql, set: SetNumber, progress: Progress): void {
+  sql.run(switchMeta, set, ...columns(progress));
 }
 
 /** In the order of the updates above. */
-function columns(progress: Progress, hasTimes: boolean): number[] {
+function columns(progress: Progress): number[] {
   return [
     progress.rulesVersion,
     progress.appliedIndex,
@@ -282,6 +277,6 @@ function columns(progress: Progress, hasTimes: boolean): number[] {
     progress.onceLast,
     progress.authRevision,
     progress.authEnabled ? 1 : 0,
-    ...(hasTimes ? [progress.timeMs] : []),
+    progress.timeMs,
   ];
 }

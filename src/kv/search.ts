@@ -3,9 +3,9 @@ import { create } from '@bufbuild/protobuf';
 import { type KeyList, KeyListSchema, type SearchKeys } from '../api/gen/browse_pb.js';
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
 import { boundsOf } from './bounds.ts';
+import { KeyScan } from './packed/scan.ts';
 import { header, keyValue, type ReplyBudget } from './reply.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { KeyScan } from './versions/key-scan.ts';
 
 const limitMax = 1_000;
 /** What is found for a page ends with the record that reaches this size. */
@@ -25,22 +25,22 @@ const inLowerCase = (bytes: Uint8Array) => utf8.decode(bytes).toLowerCase();
 
 /** `valueBytes`: values are cut to so many bytes; undefined: they are whole. Yields between pages. */
 export function* searchKeys(
-  { sql, progress, limits }: Store,
+  store: Store,
   { key, rangeEnd, revision, minModRevision, limit, text }: SearchKeys,
   valueBytes: number | undefined,
   reply: ReplyBudget,
   work: SearchWork,
 ): Generator<void, Outcome<KeyList>> {
-  const current = progress.revision;
+  const current = store.progress.revision;
   const rev = Number(revision) || current;
   if (rev > current) return failure('FutureRev');
   const page = create(KeyListSchema, { header: header(current) });
   const most = Math.min(limit || limitMax, limitMax);
-  const scan = new KeyScan(sql, boundsOf(key, rangeEnd), rev, limits.pages);
+  const scan = new KeyScan(store, boundsOf(key, rangeEnd), rev);
   let [keys, bytes, found] = [0, 0, 0];
   let last: KeyValue | undefined;
   while (!scan.done) {
-    if (rev < progress.compactRevision) return failure('Compacted');
+    if (rev < store.progress.compactRevision) return failure('Compacted');
     for (const version of scan.valuePage(Number.POSITIVE_INFINITY)) {
       const isFull = page.kvs.length >= most || found >= foundBytesMax;
       if (last && (isFull || keys >= work.keys || bytes >= work.bytes))

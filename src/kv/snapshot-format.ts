@@ -17,10 +17,11 @@ import {
 import { authRulesVersion, historyRulesVersion, leaseRulesVersion } from './batch.ts';
 import type { Lease } from './leases.ts';
 import type { OnceRecord } from './once.ts';
+import type { LoadedVersion } from './packed/loader.ts';
+import type { Version } from './packed/version.ts';
 import { maxRevision } from './position.ts';
 import { kinds, notInBackups, type StateRecord } from './records.ts';
 import type { Progress } from './schema.ts';
-import type { Row } from './sql.ts';
 
 /**
  * Raised when a receiver that skips unknown fields would install a wrong state. A state that older
@@ -97,28 +98,40 @@ export function decodeHeader(data: Uint8Array): SnapshotHeader {
   return fromBinary(SnapshotHeaderSchema, data);
 }
 
-/**
- * `row`: rev, sub, key, value; then created, version, lease of its index row or nulls; then whether it
- * attaches its key to that lease; then time and author, or nulls.
- */
-export function versionOf(row: Row): SnapshotVersion {
-  const [rev, sub, key, value, created, version, lease, attached, time, who] = row;
+/** `isAttached`: the key has this version's lease in the state that the snapshot shows. */
+export function toSnapshotVersion(found: Version, isAttached: boolean): SnapshotVersion {
   const message = create(SnapshotVersionSchema);
-  message.rev = BigInt(rev as number);
-  message.sub = sub as number;
-  message.key = key as Uint8Array;
-  if (value !== null) message.value = value as Uint8Array;
-  if (version === null) {
+  message.rev = BigInt(found.rev);
+  message.sub = found.sub;
+  message.key = found.key;
+  if (found.value !== null) message.value = found.value;
+  if (found.isReplaced) {
     message.replaced = true;
     return message;
   }
-  message.created = BigInt(created as number);
-  message.version = BigInt(version as number);
-  message.lease = lease as string;
-  message.attached = attached === 1;
-  message.timeMs = BigInt((time as number | null) ?? 0);
-  message.who = (who as string | null) ?? '';
+  message.created = BigInt(found.created);
+  message.version = BigInt(found.version);
+  message.lease = found.lease;
+  message.attached = isAttached;
+  message.timeMs = BigInt(found.time ?? 0);
+  message.who = found.who;
   return message;
+}
+
+export function fromSnapshotVersion(message: SnapshotVersion): LoadedVersion {
+  const { sub, key, value = null, lease, timeMs, replaced } = message;
+  return {
+    rev: Number(message.rev),
+    sub,
+    key,
+    value,
+    created: Number(message.created),
+    version: Number(message.version),
+    lease,
+    time: timeMs === 0n ? null : Number(timeMs),
+    who: message.who,
+    isReplaced: replaced,
+  };
 }
 
 export function encodeChunk(

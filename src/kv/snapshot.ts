@@ -32,11 +32,10 @@ import {
   leaseBytesMax,
   onceOverheadBytes,
   recordOverheadBytes,
-  versionOf,
+  toSnapshotVersion,
   versionOverheadBytes,
 } from './snapshot-format.ts';
 import type { Store } from './store.ts';
-import { versionsAfter } from './versions/history.ts';
 
 /** The state after the entry at `appliedIndex`. */
 export interface SnapshotMeta {
@@ -135,18 +134,19 @@ export class SnapshotSource {
     let bytesLeft = maxBytes;
     let last = after;
     const lastRev = (this.meta as SnapshotMeta).revision;
-    const rows = versionsAfter(this.store, after, lastRev, recordsPerChunkMax);
-    for (const row of rows) {
-      const version = this.asSeen(versionOf(row));
+    for (const found of this.store.versions.after(after, lastRev)) {
+      const { rev, sub, key, lease } = found;
+      const isAttached = lease !== '' && this.store.versions.at(key, lastRev)?.rev === rev;
+      const version = this.asSeen(toSnapshotVersion(found, isAttached));
       bytesLeft -= version.key.length + (version.value?.length ?? 0) + versionOverheadBytes;
       bytesLeft -= 3 * version.who.length;
       if (bytesLeft < 0 && versions.length > 0)
         return { data: encodeChunk(first, versions, []), next: versionCursor(last) };
       versions.push(version);
-      last = { rev: row[0] as number, sub: row[1] as number };
+      last = { rev, sub };
+      if (versions.length === recordsPerChunkMax)
+        return { data: encodeChunk(first, versions, []), next: versionCursor(last) };
     }
-    if (versions.length === recordsPerChunkMax)
-      return { data: encodeChunk(first, versions, []), next: versionCursor(last) };
     return this.leaseChunk(first, versions, firstLease, bytesLeft);
   }
 

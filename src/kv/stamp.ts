@@ -1,15 +1,13 @@
 /**
- * When and by whom a version was written. kv_index has both in the row of the version, so that they
- * take no row of their own. The time is that of the log entry, which the leader's clock has made. It
+ * When and by whom a version was written. Both are stored with the version.
+ * The time is that of the log entry, which the leader's clock has made. It
  * never goes back, whatever the clocks of successive leaders say.
  *
  * No answer to etcd's API shows them, and no hash covers them: members of older code have none.
  */
 import type { Auth } from './auth/auth.ts';
 import type { Caller } from './auth/permit.ts';
-import { addTimes } from './schema.ts';
 import type { Store } from './store.ts';
-import type { SetQuery } from './table-sets.ts';
 
 /** Of what is written at the moment. */
 export interface Stamp {
@@ -56,25 +54,4 @@ export function writerOf(
 ): string {
   const who = authorOf(auth, caller, (token) => tokens.rightsOf(token)?.name ?? token.id);
   return who.slice(0, nameLengthMax);
-}
-
-/** A store of older code gets the columns for times when the first entry brings one. */
-export function keepTimes({ sql, times }: Pick<Store, 'sql' | 'times'>): void {
-  if (!times.areKept) addTimes(sql.common);
-  times.areKept = true;
-}
-
-/** A query that reads time and author in rows `i` of kv_index. */
-export interface TimesQuery {
-  readonly kept: SetQuery;
-  /** For stores of older code: both are NULL. */
-  readonly missing: SetQuery;
-}
-
-export function withTimes(text: (columns: string) => SetQuery): TimesQuery {
-  return { kept: text('i.time, i.who'), missing: text('NULL, NULL') };
-}
-
-export function queryOf({ times }: Pick<Store, 'times'>, { kept, missing }: TimesQuery): SetQuery {
-  return times.areKept ? kept : missing;
 }

@@ -15,7 +15,14 @@ import type { Auth } from './auth/auth.ts';
 import type { HashedPart } from './keys-hash.ts';
 import type { Leases } from './leases.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
-import { defaultPackedLimits, type PackedLimits } from './packed/limits.ts';
+import {
+  defaultPackedLimits,
+  defaultPageLimits,
+  type PackedLimits,
+  type PageLimits,
+} from './packed/limits.ts';
+import type { PackedVersions } from './packed/packed.ts';
+import type { Attachment } from './packed/version.ts';
 import type { RecentVersions } from './recent-versions.ts';
 import type { Records } from './records.ts';
 import type { Progress } from './schema.ts';
@@ -23,9 +30,7 @@ import type { Stamp } from './stamp.ts';
 import type { SetSql } from './table-sets.ts';
 import type { Settings } from './tenant/settings.ts';
 import type { Tokens } from './tenant/tokens.ts';
-import type { Attachment } from './versions/attachments.ts';
 import type { Counts } from './versions/counts.ts';
-import { defaultPageLimits, type PageLimits } from './versions/scan.ts';
 
 /**
  * Part of the rules that apply an entry: all members must use the same, so only tests set others.
@@ -62,6 +67,7 @@ export const defaultLimits: Limits = {
 export interface Store {
   /** On the active set of tables. */
   readonly sql: SetSql;
+  readonly versions: PackedVersions;
   readonly progress: Progress;
   readonly limits: Limits;
   readonly leases: Leases;
@@ -79,8 +85,6 @@ export interface Store {
   readonly detached: Attachment[];
   /** Set before each command. */
   readonly stamp: Stamp;
-  /** `areKept`: the tables have columns for times (schema.ts). */
-  readonly times: { areKept: boolean };
 }
 
 export type Outcome<T> =

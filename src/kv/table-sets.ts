@@ -1,18 +1,17 @@
 /**
- * Two sets of the tables that hold keys, leases, results and records. All reads and entries use the
+ * Two sets of the tables that hold leases, results and records. All reads and entries use the
  * active set. The other one is filled by a snapshot that is being received, and emptied when it is
  * not needed. kv_meta names the active set, so writing one row switches everything.
  *
  * A query over the tables of a set is written once and exists as two constant texts, because
  * prepared statements are cached by their text.
  */
-import type { PackedLimits } from './packed/limits.ts';
-import { PackedVersions } from './packed/packed.ts';
 import type { Row, Sql, SqlValue } from './sql.ts';
 
 export type SetNumber = 0 | 1;
 
 export interface SetTables {
+  /** These two hold the keys of a store that is not converted yet (row-tables.ts). */
   readonly index: string;
   readonly data: string;
   readonly lease: string;
@@ -54,21 +53,17 @@ export class SetSql {
   /** For the tables that belong to no set. */
   readonly common: Sql;
   /**
-   * The work that was done through this object: rows that scans have read, one more for each KiB of
-   * values, and ten for each row written. It measures the cost of an entry.
+   * The work that was done through this object: keys that scans have read, one more for each KiB of
+   * values, and ten for each version written. It measures the cost of an entry.
    */
   work = 0;
   /** Rises with each write that must not happen again when an entry is applied again. */
   writes = 0;
-  /** Versions of keys in packed rows, instead of kv_index and kv_data of this set. */
-  packed: PackedVersions | null;
   private current: SetNumber;
 
-  /** `packed` null: versions are in tables of this set. */
-  constructor(common: Sql, set: SetNumber, packed: PackedLimits | null = null) {
+  constructor(common: Sql, set: SetNumber) {
     this.common = common;
     this.current = set;
-    this.packed = packed && new PackedVersions(common, packed);
   }
 
   get set(): SetNumber {
@@ -83,7 +78,6 @@ export class SetSql {
   /** From now on everyone who holds this object works on the other set. */
   switchSet(): void {
     this.current = this.current === 0 ? 1 : 0;
-    this.packed = null;
   }
 
   /** A write that does no harm when it happens again. */

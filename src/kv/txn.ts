@@ -24,7 +24,7 @@ import { holds } from './compare.ts';
 import { countKeys, rangeAt, unboundedVisits, type Visits } from './range.ts';
 import { header, type ReplyBudget } from './reply.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { readLive } from './versions/scan.ts';
+import { readLive } from './versions/lookup.ts';
 import { type Change, changesFault, checkLease, type EntryBudget } from './write.ts';
 
 /** A transaction with its compares decided: which branch runs, and the same for nested ones. */
@@ -108,10 +108,10 @@ function checkOps(store: Store, path: Path, check: CheckOp): EtcdErrorName | nul
 const checkPutOp: CheckOp = (store, op) => {
   if (op.case !== 'requestPut') return null;
   const { key, ignoreValue, ignoreLease } = op.value;
-  const { sql, progress } = store;
+  const { progress } = store;
   const noLease = checkLease(store, op.value);
   if (!ignoreValue && !ignoreLease) return noLease;
-  const noKey = readLive(sql, key, progress.revision, false) ? null : 'KeyNotFound';
+  const noKey = readLive(store, key, progress.revision, false) ? null : 'KeyNotFound';
   // etcd looks for the key first. A put outside a transaction looks for the lease first, in both.
   return progress.rulesVersion < clusterRulesVersion ? (noLease ?? noKey) : (noKey ?? noLease);
 };

@@ -21,11 +21,11 @@ import {
 import { binaryString } from '../api/intervals.ts';
 import { maxReplyBytes, maxRequestBytes, valueBytesPerVersion } from '../api/limits.ts';
 import { boundsOf } from './bounds.ts';
+import { workOfChange } from './packed/packed.ts';
+import { KeyScan } from './packed/scan.ts';
 import type { Store } from './store.ts';
 import type { UsualCommand } from './usual-command.ts';
-import { KeyScan } from './versions/key-scan.ts';
-import { workOfChange } from './versions/rows.ts';
-import { liveValueBytes, versionsIn } from './versions/scan.ts';
+import { liveValueBytes } from './versions/lookup.ts';
 
 interface Interval {
   readonly key: Uint8Array;
@@ -40,9 +40,6 @@ interface Look extends Interval {
 }
 
 const noEnd = new Uint8Array();
-
-/** So many versions are counted in one statement, each of them. */
-const versionsAtOnce = 50_000;
 
 /** Up to here values in ranges are not measured, because that takes a search for each of them. */
 const unmeasuredBytesMax = 2 * maxReplyBytes;
@@ -77,13 +74,13 @@ export function* versionsLookedAt(
 
 /** The same for a usual command. Values are measured only if they are not in memory. */
 export function versionsReadBy(store: Store, { keys, success, failure }: UsualCommand): number {
-  const { sql, progress, recent } = store;
+  const { progress, recent } = store;
   let bytes = 0;
   for (const { at, kind } of [...success, ...failure]) {
     if (kind !== 'read') continue;
     const key = keys[at] as Uint8Array;
     const known = recent.find(binaryString(key))?.valueBytes;
-    bytes += known ?? liveValueBytes(sql, key, progress.revision);
+    bytes += known ?? liveValueBytes(store, key, progress.revision);
   }
   return Math.ceil(bytes / valueBytesPerVersion);
 }
@@ -111,28 +108,23 @@ function costOf({ use }: Look, { versions }: Counts): number {
   }
 }
 
-/** A large interval is counted as the scan does it: a long history costs less than its versions. */
+/** The keys are read, because a page counts only its live keys, and deleted ones take time, too. */
 function* countsOf(
   store: Store,
   { key, rangeEnd }: Interval,
   isSized: boolean,
   atMost: number,
 ): Generator<void, Counts> {
-  const { sql, progress, limits } = store;
+  const { progress } = store;
   const bounds = boundsOf(key, rangeEnd);
   let valueBytes = isSized ? 0 : Number.POSITIVE_INFINITY;
   if (bounds.single) {
-    if (isSized) valueBytes = liveValueBytes(sql, key, progress.revision);
+    if (isSized) valueBytes = liveValueBytes(store, key, progress.revision);
     return { versions: 0, valueBytes };
   }
-  // Packed pages say only how many live keys they have, and the others take time, too.
-  const isRead = isSized || sql.packed !== null;
-  const versions = isRead ? null : versionsIn(sql, bounds, Math.min(atMost, versionsAtOnce));
-  if (versions !== null) return { versions, valueBytes };
-  const scan = new KeyScan(sql, bounds, progress.revision, limits.pages);
+  const scan = new KeyScan(store, bounds, progress.revision);
   while (!scan.done) {
-    if (isRead) valueBytes += scan.valueBytesPage();
-    else scan.countPage();
+    valueBytes += scan.valueBytesPage();
     if (scan.rowsRead > atMost) break;
     if (!scan.done) yield;
   }

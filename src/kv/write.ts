@@ -1,11 +1,9 @@
 /**
- * One change: the rows of the next revision, written while its operations run.
+ * One change: the versions of the next revision, added while its operations run.
  *
- * Nobody sees the rows until `finish` raises the revision. So a large change can take several turns,
- * each a transaction of its own, with reads between them. Every version that the change writes has
- * the new revision, and no older version is touched. So a change that fails, or that a crash
- * interrupts, is taken back by deleting exactly its rows. kv_data tells which keys those are; in
- * memory they could be more than an isolate holds.
+ * Nobody sees them until `finish` raises the revision. So a large change can take several turns, each a
+ * transaction of its own, with reads between them. A change that fails is rolled back by dropping the versions
+ * of its revision. After a crash none of them is left.
  */
 import { create } from '@bufbuild/protobuf';
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
@@ -18,32 +16,15 @@ import {
 } from '../api/gen/rpc_pb.js';
 import { maxRequestBytes } from '../api/limits.ts';
 import { type Bounds, boundsOf } from './bounds.ts';
+import { workOfChange } from './packed/packed.ts';
+import { valueBytesOf } from './packed/pages.ts';
+import { KeyScan, type LiveVersion } from './packed/scan.ts';
+import type { Attachment } from './packed/version.ts';
 import type { Position } from './position.ts';
-import { forgottenMax } from './recent-versions.ts';
 import { header, keyValue, putResponse, type ReplyBudget } from './reply.ts';
 import { failure, type Outcome, type Store } from './store.ts';
-import { type Attachment, attach, detachOld } from './versions/attachments.ts';
-import { KeyScan } from './versions/key-scan.ts';
-import {
-  buryKeys,
-  copyVersions,
-  deleteIndexRow,
-  finishVersions,
-  indexBuried,
-  insertRows,
-  takeBack,
-  type Versions,
-  workOfChange,
-} from './versions/rows.ts';
-import {
-  countValues,
-  type LiveVersion,
-  liveValueBytes,
-  newestVersion,
-  readLive,
-  readValue,
-  Scan,
-} from './versions/scan.ts';
+import { attach, detachOld } from './versions/attachments.ts';
+import { countValues, readLive, readValue } from './versions/lookup.ts';
 
 /** What the commands of one log entry share. */
 export interface EntryBudget {
@@ -57,7 +38,7 @@ export interface EntryBudget {
   visitsBefore: number;
 }
 
-/** As `workOfChange`, for a tombstone, because many are written in one statement. */
+/** As `workOfChange`, for a tombstone. */
 const workOfDelete = 3;
 
 /**
@@ -66,6 +47,12 @@ const workOfDelete = 3;
  */
 const detachedBytesMax = 256 * 1_024;
 const attachmentBytes = 64;
+
+/** A key as it was and as it is; null where it does not exist. */
+export interface Versions {
+  readonly past: LiveVersion | null;
+  readonly now: LiveVersion | null;
+}
 
 /** Also says whether the key is new. */
 export type PutOutcome =
@@ -98,55 +85,48 @@ export class Change {
   /** Refuses before it writes anything. The caller has made the checks that need no state. */
   put(request: PutRequest): PutOutcome {
     const { key, ignoreValue, ignoreLease } = request;
-    const { sql } = this.store;
-    const fault = checkLease(this.store, request);
+    const { store, rev } = this;
+    const { sql, versions } = store;
+    const fault = checkLease(store, request);
     if (fault) return failure(fault);
-    if (this.entry.changesLeft < 1) return failure(changesFault(this.store, this.entry));
-    const newest = newestVersion(sql, key);
-    const version = newest ? (newest[3] as number) : 0;
-    if (version === 0 && (ignoreValue || ignoreLease)) return failure('KeyNotFound');
-    let { value } = request;
+    if (this.entry.changesLeft < 1) return failure(changesFault(store, this.entry));
+    const newest = versions.latest(key);
+    const previous = newest && newest.version > 0 ? newest : null;
+    if (!previous && (ignoreValue || ignoreLease)) return failure('KeyNotFound');
+    let oldValue: Uint8Array | undefined;
     let prevKv: KeyValue | undefined;
-    if (newest && version > 0 && (ignoreValue || request.prevKv)) {
-      const previous = {
-        key,
-        rev: newest[0] as number,
-        sub: newest[1] as number,
-        created: newest[2] as number,
-        version,
-        lease: newest[4] as string,
-        value: null,
-      } satisfies LiveVersion;
-      // The puts of one entry may answer too much together. A value that does not fit is not even
-      // read.
+    if (previous && (ignoreValue || request.prevKv)) {
+      // The puts of one entry may return too much together. A value that does not fit is not even read.
       const mayFit = !request.prevKv || this.reply.bytesLeft > 2 * maxRequestBytes;
-      if (!mayFit && !this.reply.fits(key.length, liveValueBytes(sql, key, this.rev)))
+      if (!mayFit && !this.reply.fits(key.length, valueBytesOf(previous)))
         return failure('ReplyTooLarge');
-      const oldValue = readValue(sql, previous.rev, previous.sub);
-      if (ignoreValue) {
-        value = oldValue;
-        countValues(sql, workOfChange * value.length);
-      }
+      oldValue = readValue(store, previous);
+      if (ignoreValue) countValues(store, workOfChange * oldValue.length);
       if (request.prevKv) {
         if (!this.reply.takeRecord(key.length, oldValue.length)) return failure('ReplyTooLarge');
-        prevKv = keyValue(previous, oldValue);
+        prevKv = keyValue({ ...previous, key }, oldValue);
       }
     }
-    const lease = ignoreLease ? (newest?.[4] as string) : leaseText(request.lease);
-    const created = version > 0 ? (newest?.[2] as number) : this.rev;
+    const leaseBefore = previous?.lease ?? '';
+    const lease = ignoreLease ? leaseBefore : leaseText(request.lease);
+    // With ignore_value, a few bytes of a request may write megabytes.
+    if (ignoreValue) versions.expectMany(rev);
+    versions.spill?.endRun();
+    store.recent.forget([key]);
+    // Copies, because a view would keep the whole log entry in memory.
+    const value = ignoreValue ? (oldValue as Uint8Array) : request.value.slice();
+    const [created, version] = [previous?.created ?? rev, (previous?.version ?? 0) + 1];
+    const { time, who } = store.stamp;
     const sub = this.takeSubs(1);
-    sql.packed?.spill?.endRun();
-    this.store.recent.forget([key]);
-    // A key that this change has already written keeps one index row: the last one counts.
-    if (newest?.[0] === this.rev) deleteIndexRow(sql, this.rev, newest[1] as number);
-    const row = [key, this.rev, sub, created, version + 1, lease];
-    insertRows(sql, [row], [[this.rev, sub, key, value]], this.store.stamp);
-    const leaseBefore = version > 0 ? (newest?.[4] as string) : '';
+    versions.add(
+      { key: key.slice(), value, rev, sub, created, version, lease, time, who },
+      newest ?? undefined,
+    );
     if (lease !== leaseBefore) {
       this.detach(key, leaseBefore);
       if (lease !== '') attach(sql, { lease, key });
     }
-    return { ok: true, response: putResponse(this.rev, prevKv), created: version === 0 };
+    return { ok: true, response: putResponse(rev, prevKv), created: !previous };
   }
 
   /**
@@ -156,7 +136,7 @@ export class Change {
    */
   *deleteRange(request: DeleteRangeRequest): Generator<void, Outcome<DeleteRangeResponse>> {
     const prevKvs: KeyValue[] = [];
-    this.store.sql.packed?.spill?.endRun();
+    this.store.versions.spill?.endRun();
     if (request.prevKv) {
       // All previous values first: a reply that is too large is refused with nothing written.
       for (const page of this.live(request)) {
@@ -182,7 +162,7 @@ export class Change {
 
   /** Returns how many keys it has deleted; null: the entry may not change as many. */
   private deleteOne(key: Uint8Array): number | null {
-    const version = readLive(this.store.sql, key, this.rev, false);
+    const version = readLive(this.store, key, this.rev, false);
     if (!version) return 0;
     if (this.entry.changesLeft < 1) return null;
     this.deleteKeys([key]);
@@ -192,27 +172,7 @@ export class Change {
 
   /** The same for an interval. */
   private *deletePages(bounds: Bounds): Generator<void, number | null> {
-    const { sql, limits } = this.store;
-    if (sql.packed)
-      return yield* this.deleteFound(new KeyScan(sql, bounds, this.rev, limits.pages));
-    const scan = new Scan(sql, bounds, this.rev, limits.pages);
-    let deleted = 0;
-    while (!scan.done) {
-      const live = scan.countPage(limits.pages.rowsMax);
-      if (live > this.entry.changesLeft) return null;
-      if (live > 0) {
-        this.forgetCounted(scan, live);
-        const first = this.takeSubs(live, workOfDelete);
-        scan.buryCounted(this.rev, first);
-        indexBuried(this.store, this.rev, first, live);
-      }
-      deleted += live;
-      yield;
-    }
-    return deleted;
-  }
-
-  private *deleteFound(scan: KeyScan): Generator<void, number | null> {
+    const scan = new KeyScan(this.store, bounds, this.rev);
     let deleted = 0;
     while (!scan.done) {
       const page = scan.indexPage();
@@ -226,21 +186,6 @@ export class Change {
     return deleted;
   }
 
-  /** Drops what is remembered of the live keys in the page that was counted last. */
-  private forgetCounted(scan: Scan, live: number): void {
-    const { recent } = this.store;
-    const areFew = live <= forgottenMax;
-    if (!areFew) recent.clear();
-    if (!areFew && !scan.countedLeases) return;
-    for (const [key, lease] of scan.countedKeys()) {
-      recent.forget([key as Uint8Array]);
-      this.detach(key as Uint8Array, lease as string);
-      if (this.detachedBytes <= detachedBytesMax) continue;
-      recent.clear();
-      return;
-    }
-  }
-
   /**
    * Deletes keys that are known to exist, each once and at most as many as the entry may still
    * change. `versions`: their last ones, if these are known.
@@ -249,20 +194,44 @@ export class Change {
     if (keys.length === 0) return;
     const first = this.takeSubs(keys.length, workOfDelete);
     this.store.recent.forget(keys);
-    buryKeys(this.store, this.rev, first, keys, versions);
+    const { rev, store } = this;
+    const { time, who } = store.stamp;
+    // The delete of one key may be applied outside of a transaction.
+    if (keys.length > 1) store.versions.expectMany(rev);
+    const [value, created, version, lease] = [null, 0, 0, ''];
+    for (const [at, given] of keys.entries()) {
+      const [key, sub] = [given.slice(), first + at];
+      store.versions.add(
+        { key, value, rev, sub, created, version, lease, time, who },
+        versions[at],
+      );
+    }
   }
 
-  /**
-   * Puts keys back as they were, each once and at most as many as the entry may still change. The
-   * values never leave SQLite.
-   */
+  /** Restores keys as they were, each once and at most as many as the entry may still change. */
   putBack(keys: readonly Versions[]): void {
-    const { sql, recent } = this.store;
-    const first = this.takeSubs(keys.length);
+    const { rev } = this;
+    const { sql, versions, recent, stamp } = this.store;
+    const { time, who } = stamp;
     recent.forget(keys.map(({ past, now }) => ((past ?? now) as LiveVersion).key));
-    copyVersions(this.store, this.rev, first, keys);
     for (const { past, now } of keys) {
       const [before, after] = [now?.lease ?? '', past?.lease ?? ''];
+      versions.expectMany(rev);
+      const key = ((past ?? now) as LiveVersion).key.slice();
+      const version = past ? (now?.version ?? 0) + 1 : 0;
+      const created = past ? (now?.created ?? rev) : 0;
+      const value = past && versions.copyAt(past);
+      versions.add({
+        key,
+        value,
+        rev,
+        sub: this.takeSubs(1),
+        created,
+        version,
+        lease: after,
+        time,
+        who,
+      });
       if (before === after) continue;
       if (now) this.detach(now.key, before);
       if (past && after !== '') attach(sql, { lease: after, key: past.key });
@@ -271,30 +240,29 @@ export class Change {
 
   /** Makes the change visible. */
   finish(): void {
-    const { sql, progress } = this.store;
+    const { sql, versions, progress } = this.store;
     progress.revision = this.revision;
-    finishVersions(this.store);
-    for (const attachment of this.detached) detachOld(sql, attachment);
+    if (versions.finish(progress) === 'saved') sql.writes += 1;
+    for (const attachment of this.detached) detachOld(this.store, attachment);
   }
 
-  /** Takes back every row written so far. The change must not be used afterwards. */
-  *undo(): Generator<void, void> {
+  /** Drops every version added so far. The change must not be used afterwards. */
+  undo(): void {
     if (this.written === 0) return;
-    yield* takeBack(this.store, this.rev);
+    this.store.versions.takeBack(this.rev);
     this.entry.changesLeft += this.written;
     this.written = 0;
   }
 
   /** With their values, in pages. */
   private *live(request: DeleteRangeRequest): Generator<LiveVersion[], void> {
-    const { sql, limits } = this.store;
     const bounds = boundsOf(request.key, request.rangeEnd);
     if (bounds.single) {
-      const version = readLive(sql, bounds.start, this.rev, true);
+      const version = readLive(this.store, bounds.start, this.rev, true);
       if (version) yield [version];
       return;
     }
-    const scan = new KeyScan(sql, bounds, this.rev, limits.pages);
+    const scan = new KeyScan(this.store, bounds, this.rev);
     while (!scan.done) yield scan.valuePage(Number.POSITIVE_INFINITY);
   }
 

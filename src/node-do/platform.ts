@@ -2,6 +2,7 @@
  * What a member needs from its surroundings. RaftNode provides a Durable Object; the simulator
  * provides virtual time, a modelled output gate and a network that loses messages.
  */
+import type { ConversionError } from '../api/conversion.ts';
 import { protocolVersion } from '../api/limits.ts';
 import type { LocationHint } from '../api/location-hints.ts';
 import type { Span } from '../api/spans.ts';
@@ -91,6 +92,8 @@ export interface Platform {
   mayFound?(): Promise<boolean>;
   /** Tells the operator of a change, with the tenant's name before it. Absent: nobody reads it. */
   log?(change: string): void;
+  /** Why a member's last conversion step failed. All objects of an isolate share it, so it outlives a restart. */
+  readonly failedConversions?: Map<string, ConversionError>;
   /** Ends this life. Nothing that is not durable may become visible. */
   abort(reason: string): void;
 }

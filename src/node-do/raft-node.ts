@@ -2,9 +2,11 @@
  * The Durable Object of one member. It gives Member its storage, clock, timer and network, and turns
  * requests into calls of Member. It decides nothing about consensus.
  */
+
 import { DurableObject } from 'cloudflare:workers';
 import { abortAfter } from '../api/abort-after.ts';
 import { dateMs, SteadyClock, setBackMs } from '../api/clock.ts';
+import type { ConversionError } from '../api/conversion.ts';
 import { isAtHome } from '../api/jurisdiction.ts';
 import { hintOf, hintsHeader, type LocationHint, ownHintHeader } from '../api/location-hints.ts';
 import {
@@ -53,6 +55,8 @@ export interface RaftNodeEnv extends SettingsEnv, NodesEnv, SpanEnv, SetClockEnv
 
 /** Until the next attempt, after an alarm whose handler failed. */
 const alarmRetryMs = 60_000;
+
+const failedConversions: Map<string, ConversionError> = new Map();
 
 export class RaftNode extends DurableObject<RaftNodeEnv> {
   /** Undefined if the place lives at another node. Then only an alarm wakes this object. */
@@ -266,6 +270,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       begun: () => this.begun(name.tenant),
       mayFound: async () => !hasChanged(this.env) || isAmongMost(this.env),
       log: (change) => logChange(name.tenant, change),
+      failedConversions,
       abort: (reason) => this.ctx.abort(reason),
     };
   }

@@ -9,8 +9,6 @@ export interface MemberSettings {
   readonly quotaBytes: number;
   /** null: only clients compact. */
   readonly autoCompaction: AutoCompaction | null;
-  /** New members keep the versions of keys in packed rows (kv/packed/packed.ts). */
-  readonly packedRows: boolean;
   /** Wall time in ms since when clients can reach the service; 0: always, as on the platform. */
   readonly servingSince: number;
 }
@@ -26,7 +24,7 @@ export interface SettingsEnv {
   readonly AUTO_COMPACTION_MODE?: string;
   /** As etcd's --auto-compaction-retention: "1h", or hours, or revisions; "0": off. */
   readonly AUTO_COMPACTION_RETENTION?: string;
-  /** "true": fewer rows are written, and the release that came before cannot open new tenants. */
+  /** Accepted for deployments of version 0.1.0. It has no effect. */
   readonly PACKED_ROWS?: string;
   /**
    * Set by the process that runs the service, because clients cannot reach it between two starts.
@@ -41,17 +39,25 @@ const defaultQuotaBytes = 2 * GiB;
 export const defaultSettings: MemberSettings = {
   quotaBytes: defaultQuotaBytes,
   autoCompaction: null,
-  packedRows: false,
   servingSince: 0,
 };
 
 export function settingsOf(env: SettingsEnv): MemberSettings {
+  warnOfObsoleteSettings(env);
   return {
     quotaBytes: Math.min(wholeNumber(env.QUOTA_BYTES) ?? defaultQuotaBytes, maxQuotaBytes),
     autoCompaction: autoCompactionOf(env),
-    packedRows: env.PACKED_ROWS === 'true',
     servingSince: wholeNumber(env.SERVING_SINCE) ?? 0,
   };
+}
+
+let hasWarned = false;
+
+/** Logs, once in each isolate, a setting that no longer has an effect. */
+function warnOfObsoleteSettings(env: SettingsEnv): void {
+  if (env.PACKED_ROWS !== 'false' || hasWarned) return;
+  hasWarned = true;
+  console.warn('PACKED_ROWS=false has no effect: all tenants use packed rows. You can remove it.');
 }
 
 /** Nobody reads old revisions of the registry, and each report of a tenant's usage makes one. */

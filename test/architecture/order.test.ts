@@ -46,7 +46,7 @@ const orders: Readonly<Record<string, Order>> = {
 };
 
 it.each([
-  ['versions', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 5],
+  ['packed/row-tables.ts', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 0],
   ['packed', /\b(FROM|INTO|JOIN) kv_(page|history|backlog|spill)\b/, 2],
 ])('only src/kv/%s reads and writes its tables of keys and history', (folder, access, least) => {
   const cwd = join(import.meta.dirname, '..', '..', 'src', 'kv');

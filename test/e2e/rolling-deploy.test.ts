@@ -91,68 +91,120 @@ class Client {
     }
   }
 
-  /** When the first change in that order was made. */
-  async timeOf(order: string): Promise<string | null> {
-    const { text } = await this.gateway.send('GET', `/v1/changes?limit=1&${order}`);
-    const { changes } = JSON.parse(text) as { changes: readonly { time: string | null }[] };
-    return changes[0]?.time ?? null;
-  }
-
   /** Each member hashes all its keys at the newest revision. */
-  async hashes(): Promise<number[]> {
+  async hashes(places: readonly number[] = [1, 2, 3]): Promise<number[]> {
     const { header } = await this.ask<{ header: { revision: string } }>('kv/range', {
       key: 'AA==',
     });
     const hashAt = (place: number) =>
       this.ask<{ hash: number }>('maintenance/hashkv', header, { 'kv-via': `place=${place}` });
-    return (await Promise.all([1, 2, 3].map(hashAt))).map(({ hash }) => hash);
+    return (await Promise.all(places.map(hashAt))).map(({ hash }) => hash);
   }
 }
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
-it.each([
-  ['the first release', 'worker.js.gz'],
-  ['the last release without times', 'worker-rules-11.js.gz'],
-])(
-  'members of %s and of this one serve as one group during a deployment',
-  { tags: 'long' },
-  async (_, name) => {
-    const folder = mkdtempSync(join(tmpdir(), 'quorate-deploy-'));
-    const packed = readFileSync(join(import.meta.dirname, 'released', name));
-    writeFileSync(join(folder, 'worker.js'), gunzipSync(packed));
-    const workers = await Promise.all(stages.map((stage) => mixedWorker(folder, stage)));
-    let running = 0;
-    const worker = async () => workers[running] as WorkerCode;
-    try {
-      await withServer({ worker }, async (server) => {
-        const load = new NodesLoad([server.url]);
-        const keys = new Client(server.url);
-        // The load has to know of all revisions of its tenant.
-        const others = new Client(server.url, 'others');
-        for (const [at, { released }] of stages.entries()) {
-          const from = server.log().length;
-          running = at;
-          if (at > 0) await server.restart();
-          await load.untilWritten();
-          await keys.letEachLead(() => load.untilWritten());
-          await others.letEachLead(() => others.writeMuch());
-          for (const place of [1, 2, 3])
-            expect(server.log().slice(from)).toContain(
-              `place ${place} runs ${released.includes(place) ? 'released' : 'present'}`,
-            );
+it('members of the last release and of this one serve as one group during a deployment', {
+  tags: 'long',
+}, async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'quorate-deploy-'));
+  const packed = readFileSync(join(import.meta.dirname, 'released', 'worker-rules-14.js.gz'));
+  writeFileSync(join(folder, 'worker.js'), gunzipSync(packed));
+  const workers = await Promise.all(stages.map((stage) => mixedWorker(folder, stage)));
+  let running = 0;
+  const worker = async () => workers[running] as WorkerCode;
+  try {
+    await withServer({ worker }, async (server) => {
+      const load = new NodesLoad([server.url]);
+      const keys = new Client(server.url);
+      // The load has to know of all revisions of its tenant.
+      const others = new Client(server.url, 'others');
+      for (const [at, { released }] of stages.entries()) {
+        const from = server.log().length;
+        running = at;
+        if (at > 0) await server.restart();
+        await load.untilWritten();
+        await keys.letEachLead(() => load.untilWritten());
+        await others.letEachLead(() => others.writeMuch());
+        for (const place of [1, 2, 3])
+          expect(server.log().slice(from)).toContain(
+            `place ${place} runs ${released.includes(place) ? 'released' : 'present'}`,
+          );
+      }
+      await load.finish();
+      for (const client of [keys, others]) {
+        expect(new Set(await client.hashes()).size).toBe(1);
+        client.close();
+      }
+    });
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+});
+
+it('snapshots flow both ways between the last release and this one, which can be rolled back', {
+  tags: 'long',
+}, async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'quorate-deploy-'));
+  const packed = readFileSync(join(import.meta.dirname, 'released', 'worker-rules-14.js.gz'));
+  writeFileSync(join(folder, 'worker.js'), gunzipSync(packed));
+  const all = [1, 2, 3, 4, 5];
+  let stage: Stage = { released: all, router: 'released' };
+  try {
+    await withServer({ worker: () => mixedWorker(folder, stage) }, async (server) => {
+      const [client, gateway] = [new Client(server.url), new Gateway(server.url)];
+      const call = async (method: string, path: string, body?: object) => {
+        const { status, text } = await gateway.send(method, path, body && JSON.stringify(body));
+        expect(status, text).toBe(200);
+        return JSON.parse(text);
+      };
+      const written = new Map<string, string>();
+      /** Writes so much that the log is cut, and a new member needs a snapshot. */
+      const write = async (round: number) => {
+        await client.writeMuch();
+        for (let n = 0; n < 50; n += 1) {
+          const [key, value] = [`flow/${n % 30}`, `${round} ${n}`.padEnd(n < 20 ? 1_000_000 : 10)];
+          expect(await gateway.put(key, value)).toMatchObject({ acknowledged: true });
+          written.set(key, value);
         }
-        await load.finish();
-        // What the release has written has no time. What follows has one, once all members know the rules.
-        expect(await others.timeOf('order=asc')).toBeNull();
-        while ((await others.timeOf('order=desc')) === null) await others.writeMuch();
-        for (const client of [keys, others]) {
-          expect(new Set(await client.hashes()).size).toBe(1);
-          client.close();
-        }
-      });
-    } finally {
-      rmSync(folder, { recursive: true, force: true });
-    }
-  },
-);
+        const { revision } = await gateway.range({ key: 'flow/0' });
+        await client.ask('kv/compaction', { revision: revision - 32, physical: true });
+      };
+      const expectAllAt = async (places: readonly number[]) => {
+        const found = await gateway.all('flow/', 5);
+        expect(new Map(found.map(({ key, value }) => [`${key}`, `${value}`]))).toEqual(written);
+        expect(new Set(await client.hashes(places)).size).toBe(1);
+      };
+      const add = async (leader: number, voters: readonly number[]) => {
+        await call('POST', '/v1/leader', { to: leader });
+        await call('PUT', '/v1/members', { voters });
+        const { members } = await call('GET', '/v1/status');
+        // The new member's log begins after the snapshot.
+        expect(members.at(-1)).toMatchObject({
+          place: voters.at(-1),
+          firstIndex: expect.toSatisfy((index) => index > 1),
+        });
+        await expectAllAt(voters);
+      };
+      await write(1);
+      stage = { released: [1, 3, 5], router: 'present' };
+      await server.restart();
+      await add(1, [1, 2, 3, 4]);
+      await write(2);
+      await add(4, all);
+      await call('POST', '/v1/leader', { to: 5 });
+      await client.writeMuch();
+      await expectAllAt(all);
+      const { members } = await call('GET', '/v1/status');
+      expect(members.filter((member: object) => 'conversion' in member)).toEqual([]);
+
+      stage = { released: all, router: 'released' };
+      await server.restart();
+      await client.writeMuch();
+      await expectAllAt(all);
+      for (const one of [client, gateway]) one.close();
+    });
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+});

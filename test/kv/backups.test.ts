@@ -7,7 +7,6 @@ import { currentRulesVersion } from '../../src/kv/batch.ts';
 import { kinds, notInBackups } from '../../src/kv/records.ts';
 import type { SnapshotSource } from '../../src/kv/snapshot.ts';
 import { decodeChunk, encodeRecordChunk, installable } from '../../src/kv/snapshot-format.ts';
-import { tableSets } from '../../src/kv/table-sets.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 import { enabled, secret } from './auth/support.ts';
 import { Model } from './model.ts';
@@ -18,8 +17,7 @@ import { ADMIN, createToken } from './tenant/support.ts';
 const chunkBytes = 600;
 const encoder = new TextEncoder();
 
-const dataRows = (machine: Machine) =>
-  machine.dump().filter((row) => tableSets.some(({ data }) => row.startsWith(`${data} `))).length;
+const dataRows = (machine: Machine) => machine.positions().length;
 
 /** All chunks of one, into another machine. */
 function restored(source: SnapshotSource, bump = 0): Machine {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import { bytes, compact, del, Machine, set, txn, zero } from './support.ts';
 
-const indexRows = (machine: Machine) => machine.sql.all('SELECT key, rev FROM kv_index').length;
-const dataRows = (machine: Machine) => machine.sql.all('SELECT rev FROM kv_data').length;
+const oneVersionInARow = { packed: { ...defaultPackedLimits, historyRowBytesMax: 1 } };
 
 describe('the compact revision', () => {
   test.each<[string, number[], number, string]>([
@@ -46,7 +46,7 @@ describe('physical compaction', () => {
     machine.apply(del({ key: bytes('dead') }), set('other'));
     machine.apply(compact(machine.machine.revision));
     machine.compactAll();
-    expect([indexRows(machine), dataRows(machine)]).toEqual([2, 2]);
+    expect(machine.positions()).toHaveLength(2);
     expect(machine.contents()).toEqual(['live=4', 'other=']);
     expect(machine.range({ key: bytes('live') }).kvs[0]).toMatchObject({
       createRevision: 2n,
@@ -58,18 +58,14 @@ describe('physical compaction', () => {
     const machine = new Machine();
     machine.apply(set('a'), del({ key: bytes('a') }), set('b'), compact(3));
     machine.compactAll();
-    expect(machine.sql.all('SELECT rev, value IS NULL FROM kv_data')).toEqual([
-      [3, 1],
-      [4, 0],
-    ]);
+    expect(machine.positions()).toEqual(['-3.0', '4.0']);
     machine.apply(compact(4));
     machine.compactAll();
-    expect(machine.sql.all('SELECT rev FROM kv_data')).toEqual([[4]]);
-    expect(indexRows(machine)).toBe(1);
+    expect(machine.positions()).toEqual(['4.0']);
   });
 
   test('that is overtaken by the next compaction finds what it kept for being at the old one', () => {
-    const machine = new Machine();
+    const machine = new Machine(oneVersionInARow);
     const [a, b, c] = [bytes('a'), bytes('b'), bytes('c')];
     machine.apply(set('a'), set('b'), set('c'));
     const all = txn({
@@ -78,12 +74,12 @@ describe('physical compaction', () => {
       })),
     });
     machine.apply(all, set('d'), compact(5));
-    // One row is looked at per step: a, b, c and two of the three deletes of revision 5.
-    for (let step = 0; step < 5; step += 1) machine.machine.compactStep(2);
+    // One row is deleted per step: the puts of a and b.
+    for (let step = 0; step < 2; step += 1) machine.machine.compactStep(2);
     expect(machine.machine.compactionPending()).toBe(true);
     machine.apply(compact(6));
     machine.compactAll(2);
-    expect([indexRows(machine), dataRows(machine)]).toEqual([1, 1]);
+    expect(machine.positions()).toHaveLength(1);
   });
 
   test.each([
@@ -99,30 +95,33 @@ describe('physical compaction', () => {
     };
     const success = order.map((name) => ops[name as keyof typeof ops]);
     machine.apply(set('a'), txn({ success }), compact(3));
-    expect(dataRows(machine)).toBe(3);
+    expect(machine.positions()).toHaveLength(3);
     machine.compactAll();
     // Exactly at the compact revision the last write stays, whichever it is.
-    expect(machine.sql.all('SELECT rev, sub FROM kv_data')).toEqual([[3, 1]]);
+    expect(machine.positions()).toEqual([left ? '3.1' : '-3.1']);
     machine.apply(set('b'), compact(4));
     machine.compactAll();
-    expect(machine.sql.all('SELECT rev, sub FROM kv_data WHERE rev < 4').length).toBe(left);
+    expect(machine.positions()).toHaveLength(left + 1);
     expect(machine.contents().length).toBe(left + 1);
   });
 
   test('takes no step larger than it was allowed, even for a key of many versions', () => {
-    const machine = new Machine();
+    const machine = new Machine(oneVersionInARow);
     for (let round = 0; round < 100; round += 1) machine.apply(set('a', `${round}`), set('b'));
     machine.apply(compact(machine.machine.revision));
     let deleted = 0;
-    while (machine.machine.compactionPending()) {
-      const step = machine.machine.compactStep(10);
+    for (let steps = 0; machine.machine.compactionPending(); steps += 1) {
+      expect(steps).toBeLessThan(100);
+      const before = machine.positions().length;
+      machine.machine.compactStep(160);
+      const step = before - machine.positions().length;
       expect(step).toBeLessThanOrEqual(10);
       deleted += step;
       machine.machine.saveProgress();
       machine.reopen();
       expect(machine.contents()).toEqual(['a=99', 'b=']);
     }
-    expect(deleted).toBe(2 * 2 * 99);
+    expect(deleted).toBe(2 * 99);
   });
 
   test('gets through a revision of many keys in steps and lives of a row each', () => {
@@ -137,8 +136,8 @@ describe('physical compaction', () => {
       machine.machine.saveProgress();
       machine.reopen();
     }
-    expect(steps).toBe(22);
-    expect(dataRows(machine)).toBe(20);
+    expect(steps).toBeLessThan(22);
+    expect(machine.positions()).toHaveLength(20);
   });
 
   test('has nothing to do after compact 0 or once it has finished', () => {

@@ -8,6 +8,7 @@ import { currentRulesVersion, decodeBatch, encodeBatch } from '../../src/kv/batc
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { scaled } from '../support/settings.ts';
+import { storedVersions } from '../support/stored-versions.ts';
 import { anyDelete, anyPut, anyTxn } from './generate.ts';
 import { bytes, Machine, set } from './support.ts';
 
@@ -35,7 +36,7 @@ const anyEntry = fc.oneof(
 const anyEvent = fc.constantFrom(
   ...['turn ends', 'same turn', 'turn fails', 'reopened', 'purges'],
   // The row of progress may be left for later.
-  ...['late', 'late, reopened', 'late, older code'],
+  ...['late', 'late, reopened'],
 );
 
 interface Member {
@@ -53,8 +54,6 @@ function member(): Member {
 function live(at: Member, entries: readonly Uint8Array[], events: readonly string[]): void {
   const { sql } = at;
   const repeated = new Set<number>();
-  const log = (from: number, atMost: number) =>
-    entries.slice(from - 1, from - 1 + atMost).map((data, n) => ({ index: from + n, data }));
   let next = 0;
   let turnBegan = 0;
   sql.database.exec('BEGIN');
@@ -71,15 +70,15 @@ function live(at: Member, entries: readonly Uint8Array[], events: readonly strin
       next = turnBegan;
     } else {
       if (event === 'purges') at.machine.compactStep(5);
-      if (event?.startsWith('late')) at.machine.saveProgressLate();
+      if (event?.startsWith('late')) at.machine.saveProgressIfRequired();
       else at.machine.saveProgress();
       sql.database.exec('COMMIT');
       turnBegan = next;
     }
     if (event !== 'turn ends' && event !== 'late') at.machine = StateMachine.open(sql);
-    // Such code applies again what it does not find in the row.
-    if (event === 'late, older code' && isFirst) next = at.machine.appliedIndex;
-    else at.machine.findProgress(log);
+    // Entries that were not saved are applied again.
+    for (let index = at.machine.appliedIndex; index < next; index += 1)
+      at.machine.apply(index + 1, entries[index] as Uint8Array);
     sql.database.exec('BEGIN');
   }
   at.machine.saveProgress();
@@ -87,7 +86,7 @@ function live(at: Member, entries: readonly Uint8Array[], events: readonly strin
 }
 
 function dump({ sql }: Member): unknown {
-  return ['kv_index', 'kv_data', 'kv_meta'].map((table) => sql.all(`SELECT * FROM ${table}`));
+  return [storedVersions(sql), sql.all('SELECT * FROM kv_meta')];
 }
 
 test('the same entries make the same rows, in turns and lives of any length', {
@@ -138,7 +137,7 @@ describe('an entry', () => {
     expect(StateMachine.open(sql).appliedIndex).toBe(1);
   });
 
-  test('that takes several turns is found by the next life, though the row was saved meanwhile', () => {
+  test('that takes several turns is applied again after a restart, though the progress was saved meanwhile', () => {
     const { machine, sql } = member();
     const keys = Array.from({ length: 2_000 }, (_, n) => set(`k${n}`));
     machine.apply(1, encodeBatch(keys));
@@ -150,9 +149,10 @@ describe('an entry', () => {
     const data = encodeBatch([toBinary(CommandSchema, create(CommandSchema, { op }))]);
     expect(machine.applyPart(3, data, 1).ok).toBe('unfinished');
     machine.saveProgress();
-    machine.apply(3, data);
-    machine.saveProgressLate();
-    expect(StateMachine.open(sql).appliedIndex).toBe(3);
+    const applied = machine.apply(3, data);
+    const next = StateMachine.open(sql);
+    expect(next.appliedIndex).toBe(2);
+    expect(next.apply(3, data)).toMatchObject({ results: applied.ok && applied.results });
   });
 
   test('of rules to come is not applied, and the same entry can be applied by newer code', () => {

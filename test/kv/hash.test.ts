@@ -19,7 +19,7 @@ test.each([
 
 /** Versions above, at and below the compact revision, a delete at it, two writes in one revision. */
 function sample(pageRows = 1000): Machine {
-  const pages = { rowsMax: pageRows, countRowsMax: pageRows, bytesMax: 1 << 20 };
+  const pages = { rowsMax: pageRows, bytesMax: 1 << 20 };
   const machine = new Machine({ pages });
   const key = bytes('twice');
   const success = [
@@ -49,7 +49,8 @@ describe('the hash', () => {
     'UPDATE kv_meta SET revision = 10',
     'UPDATE kv_meta SET compacted = 4',
   ])('changes with %s', (statement) => {
-    const machine = sample();
+    // Such tables are easy to falsify.
+    const machine = sample().rewriteAsRows();
     const before = machine.hash();
     const { rowsWritten } = machine.sql.counters;
     machine.sql.run(statement);
@@ -73,7 +74,7 @@ describe('the hash', () => {
     machine.apply(set('a', '1'), set('b'), del({ key: bytes('b') }), set('a', '2'), compact(5));
     machine.apply(set('a', '3'));
     const before = machine.hash();
-    expect(machine.compactAll()).toBe(6);
+    expect(machine.compactAll()).toBe(3);
     expect(machine.hash()).toBe(before);
   });
 

@@ -12,8 +12,6 @@ import {
 import { watchBounds } from '../../src/kv/events.ts';
 import { beginning } from '../../src/kv/position.ts';
 import { drain } from '../../src/kv/range.ts';
-import { StateMachine } from '../../src/kv/state-machine.ts';
-import { NodeSql } from '../support/node-sql.ts';
 import { as, enabled, wrapped } from './auth/support.ts';
 import {
   bytes,
@@ -80,12 +78,10 @@ const thenOf = (machine: Machine, timeMs: number) => {
 
 /** Code that knows no times has made it. */
 function oldMachine(): Machine {
-  const sql = new NodeSql();
-  StateMachine.create(sql, historyRulesVersion - 1);
-  const machine = new Machine({}, sql);
+  const machine = new Machine();
   for (const value of ['1', '2'])
     machine.applyEntry(encodeBatch([set('old', value)], historyRulesVersion - 1));
-  return machine;
+  return machine.rewriteAsRows(5);
 }
 
 describe('a change has', () => {

@@ -24,7 +24,7 @@ function history({ machine }: Machine, revision = machine.revision): string {
 
 /** Revisions 2 to 8: a twice, b made and deleted, c attached to a lease, d. */
 function sample(rowsMax = 1_000): Machine {
-  const pages = { rowsMax, countRowsMax: rowsMax, bytesMax: 1 << 20 };
+  const pages = { rowsMax, bytesMax: 1 << 20 };
   const machine = new Machine({ pages });
   machine.apply(set('a', '1'), set('b', '1'), set('a', '2'), del({ key: bytes('b') }));
   machine.apply(grant(7n), put({ key: bytes('c'), lease: 7n }), set('d', 'x'), set('d', 'y'));
@@ -44,14 +44,14 @@ describe('the hash of the keys', () => {
 
   test.each([
     "UPDATE kv_data SET value = x'00' WHERE rev = 8",
-    'UPDATE kv_data SET value = NULL WHERE rev = 8',
+    'UPDATE kv_index SET version = 0 WHERE rev = 8',
     'UPDATE kv_index SET created = 3 WHERE rev = 8',
     'UPDATE kv_index SET version = 9 WHERE rev = 8',
     "UPDATE kv_index SET lease = '9' WHERE rev = 6",
     'DELETE FROM kv_index WHERE rev = 8',
-    'UPDATE kv_index SET version = 1 WHERE rev = 5',
+    'DELETE FROM kv_index WHERE rev = 5',
   ])('changes with %s', (statement) => {
-    const machine = sample();
+    const machine = sample().rewriteAsRows();
     const before = keys(machine);
     machine.sql.run(statement);
     expect(keys(machine)).not.toBe(before);
@@ -113,7 +113,7 @@ describe('the hash of the keys', () => {
     const steps = fc.array(anyStepOrCompaction, { minLength: 5, maxLength: 25 });
     fc.assert(
       fc.property(steps, fc.nat(), (taken, at) => {
-        const machine = new Machine({ pages: { rowsMax: 2, countRowsMax: 4, bytesMax: 64 } });
+        const machine = new Machine({ pages: { rowsMax: 2, bytesMax: 64 } });
         const model = new Model();
         for (const step of taken) runStep(step, machine, model);
         const other = new Machine();
@@ -136,7 +136,9 @@ describe('the hash of the history', () => {
     'DELETE FROM kv_index WHERE rev = 5',
     "UPDATE kv_index SET lease = '9' WHERE rev = 6",
   ])('changes with %s', (statement) => {
-    const machine = sample();
+    const machine = sample().rewriteAsRows();
+    expect(history(machine)).toBe(history(sample()));
+    machine.reopen();
     machine.sql.run(statement);
     expect(history(machine)).not.toBe(history(sample()));
   });

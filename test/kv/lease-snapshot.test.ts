@@ -240,7 +240,7 @@ describe('the logical hash', () => {
   });
 
   test('is of one state, even if a lease comes or goes between two of its pages', () => {
-    const machine = new Machine({ pages: { rowsMax: 2, countRowsMax: 2, bytesMax: 1000 } });
+    const machine = new Machine({ pages: { rowsMax: 2, bytesMax: 1000 } });
     machine.apply(...[1n, 2n, 3n, 4n, 5n].map((id) => grant(id)), set('k'));
     const steps = machine.machine.logicalHash();
     expect(steps.next().done).toBe(false);

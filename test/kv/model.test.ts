@@ -15,7 +15,7 @@ test('every answer is the one that a naive model gives', { tags: 'scaled' }, () 
       fc.array(anyStep, { minLength: 1, maxLength: 40 }),
       fc.constantFrom(1, 2, 3, 1000),
       (steps, rowsMax) => {
-        const machine = new Machine({ pages: { rowsMax, countRowsMax: rowsMax, bytesMax: 64 } });
+        const machine = new Machine({ pages: { rowsMax, bytesMax: 64 } });
         const model = new Model();
         for (const step of steps) {
           const [real, expected] = runStep(step, machine, model);

@@ -1,5 +1,6 @@
 /** Many single keys, read together. */
 import { expect, test } from 'vitest';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import { bytes, del, grant, Machine, put, set } from './support.ts';
 
 const names = [...'abcdefghijklmnopqrstuvwxyz'].map(bytes);
@@ -36,7 +37,7 @@ test('keys read together are what each is alone, missing ones and repeated ones 
 });
 
 test('no key shows a change that is not finished', () => {
-  const machine = written({ pages: { rowsMax: 2, countRowsMax: 2, bytesMax: 1_000 } });
+  const machine = written({ pages: { rowsMax: 2, bytesMax: 1_000 } });
   const before = machine.machine.newest(names);
   const deletion = del({ key: bytes('a'), rangeEnd: bytes('z') });
   const other = new Machine();
@@ -52,8 +53,9 @@ test('no key shows a change that is not finished', () => {
   expect(machine.machine.newest(names).every((found) => found === null)).toBe(true);
 });
 
-test('16 keys are one statement', () => {
-  const machine = written();
+test('16 keys of one page are one statement', () => {
+  const machine = written({ packed: { ...defaultPackedLimits, freshVersionsMax: 1 } });
+  machine.reopen();
   const before = machine.sql.counters.statements;
   machine.machine.newest(names.slice(0, 16));
   expect(machine.sql.counters.statements - before).toBe(1);

@@ -257,7 +257,8 @@ describe('what is kept', () => {
     expect(rows(machine)).toBe(50);
     const before = machine.sql.counters.rowsWritten;
     machine.apply(set('plain'));
-    expect(machine.sql.counters.rowsWritten - before).toBe(3);
+    // A row of the history, and the progress.
+    expect(machine.sql.counters.rowsWritten - before).toBe(2);
   });
 
   test.each([

@@ -4,16 +4,18 @@ import { encodeBatch } from '../../src/kv/batch.ts';
 import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import { beginning } from '../../src/kv/position.ts';
 import { drain } from '../../src/kv/range.ts';
-import type { Chunk } from '../../src/kv/snapshot.ts';
 import {
   bytes,
+  compact,
   del,
   grant,
   Machine,
-  PackedMachine,
+  MemberMachine,
   put,
+  type RangeInit,
   revoke,
   set,
+  text,
   txn,
   zero,
 } from './support.ts';
@@ -33,10 +35,10 @@ const countOp = {
 
 const rowsIn = ({ sql }: Machine, table: string) => sql.first(`SELECT count(*) FROM ${table}`)?.[0];
 
-/** Each has 2,000 keys under a/, with one lease, and 2,000 under c/. */
-function bothForms(changes = 100_000): [PackedMachine, Machine] {
-  const limits = { packed, changes, pages: { rowsMax: 50, countRowsMax: 50, bytesMax: 100_000 } };
-  const machines: [PackedMachine, Machine] = [new PackedMachine(limits), new Machine(limits)];
+/** The second one spills nothing. Each has 2,000 keys under a/, with one lease, and 2,000 under c/. */
+function bothForms(changes = 100_000): [MemberMachine, Machine] {
+  const limits = { packed, changes, pages: { rowsMax: 50, bytesMax: 100_000 } };
+  const machines: [MemberMachine, Machine] = [new MemberMachine(limits), new Machine({ changes })];
   for (const machine of machines) {
     machine.apply(grant(7n));
     for (let from = 0; from < 2_000; from += 50) {
@@ -54,7 +56,7 @@ function inParts({ machine, entries }: Machine, command: Uint8Array, between: ()
   entries.push(data);
   for (;;) {
     const applied = machine.applyPart(entries.length, data, 1);
-    machine.saveProgressLate();
+    machine.saveProgressIfRequired();
     if (machine.isSavingDue) machine.saveProgress();
     if (applied.ok !== 'unfinished') return applied.ok && applied.results;
     if (between()) return null;
@@ -108,6 +110,86 @@ test('a put between the keys of two large deletes reads none of them back', () =
   expect(new Set(read)).toEqual(new Set([`at ${machine.machine.revision}`]));
 });
 
+test('a transaction reads and rewrites the keys it has deleted, and they stay out of memory', () => {
+  const rangeOp = (value: RangeInit) => ({ request: { case: 'requestRange' as const, value } });
+  const toEnd = { key: bytes('a/5'), rangeEnd: zero };
+  const command = txn({
+    success: [
+      putOp('a/1500x'),
+      // etcd does not see that a range without an end overlaps the puts.
+      { request: { case: 'requestDeleteRange', value: { ...toEnd, key: bytes('a/1') } } },
+      ...['c/77', 'c/1999', 'b'].map(putOp),
+      countOp,
+      ...[all, toEnd, { key: bytes('c/78') }, { key: bytes('c/77') }].map(rangeOp),
+      rangeOp({ ...all, sortOrder: 2, limit: 2n }),
+      { request: { case: 'requestDeleteRange', value: { key: bytes('c/2'), rangeEnd: zero } } },
+      rangeOp(all),
+    ],
+  });
+  const [machine, usual] = bothForms();
+  let heldMax = 0;
+  const results = inParts(machine, command, () => {
+    heldMax = Math.max(heldMax, machine.machine.unsaved);
+    return false;
+  });
+  expect(results).toEqual(usual.apply(command));
+  expect(results).toMatchObject([{ ok: true }]);
+  expect(heldMax).toBeLessThan(200);
+  machine.reopen();
+  expect([machine.contents(), machine.hash()]).toEqual([usual.contents(), usual.hash()]);
+});
+
+test('values that ignore_value writes again stay out of memory', () => {
+  const machine = new MemberMachine();
+  const keys = Array.from({ length: 12 }, (_, n) => `k${(n * 5) % 12}`);
+  for (const key of keys) machine.apply(set(key, key.padEnd(600_000)));
+  const before = machine.contents();
+  const success = keys.map((key) => ({
+    request: { case: 'requestPut' as const, value: { key: bytes(key), ignoreValue: true } },
+  }));
+  const read = { request: { case: 'requestRange' as const, value: all } };
+  let heldMax = 0;
+  const results = inParts(machine, txn({ success: [...success, read] }), () => {
+    heldMax = Math.max(heldMax, machine.machine.unsaved);
+    return false;
+  });
+  expect(heldMax).toBeLessThan(3);
+  const { kvs } = machine.range(all);
+  expect(kvs.map(({ version }) => version)).toEqual(keys.map(() => 2n));
+  const [result] = results || [];
+  const last = result?.ok && result.response.case === 'txn' && result.response.value.responses[12];
+  expect(
+    last &&
+      last.response.case === 'responseRange' &&
+      last.response.value.kvs.map(({ value }) => text(value)),
+  ).toEqual(kvs.map(({ value }) => text(value)));
+  expect(machine.contents()).toEqual(before);
+});
+
+test('an old revision of a hot key is found without reading other versions', () => {
+  const machine = new MemberMachine({ packed: { ...packed, olderMax: 10 } });
+  const revisions: bigint[] = [];
+  for (let n = 0; n < 300; n += 1) {
+    machine.apply(set('hot', `${n}`.padEnd(300)));
+    for (let other = 0; other < 5; other += 1) machine.apply(set('other', 'x'.repeat(300)));
+    revisions.push(BigInt(machine.machine.revision));
+  }
+  machine.reopen();
+  for (const [n, revision] of revisions.entries()) {
+    const { statements } = machine.sql.counters;
+    const [kv] = machine.range({ key: bytes('hot'), revision }).kvs;
+    expect(kv?.value).toEqual(bytes(`${n}`.padEnd(300)));
+    expect(machine.sql.counters.statements - statements).toBeLessThan(5);
+  }
+  // Version 0.1.0 has not written these rows.
+  machine.sql.run('DELETE FROM kv_older WHERE rev % 3 = 0');
+  for (const [n, revision] of revisions.entries())
+    expect(machine.range({ key: bytes('hot'), revision }).kvs[0]?.version).toBe(BigInt(n + 1));
+  machine.apply(compact(machine.machine.revision));
+  machine.compactAll();
+  expect(rowsIn(machine, 'kv_older')).toBe(0);
+});
+
 test('a transaction that fails after it has spilled leaves nothing', () => {
   const machines = bothForms(4_000);
   const command = txn({ success: [putOp('c/new'), deleteOp('a'), deleteOp('d'), deleteOp('e')] });
@@ -125,7 +207,7 @@ test('a transaction that fails after it has spilled leaves nothing', () => {
 });
 
 test('a list takes values that are scattered over the history in few statements', () => {
-  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 100 } });
+  const machine = new MemberMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 100 } });
   const textOf = (n: number, round: number) => `\0${round} ${n}`.padEnd(n === 7 ? 20_000 : 600);
   const write = (round: number) => {
     for (let at = 0; at < 500; at += 1) {
@@ -144,7 +226,7 @@ test('a list takes values that are scattered over the history in few statements'
 });
 
 test('no statement is left unfinished, because it would hold up checkpoints', () => {
-  const machine = new PackedMachine({ packed }, false);
+  const machine = new MemberMachine({ packed }).rewriteAsRows();
   for (let n = 0; n < 10; n += 1) machine.apply(set(`k${n}`, 'x'.repeat(700_000)));
   let open = 0;
   const { iterate } = machine.sql;
@@ -153,7 +235,7 @@ test('no statement is left unfinished, because it would hold up checkpoints', ()
     yield* iterate.apply(machine.sql, query);
     open -= 1;
   };
-  while (machine.machine.canPack) machine.machine.packStep();
+  while (machine.convertStep());
   expect(machine.machine.changes(beginning, 11, 1_000).changes).toHaveLength(1);
   drain(machine.machine.historyHash(11));
   expect(open).toBe(0);
@@ -161,8 +243,8 @@ test('no statement is left unfinished, because it would hold up checkpoints', ()
 
 test('the quota counts no more of packed rows than of tables', () => {
   const [ofPacked, ofTables] = [
-    new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 500 } }),
-    new Machine(),
+    new MemberMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 500 } }),
+    new Machine().rewriteAsRows(),
   ].map((machine) => {
     for (let n = 0; n < 2_000; n += 1) machine.apply(set(`key/${n}`, 'x'.repeat(450)));
     machine.reopen();
@@ -172,26 +254,4 @@ test('the quota counts no more of packed rows than of tables', () => {
   });
   expect(ofPacked).toBeGreaterThan(2_000 * 450);
   expect(ofPacked).toBeLessThan(ofTables as number);
-});
-
-test('a member that receives a snapshot gives up its copy in packed rows', () => {
-  const [, from] = bothForms();
-  const { machine, ...to } = new PackedMachine({ packed }, false);
-  machine.apply(1, encodeBatch([set('own')]));
-  machine.packStep();
-  expect(machine.isPacking).toBe(true);
-  from.machine.openSnapshot('s');
-  expect(machine.beginReceive('s')).toBe(true);
-  for (let cursor: string | null = ''; cursor !== null; ) {
-    const { data, next }: Chunk =
-      from.machine.readChunk('s', cursor, 10_000) ?? expect.unreachable();
-    expect(machine.receiveChunk('s', cursor, data, next)).toBe('received');
-    while (machine.clearPending()) machine.clearStep(10);
-    expect([machine.canPack, to.sql.first('SELECT 1 FROM kv_history')]).toEqual([false, undefined]);
-    cursor = next;
-  }
-  machine.install();
-  while (machine.clearPending()) machine.clearStep(10);
-  while (machine.canPack) machine.packStep();
-  expect([machine.savesLate, drain(machine.logicalHash())]).toEqual([true, from.hash()]);
 });

@@ -9,7 +9,7 @@ import {
   type Page,
   type Written,
 } from '../../src/kv/packed/pages.ts';
-import { createPackedTables } from '../../src/kv/schema.ts';
+import { createPackedTables } from '../../src/kv/packed/staging.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { bytes, text } from './support.ts';
 

@@ -8,7 +8,7 @@ import {
   del,
   grant,
   Machine,
-  PackedMachine,
+  MemberMachine,
   put,
   revoke,
   set,
@@ -17,7 +17,7 @@ import {
 
 describe('after a recovery has raised the revision to the time in milliseconds', () => {
   function recovered(more = 0n): Machine {
-    const machine = new PackedMachine();
+    const machine = new MemberMachine();
     machine.apply(set('k', 'old'));
     machine.apply(compact(2));
     machine.compactAll();
@@ -53,7 +53,7 @@ describe('after a recovery has raised the revision to the time in milliseconds',
 
 test.each([
   ['tables', Machine],
-  ['packed rows', PackedMachine],
+  ['packed rows', MemberMachine],
 ])('a key that has got its lease again ends with it, despite a crash: %s', (_, Form) => {
   const target = new Form();
   const leased = (n: number) => put({ key: bytes(`k${1_000 + n}`), lease: 7n });

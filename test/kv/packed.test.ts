@@ -8,7 +8,7 @@ import { drain } from '../../src/kv/range.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
 import { anyStepInShortLives, expectEqualHistory, runStep } from './steps.ts';
-import { bytes, del, Machine, PackedMachine, set, txn, zero } from './support.ts';
+import { bytes, del, Machine, MemberMachine, set, txn, zero } from './support.ts';
 
 /** Pages and rows of a few versions, which are written after a few changes. */
 const anySize = fc.record({
@@ -32,15 +32,15 @@ test('every answer is the one that a naive model gives', { tags: 'scaled' }, () 
       fc.constantFrom(1, 2, 3, 1000),
       anySize,
       (steps, rowsMax, packed) => {
-        const pages = { rowsMax, countRowsMax: rowsMax, bytesMax: 64 };
-        const machine = new PackedMachine({ pages, packed });
+        const pages = { rowsMax, bytesMax: 64 };
+        const machine = new MemberMachine({ pages, packed });
         const model = new Model();
         for (const step of steps) {
           const [real, expected] = runStep(step, machine, model);
           expect(real).toBe(expected);
         }
         expectEqualHistory(machine, model);
-        const plain = new Machine({ pages });
+        const plain = new Machine({ pages }).rewriteAsRows();
         for (const entry of machine.entries) plain.applyEntry(entry);
         expect(machine.hash()).toBe(plain.hash());
         expect(hashOfHistory(machine)).toEqual(hashOfHistory(plain));
@@ -55,32 +55,34 @@ test('every answer is the one that a naive model gives', { tags: 'scaled' }, () 
   );
 });
 
-test('a store with a row for each version is packed beside all that happens to it', {
+test('a store with a row for each version serves, and is converted, beside all that happens to it', {
   tags: 'scaled',
 }, () => {
   fc.assert(
     fc.property(
-      fc.array(fc.tuple(anyStepInShortLives, fc.nat({ max: 2 })), { minLength: 1, maxLength: 40 }),
+      fc.array(fc.tuple(anyStepInShortLives, fc.constantFrom(0, 0, 0, 1, 2)), {
+        minLength: 1,
+        maxLength: 40,
+      }),
       fc.constantFrom(1, 2, 3, 1000),
       anySize,
-      (steps, rowsMax, packed) => {
-        const pages = { rowsMax, countRowsMax: rowsMax, bytesMax: 64 };
-        const machine = new PackedMachine({ pages, packed }, false);
+      fc.nat({ max: 40 }),
+      (steps, rowsMax, packed, firstStep) => {
+        const pages = { rowsMax, bytesMax: 64 };
+        const machine = new MemberMachine({ pages, packed }).rewriteAsRows(rowsMax === 2 ? 5 : 6);
         const model = new Model();
-        for (const [step, packSteps] of steps) {
+        for (const [number, [step, packSteps]] of steps.entries()) {
           const [real, expected] = runStep(step, machine, model);
           expect(real).toBe(expected);
-          for (let at = 0; at < packSteps && machine.machine.canPack; at += 1)
-            machine.machine.packStep();
+          for (let at = 0; at < packSteps && number >= firstStep % steps.length; at += 1)
+            machine.convertStep();
         }
         expectEqualHistory(machine, model);
-        const plain = new Machine({ pages });
+        const plain = new Machine({ pages }).rewriteAsRows();
         for (const entry of machine.entries) plain.applyEntry(entry);
         expect(machine.hash()).toBe(plain.hash());
-        while (machine.machine.canPack || machine.machine.clearPending())
-          if (machine.machine.clearPending()) machine.machine.clearStep(3);
-          else machine.machine.packStep();
-        expect(machine.machine.savesLate).toBe(true);
+        while (machine.convertStep());
+        expect(machine.machine.conversionStatus).toBeNull();
         machine.compactAll(3);
         machine.reopen();
         expectEqualHistory(machine, model);
@@ -94,7 +96,7 @@ test('a store with a row for each version is packed beside all that happens to i
 
 test('a count at an old revision leaves the long values of later keys alone', () => {
   const packed = { ...defaultPackedLimits, countedBytesMax: 10_000 };
-  const machine = new PackedMachine({ packed });
+  const machine = new MemberMachine({ packed });
   for (let key = 0; key < 2_000; key += 1) machine.apply(set(`old/${key}`));
   const revision = BigInt(machine.machine.revision);
   for (let key = 0; key < 50; key += 1) machine.apply(set(`old/1500/${key}`, 'x'.repeat(100_000)));
@@ -113,7 +115,7 @@ test('a count at an old revision leaves the long values of later keys alone', ()
 });
 
 test('a watch of one key goes on within a revision that has written several keys', () => {
-  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 3 } });
+  const machine = new MemberMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 3 } });
   const success = ['a', 'k'].map((key) => ({
     request: { case: 'requestPut' as const, value: { key: bytes(key) } },
   }));
@@ -127,7 +129,7 @@ test('a watch of one key goes on within a revision that has written several keys
 });
 
 test('a list of keys that were deleted since reads each row of the history once', () => {
-  const machine = new PackedMachine();
+  const machine = new MemberMachine();
   const all = { key: zero, rangeEnd: zero };
   for (let key = 1_000; key < 2_000; key += 1) machine.apply(set(`key/${key}`, 'value'));
   const revision = BigInt(machine.machine.revision);
@@ -140,7 +142,7 @@ test('a list of keys that were deleted since reads each row of the history once'
 
 /** Its pages have 4,096 keys and lack 1,000 later changes, and its last life has come to rest. */
 function wokenWithBacklog(...last: Uint8Array[]) {
-  const machine = new PackedMachine({
+  const machine = new MemberMachine({
     packed: { ...defaultPackedLimits, pageBytesMax: 1_000, freshVersionsMax: 4_096 },
   });
   for (let key = 0; key < 4_096; key += 1) machine.apply(set(`key/${key}`, 'first'));
@@ -176,7 +178,7 @@ test('keys with the same hash are told apart in the list of the backlog', () => 
 });
 
 test('the pages get the backlog when it is long, however many lives have added to it', () => {
-  const machine = new PackedMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 300 } });
+  const machine = new MemberMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 300 } });
   for (let key = 0; key < 300; key += 1) {
     expect(machine.sql.first('SELECT count(*) FROM kv_page')).toEqual([0]);
     machine.apply(set(`key/${key}`));
@@ -188,7 +190,7 @@ test('the pages get the backlog when it is long, however many lives have added t
 
 test('pages that have lost their values are joined', () => {
   const limits = { ...defaultPackedLimits, pagesWithValues: 10, freshVersionsMax: 1_000 };
-  const machine = new PackedMachine({ packed: limits });
+  const machine = new MemberMachine({ packed: limits });
   const pagesAfterRound = (letter: string) => {
     for (let key = 1_000; key < 2_000; key += 1) machine.apply(set(`${key}`, letter.repeat(400)));
     return machine.sql.first('SELECT count(*) FROM kv_page')?.[0];
@@ -206,12 +208,12 @@ function hashOfHistory({ machine }: Machine) {
 }
 
 test('a member beside busy ones keeps less in memory', () => {
-  const [quiet, ...busy] = Array.from({ length: 13 }, () => new PackedMachine()) as [PackedMachine];
+  const [quiet, ...busy] = Array.from({ length: 13 }, () => new MemberMachine()) as [MemberMachine];
   const value = 'x'.repeat(100_000);
   for (const key of ['a', 'b']) quiet.apply(set(key, value));
   expect(quiet.machine.isSavingDue).toBe(false);
   for (const machine of busy)
-    for (let n = 0; n < 15; n += 1) (machine as PackedMachine).apply(set(`k${n}`, value));
+    for (let n = 0; n < 15; n += 1) (machine as MemberMachine).apply(set(`k${n}`, value));
   expect(quiet.machine.isSavingDue).toBe(true);
   quiet.machine.saveProgress();
   expect(quiet.machine.isSavingDue).toBe(false);
@@ -219,7 +221,7 @@ test('a member beside busy ones keeps less in memory', () => {
 });
 
 test('one change may have more keys than the pages take at once', () => {
-  const machines = [new PackedMachine(), new Machine()];
+  const machines = [new MemberMachine(), new Machine().rewriteAsRows()];
   for (const machine of machines) {
     for (let from = 0; from < 10_000; from += 100)
       machine.apply(...Array.from({ length: 100 }, (_, at) => set(`k${from + at}`, `${at}`)));

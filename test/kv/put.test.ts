@@ -66,19 +66,16 @@ test.each([
   expect(machine.machine.revision).toBe(before);
 });
 
-test('a put writes two rows and a turn one more', () => {
+test('puts that are saved together write one row of the history and the progress', () => {
   const machine = new Machine();
   machine.apply(set('a', '1'));
   const before = machine.sql.counters.rowsWritten;
   machine.apply(set('a', '2'), set('b', '2'), set('c', '2'));
-  expect(machine.sql.counters.rowsWritten - before).toBe(2 * 3 + 1);
+  expect(machine.sql.counters.rowsWritten - before).toBe(2);
 });
 
 test('a lease and a value stay apart from numbers and from NULL', () => {
   const machine = new Machine();
   machine.apply(set('a', ''), del({ key: bytes('a') }));
-  expect(
-    machine.sql.all('SELECT typeof(value) FROM kv_data ORDER BY rev').map(([type]) => type),
-  ).toEqual(['blob', 'null']);
-  expect(machine.sql.first('SELECT typeof(lease) FROM kv_index')).toEqual(['text']);
+  expect(machine.positions()).toEqual(['2.0', '-3.0']);
 });

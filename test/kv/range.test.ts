@@ -131,7 +131,7 @@ function interrupted(machine: Machine, request: RangeOptions, between: () => voi
 }
 
 function tenKeys(): Machine {
-  const machine = new Machine({ pages: { rowsMax: 2, countRowsMax: 2, bytesMax: 1 << 20 } });
+  const machine = new Machine({ pages: { rowsMax: 2, bytesMax: 1 << 20 } });
   for (let at = 0; at < 10; at += 1) machine.apply(set(`k${at}`, 'old'));
   return machine;
 }

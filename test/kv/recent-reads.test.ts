@@ -1,9 +1,10 @@
 /** Keys that were read lately are answered from memory, which is never behind the rows. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { encodeBatch } from '../../src/kv/batch.ts';
+import { PackedVersions } from '../../src/kv/packed/packed.ts';
 import { keptValueBytesMax } from '../../src/kv/recent-reads.ts';
 import { scaled } from '../support/settings.ts';
 import {
@@ -19,7 +20,7 @@ import {
 import { bytes, compact, expire, Machine, set, text, txn } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';
 
-const limits = { replyBytes: 4_096, pages: { rowsMax: 1, countRowsMax: 2, bytesMax: 1 } };
+const limits = { replyBytes: 4_096, pages: { rowsMax: 1, bytesMax: 1 } };
 const large = { key: bytes('large'), value: new Uint8Array(limits.replyBytes) };
 
 const anyCommand = fc
@@ -110,11 +111,13 @@ test('a member that remembers what it read answers like one that remembers nothi
 const readFrom = (machine: Machine, key: string) =>
   text(machine.machine.newest([bytes(key)])[0]?.value ?? bytes('none'));
 
-/** How many statements it takes to read the key. */
+/** How often a read of the key looks into the version store. */
 function costOf(machine: Machine, key: string): number {
-  const { statements } = machine.sql.counters;
+  const lookup = vi.spyOn(PackedVersions.prototype, 'at');
   readFrom(machine, key);
-  return machine.sql.counters.statements - statements;
+  const { length } = lookup.mock.calls;
+  lookup.mockRestore();
+  return length;
 }
 
 test('a key that was read lately costs nothing, and a plain put of it changes that only for large values', () => {

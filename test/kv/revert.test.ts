@@ -52,7 +52,7 @@ test('any history can be had back, in pages of any size', { tags: 'scaled' }, ()
   const rows = fc.constantFrom(1, 2, 3, 1000);
   fc.assert(
     fc.property(writes, at, at, rows, (steps, first, second, rowsMax) => {
-      const machine = new Machine({ pages: { rowsMax, countRowsMax: rowsMax, bytesMax: 64 } });
+      const machine = new Machine({ pages: { rowsMax, bytesMax: 64 } });
       for (const step of steps)
         machine.apply('value' in step ? put({ ...step, lease: 0n }) : del(step));
       for (const number of [first, second]) {
@@ -85,7 +85,7 @@ test('members agree on it, however far each has compacted', { tags: 'scaled' }, 
   const steps = fc.array(anyCommand, { minLength: 3, maxLength: 25 });
   fc.assert(
     fc.property(steps, (all) => {
-      const pages = { rowsMax: 2, countRowsMax: 2, bytesMax: 64 };
+      const pages = { rowsMax: 2, bytesMax: 64 };
       const [quick, slow] = [new Machine(), new Machine({ pages })];
       quick.apply(grant(1n), grant(12n));
       slow.apply(grant(1n), grant(12n));

@@ -2,40 +2,16 @@
 import { create } from '@bufbuild/protobuf';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { RangeRequest_SortOrder as Order, RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { boundsOf } from '../../src/kv/bounds.ts';
-import type { Row, Sql, SqlValue } from '../../src/kv/sql.ts';
-import { SetSql } from '../../src/kv/table-sets.ts';
-import { defaultPageLimits, Scan } from '../../src/kv/versions/scan.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, text, zero } from './support.ts';
 
-/** Adds up the rows of kv_index that dense pages have looked at (their column `n`). */
-class Watched implements Sql {
-  rows = 0;
-  statements = 0;
-  private readonly sql: Sql;
-  constructor(sql: Sql) {
-    this.sql = sql;
-  }
-  run(query: string, ...bindings: SqlValue[]): void {
-    this.sql.run(query, ...bindings);
-  }
-  all(query: string, ...bindings: SqlValue[]): Row[] {
-    this.statements += 1;
-    return this.sql.all(query, ...bindings);
-  }
-  first(query: string, ...bindings: SqlValue[]): Row | undefined {
-    this.statements += 1;
-    const row = this.sql.first(query, ...bindings);
-    if (row?.length === 5 && typeof row[1] === 'number') this.rows += row[1];
-    return row;
-  }
-  *iterate(query: string, ...bindings: SqlValue[]): Iterable<Row> {
-    this.statements += 1;
-    for (const row of this.sql.iterate(query, ...bindings)) {
-      this.rows += row[6] as number;
-      yield row;
-    }
-  }
+const everything = { key: bytes('a'), rangeEnd: bytes('z') };
+
+/** Returns the statements that a read runs after a restart. */
+function statementsOf(machine: Machine, read: () => void): number {
+  machine.reopen();
+  const { statements } = machine.sql.counters;
+  read();
+  return machine.sql.counters.statements - statements;
 }
 
 describe('a key of 20,000 versions among others', () => {
@@ -47,6 +23,7 @@ describe('a key of 20,000 versions among others', () => {
       machine.apply(...Array.from({ length: 1000 }, (_, index) => set('b', `${at + index}`)));
     }
     machine.apply(set('d'));
+    machine.machine.saveAtRest();
   });
 
   test.each([
@@ -54,31 +31,20 @@ describe('a key of 20,000 versions among others', () => {
     ['in the middle', versions / 2],
     ['before it existed', 3],
   ])('is passed by a scan of the state %s', (_, at) => {
-    const revision = at || machine.machine.revision;
-    const watched = new Watched(machine.sql);
-    const scan = new Scan(
-      new SetSql(watched, 0),
-      boundsOf(bytes('a'), bytes('z')),
-      revision,
-      defaultPageLimits,
-    );
-    const keys: string[] = [];
-    while (!scan.done) keys.push(...scan.indexPage().map(({ key }) => text(key)));
-    expect(keys.join('')).toBe(at === 0 ? 'abcd' : at === 3 ? 'ac' : 'abc');
-    expect(watched.rows).toBeLessThan(200);
-    expect(watched.statements).toBeLessThan(8);
-
-    const counted = new Watched(machine.sql);
-    const count = new Scan(
-      new SetSql(counted, 0),
-      boundsOf(bytes('a'), bytes('z')),
-      revision,
-      defaultPageLimits,
-    );
-    let total = 0;
-    while (!count.done) total += count.countPage();
-    expect(total).toBe(keys.length);
-    expect(counted.rows).toBeLessThan(200);
+    const revision = BigInt(at);
+    const expected = at === 0 ? 'abcd' : at === 3 ? 'ac' : 'abc';
+    const list = () =>
+      expect(
+        machine
+          .range({ ...everything, revision })
+          .kvs.map(({ key }) => text(key))
+          .join(''),
+      ).toBe(expected);
+    const count = () =>
+      expect(machine.range({ ...everything, revision, countOnly: true }).count).toBe(
+        BigInt(expected.length),
+      );
+    for (const read of [list, count]) expect(statementsOf(machine, read)).toBeLessThan(10);
   });
 
   test('is passed by a scan from the end as well', () => {
@@ -95,7 +61,7 @@ describe('a key of 20,000 versions among others', () => {
 
   test('is compacted in small steps', () => {
     machine.apply(compact(machine.machine.revision));
-    expect(machine.compactAll(400)).toBe(2 * (versions - 1));
+    expect(machine.compactAll(400)).toBe(versions - 1);
     expect(machine.contents()).toEqual(['a=', `b=${versions - 1}`, 'c=', 'd=']);
   });
 });
@@ -106,20 +72,13 @@ test('200 keys of 100 versions each are passed without reading the versions', ()
   for (let version = 0; version < 100; version += 1) {
     machine.apply(...names.map((name) => set(name)));
   }
-  for (const revision of [machine.machine.revision, 200 + 1]) {
-    for (const read of ['indexPage', 'countPage'] as const) {
-      const watched = new Watched(machine.sql);
-      const scan = new Scan(new SetSql(watched, 0), boundsOf(bytes('k'), bytes('l')), revision);
-      let total = 0;
-      while (!scan.done) {
-        const page = scan[read]();
-        total += typeof page === 'number' ? page : page.length;
-      }
-      expect(total).toBe(200);
-      expect(watched.rows).toBeLessThan(1000);
-      expect(watched.statements).toBeLessThan(20);
+  machine.machine.saveAtRest();
+  for (const revision of [0n, 201n])
+    for (const countOnly of [false, true]) {
+      const read = () =>
+        expect(machine.range({ ...everything, revision, countOnly }).count).toBe(200n);
+      expect(statementsOf(machine, read)).toBeLessThan(20);
     }
-  }
 });
 
 test('large values make small pages', () => {
@@ -153,12 +112,12 @@ describe('30,000 keys', () => {
   };
   const all = { key: zero, rangeEnd: zero };
 
-  test('are counted in SQL, in a few pages', () => {
-    const read = machine.sql.counters.rowsRead;
+  test('are counted by their pages, in a few statements', () => {
+    const read = machine.sql.counters.statements;
     const { yields, response } = run({ ...all, countOnly: true });
     expect(response.count).toBe(BigInt(total));
     expect(yields).toBeLessThan(12);
-    expect(machine.sql.counters.rowsRead - read).toBeLessThan(12);
+    expect(machine.sql.counters.statements - read).toBeLessThan(12);
   });
 
   test('are read in pages that let others in', () => {
@@ -176,25 +135,25 @@ describe('30,000 keys', () => {
   });
 
   test('are counted once for all pages of a list, at other revisions too', () => {
-    const statementsOf = (init: RangeInit) => {
+    const costOf = (init: RangeInit) => {
       const { statements } = machine.sql.counters;
       const { response } = run({ ...all, limit: 100n, ...init });
       return { response, statements: machine.sql.counters.statements - statements };
     };
     machine.reopen();
     const revision = BigInt(machine.machine.revision);
-    let { response, statements } = statementsOf({});
+    let { response, statements } = costOf({});
     expect(statements).toBeGreaterThan(4);
     for (let page = 1; page < 5; page += 1) {
       const key = bytes(`${text(response.kvs.at(-1)?.key as Uint8Array)}\0`);
-      ({ response, statements } = statementsOf({ key, revision }));
+      ({ response, statements } = costOf({ key, revision }));
       expect(response.count).toBe(BigInt(total - 100 * page));
       // Two for the page, and two for what has changed since the other revision.
       expect(statements).toBeLessThanOrEqual(4);
-      const keysBefore = statementsOf({ key, revision: revision - 1n });
+      const keysBefore = costOf({ key, revision: revision - 1n });
       expect(keysBefore.response.count).toBe(BigInt(total - 100 * page - 1));
       expect(keysBefore.statements).toBeLessThanOrEqual(4);
-      const isBounded = statementsOf({ key, rangeEnd: bytes(name(1_000)) }).response;
+      const isBounded = costOf({ key, rangeEnd: bytes(name(1_000)) }).response;
       expect(isBounded.count).toBe(BigInt(1_000 - 100 * page));
     }
   });

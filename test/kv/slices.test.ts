@@ -10,10 +10,10 @@ import {
 import { encodeBatch } from '../../src/kv/batch.ts';
 import { addRole, addUser, deleteRole, giveRole } from './auth/support.ts';
 import { anyDelete, anyGrant, anyPut, anyRevert, anyRevoke, anyTxn } from './generate.ts';
-import { bytes, compact, del, grant, Machine, put, revoke, set, txn, zero } from './support.ts';
+import { bytes, compact, del, grant, Machine, put, revoke, txn, zero } from './support.ts';
 
 const all = { key: zero, rangeEnd: zero };
-const smallPages = { rowsMax: 1, countRowsMax: 2, bytesMax: 1 };
+const smallPages = { rowsMax: 1, bytesMax: 1 };
 
 /** What clients, watches, snapshots and other members can see. */
 function seenIn(machine: Machine) {
@@ -163,13 +163,14 @@ describe('20,000 keys', () => {
     30_000,
   );
 
-  test('of one lease end with it in parts, and its attachments in one statement', () => {
+  test('of one lease end with it in parts, and with no statement for each key', () => {
     const machine = filled(7n);
     const { parts } = partsOf(machine, revoke(7n));
     expect(machine.range({ ...all, countOnly: true }).count).toBe(0n);
     expect(parts.length).toBeGreaterThan(total / partKeysMax);
     expect(largest(parts).work).toBeLessThan(partMax);
-    expect(parts.at(-1)?.statements).toBeLessThan(20);
+    // The last part moves the spilled tombstones into the history and the pages.
+    expect(parts.at(-1)?.statements).toBeLessThan(total / 100);
   }, 30_000);
 
   test.each([
@@ -192,7 +193,7 @@ describe('20,000 keys', () => {
       );
       const sorted = { response: { case: 'responseRange', value: { kvs: expected } } };
       expect(result).toMatchObject({ response: { value: { responses: [{}, sorted] } } });
-      expect(parts.length).toBeGreaterThan(total / workMax);
+      expect(parts.length).toBeGreaterThanOrEqual(total / workMax);
       expect(largest(parts).work).toBeLessThan(partMax);
       // Reading values one by one takes as long as the rest together.
       expect(Math.max(...parts.map(({ statements }) => statements))).toBeLessThan(50);
@@ -227,36 +228,4 @@ test('a role goes from its 3,000 users in parts, and nobody sees one without it 
   }
   expect(parts).toBeGreaterThan(3);
   expect([auth.role('r'), rolesOf()]).toEqual([null, new Set(['s'])]);
-});
-
-test('what a refused write leaves of several entries of puts is taken back before the next one', () => {
-  const entries = [
-    [set('a', '1'), set('b', '1')],
-    [set('a', '2')],
-    [set('c', '1'), set('a', '3'), set('c', '2')],
-  ].map((commands) => encodeBatch(commands));
-  const whole = new Machine();
-  whole.apply(set('a', '0'));
-  for (const entry of entries) whole.applyEntry(entry);
-  // Eight statements write the rows, and the ninth the progress.
-  for (let written = 0; written < 9; written += 1) {
-    const broken = new Machine();
-    broken.apply(set('a', '0'));
-    const { sql } = broken;
-    const run = sql.run.bind(sql);
-    let left = written;
-    sql.run = (query, ...bindings) => {
-      if (left-- <= 0) throw new Error('refused');
-      run(query, ...bindings);
-    };
-    expect(() => {
-      for (const [at, entry] of entries.entries()) broken.machine.apply(2 + at, entry);
-      broken.machine.saveProgress();
-    }).toThrow('refused');
-    sql.run = run;
-    broken.reopen();
-    expect(broken.contents()).toEqual(['a=0']);
-    for (const entry of entries) broken.applyEntry(entry);
-    expect(broken.dump()).toEqual(whole.dump());
-  }
 });

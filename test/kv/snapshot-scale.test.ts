@@ -57,21 +57,16 @@ describe(`${total} keys`, { tags: 'scaled' }, () => {
   );
 
   test('are read by a plan without a scan or a sort', () => {
-    const texts: string[] = [];
-    const { iterate } = from.sql;
-    from.sql.iterate = (query, ...bindings) => {
-      texts.push(query);
-      return iterate.call(from.sql, query, ...bindings);
-    };
+    const first = vi.spyOn(from.sql, 'first');
     from.machine.readChunk('s', '1000.0', 1);
-    from.sql.iterate = iterate;
-    const plan = from.sql.all(`EXPLAIN QUERY PLAN ${texts[0]}`, 1, 0, total, 10);
-    const steps = plan.map(([, , , step]) => step as string);
-    expect(steps.length).toBe(4);
-    expect(steps[0]).toMatch(/^SEARCH d USING INTEGER PRIMARY KEY \(rowid>\? AND rowid<\?\)/);
-    expect(steps[1]).toMatch(/^SEARCH i USING PRIMARY KEY \(key=\? AND rev=\?\)/);
-    // Of a version with a lease only: whether another follows it.
-    expect(steps[2]).toBe('CORRELATED SCALAR SUBQUERY 1');
-    expect(steps[3]).toMatch(/^SEARCH n USING PRIMARY KEY \(key=\? AND rev>\? AND rev<\?\)/);
+    const [query, ...bindings] = first.mock.calls[0] ?? expect.unreachable();
+    first.mockRestore();
+    const steps = from.sql
+      .all(`EXPLAIN QUERY PLAN ${query}`, ...bindings)
+      .map((row) => `${row[3]}`);
+    expect(steps[0]).toMatch(
+      /^SEARCH kv_history USING INTEGER PRIMARY KEY \(rowid>\? AND rowid<\?\)/,
+    );
+    expect(steps.filter((step) => /SCAN|B-TREE/.test(step))).toEqual([]);
   });
 });

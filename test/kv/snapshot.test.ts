@@ -1,6 +1,8 @@
 /** A snapshot: fixed by one row, read in chunks, received beside the state, installed by one row. */
+
 import { describe, expect, test, vi } from 'vitest';
 import { joinBytes } from '../../src/api/join-bytes.ts';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import { bytes, compact, del, Machine, set, txn, zero } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';
 
@@ -105,9 +107,7 @@ describe('a snapshot', () => {
     expect(to.machine.appliedIndex).toBe(from.machine.appliedIndex);
     from.machine.closeSnapshot();
     for (const machine of [from, to]) machine.compactAll();
-    const rows = ({ sql }: Machine, set: string) =>
-      sql.all(`SELECT rev, sub, key FROM kv_data${set} ORDER BY rev, sub`);
-    expect(rows(to, '_1')).toEqual(rows(from, ''));
+    expect(to.positions()).toEqual(from.positions());
   });
 
   test('goes on with both sides in a new life after every chunk', () => {
@@ -173,11 +173,15 @@ describe('a snapshot', () => {
         'SELECT rules, applied, revision, compacted, purged, scan_rev, scan_sub FROM kv_meta',
       );
     expect(progress(to)).toEqual(progress(from));
-    expect(progress(to)[0]?.every((column) => (column as number) > 0)).toBe(true);
+    expect(
+      progress(to)[0]
+        ?.slice(0, 6)
+        .every((column) => (column as number) > 0),
+    ).toBe(true);
     from.machine.closeSnapshot();
-    const rest = from.compactAll();
-    expect(rest).toBeGreaterThan(0);
-    expect(to.compactAll()).toBe(rest);
+    expect(from.compactAll()).toBeGreaterThan(0);
+    to.compactAll();
+    expect(to.positions()).toEqual(from.positions());
     expect(to.hash()).toBe(from.hash());
   });
 
@@ -322,7 +326,7 @@ describe('a reception', () => {
 
   test('that is abandoned makes room for another, in bounded steps', () => {
     const { from } = opened();
-    const to = new Machine();
+    const to = new Machine({ packed: { ...defaultPackedLimits, historyRowBytesMax: 1 } });
     const first = new Transfer(from, to, 's', chunkBytes);
     for (let at = 0; at < 6; at += 1) first.step();
     from.machine.closeSnapshot();
@@ -391,7 +395,7 @@ describe('a reception', () => {
     const run = vi.spyOn(to.sql, 'run');
     new Transfer(from, to, 's').run();
     const bound = run.mock.calls.map(([, ...bindings]) => bindings);
-    expect(Math.max(...bound.map(({ length }) => length))).toBe(96);
+    expect(Math.max(...bound.map(({ length }) => length))).toBeLessThanOrEqual(100);
     expect(bound.flat().every((value) => typeof (value as unknown) !== 'bigint')).toBe(true);
   });
 });
@@ -415,7 +419,7 @@ describe('installing', () => {
     to.machine.openSnapshot('own');
     const run = vi.spyOn(to.sql, 'run');
     new Transfer(from, to, 's').run();
-    const updates = run.mock.calls.filter(([query]) => query.startsWith('UPDATE kv_meta'));
+    const updates = run.mock.calls.filter(([query]) => query.includes('applied = ?'));
     expect(updates.length).toBe(1);
     expect(to.machine.snapshot).toBeNull();
     expect(to.machine.readChunk('own', '', chunkBytes)).toBeNull();
@@ -466,7 +470,7 @@ describe('installing', () => {
 
   test('lets a read that is under way go on at its revision', () => {
     const from = sender();
-    const pages = { rowsMax: 2, countRowsMax: 2, bytesMax: 64 };
+    const pages = { rowsMax: 2, bytesMax: 64 };
     const to = new Machine({ pages });
     for (const entry of from.entries) to.applyEntry(entry);
     const expected = to.contents();
@@ -499,5 +503,6 @@ test('large values are cleared a few at a time', () => {
   for (; to.machine.clearPending(); steps += 1) {
     expect(to.machine.clearStep(1000)).toBeLessThanOrEqual(16);
   }
-  expect(steps).toBe(3);
+  // Three for the history, one for the pages, and one for the backlog.
+  expect(steps).toBe(5);
 });

@@ -13,6 +13,7 @@ import {
 } from '../../src/api/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/batch.ts';
 import { drain } from '../../src/kv/range.ts';
+import { tableNames } from '../../src/kv/schema.ts';
 import {
   type CommandResponse,
   type CommandResult,
@@ -21,6 +22,7 @@ import {
 import type { Limits } from '../../src/kv/store.ts';
 import { tableSets } from '../../src/kv/table-sets.ts';
 import { NodeSql } from '../support/node-sql.ts';
+import { rewriteAsRows, storedVersions } from '../support/stored-versions.ts';
 
 export type RangeInit = MessageInitShape<typeof RangeRequestSchema>;
 
@@ -175,36 +177,57 @@ export class Machine {
     this.machine = StateMachine.open(this.sql, this.limits);
   }
 
-  /** Every row of every table, as text. */
-  dump(): string[] {
-    const sets = tableSets.flatMap((tables) => Object.values(tables));
-    const there = this.sql.all('SELECT name FROM sqlite_master').map(([name]) => name);
-    const tables = [...sets, 'kv_meta', 'kv_snapshot', 'kv_reception'].filter((name) =>
-      there.includes(name),
+  /** The saved versions, as `revision.sub`, with a minus sign for a tombstone. */
+  positions(): string[] {
+    return storedVersions(this.sql).map(
+      ({ rev, sub, value }) => `${value ? '' : '-'}${rev}.${sub}`,
     );
-    return tables.flatMap((table) =>
+  }
+
+  /** Every saved version, and every row of the other tables, as text. */
+  dump(): string[] {
+    const there = tableNames(this.sql);
+    const sets = tableSets.flatMap((tables) => Object.values(tables));
+    const tables = [...sets, 'kv_meta', 'kv_snapshot', 'kv_reception'].filter((name) =>
+      there.has(name),
+    );
+    const rows = tables.flatMap((table) =>
       this.sql.all(`SELECT * FROM ${table}`).map((row) => `${table} ${row.join(' ')}`),
     );
+    const versions = ['kv_history', 'kv_history_next'].flatMap((table) =>
+      storedVersions(this.sql, table).map(
+        ({ before, ...rest }) => `${table} ${Object.values(rest).join(' ')}`,
+      ),
+    );
+    return [...versions, ...rows];
+  }
+
+  /** Rewrites the store as version 0.1.0 has it, and opens it again. */
+  rewriteAsRows(schema: 5 | 6 = 6): this {
+    this.machine.saveAtRest();
+    rewriteAsRows(this.sql, schema);
+    this.machine = StateMachine.open(this.sql, this.limits);
+    return this;
+  }
+
+  /** One step of the conversion to packed rows, or of deleting what it leaves. False if there is none. */
+  convertStep(wallTime = 0): boolean {
+    const { machine, sql } = this;
+    if (machine.clearPending()) sql.transaction(() => machine.clearStep(3));
+    else if (machine.canConvert(wallTime)) sql.transaction(() => machine.convertStep(wallTime));
+    else return false;
+    return true;
   }
 }
 
-/**
- * With packed rows, as a member has it: progress is saved when it has to be, and a new life applies the
- * rest of the log again.
- */
-export class PackedMachine extends Machine {
-  constructor(limits: Partial<Limits> = {}, isPacked = true) {
-    const sql = new NodeSql();
-    StateMachine.create(sql, undefined, isPacked);
-    super(limits, sql);
-  }
-
+/** Saves its progress only when it has to, as a member does, and applies the rest of the log again after a restart. */
+export class MemberMachine extends Machine {
   protected override save(): void {
-    this.machine.saveProgressLate();
+    this.machine.saveProgressIfRequired();
     if (this.machine.isSavingDue) this.machine.saveProgress();
   }
 
-  /** Every other time, the life has come to rest first. */
+  /** Every other time, the member has come to rest first. */
   override reopen(): void {
     if (this.entries.length % 2 === 0) this.machine.saveAtRest();
     super.reopen();

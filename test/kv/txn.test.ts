@@ -35,11 +35,7 @@ test('all writes of a transaction share one revision and are numbered inside it'
   );
   expect(header?.revision).toBe(2n);
   expect(machine.machine.revision).toBe(2);
-  expect(machine.sql.all('SELECT rev, sub FROM kv_data')).toEqual([
-    [2, 0],
-    [2, 1],
-    [2, 2],
-  ]);
+  expect(machine.positions()).toEqual(['2.0', '2.1', '2.2']);
   expect(responses.map(({ response }) => response.value?.header?.revision)).toEqual([
     2n,
     2n,
@@ -268,10 +264,7 @@ describe('a key written twice in one revision', () => {
     });
     expect(machine.contents()).toEqual([]);
     // Both events stay in the history by revision.
-    expect(machine.sql.all('SELECT rev, sub, value IS NULL FROM kv_data')).toEqual([
-      [2, 0, 0],
-      [2, 1, 1],
-    ]);
+    expect(machine.positions()).toEqual(['2.0', '-2.1']);
   });
 });
 

@@ -87,8 +87,7 @@ describe('a group in workerd', () => {
     expect(after[0]).toMatchObject({ role: 'leader', term: before[0]?.term, boot: 2 });
     const [own, first, second] = after.map(({ counters }) => counters.requestsIn.peer);
     expect([own, second]).toEqual([0, 1]);
-    // With packed rows it has to hear that its last entry is committed.
-    expect(first).toBeLessThanOrEqual(2);
+    expect(first).toBe(1);
   });
 
   it('a crash of all objects loses nothing that was acknowledged', async () => {
@@ -103,14 +102,14 @@ describe('a group in workerd', () => {
     const rows = () =>
       runInDurableObject(stubOf('torn', 2), (_, { storage }) => [
         ...storage.sql.exec('SELECT max(idx) FROM raft_log').raw(),
-        ...storage.sql.exec('SELECT count(*) FROM kv_data').raw(),
+        ...storage.sql.exec('SELECT count(*) FROM kv_history').raw(),
         ...storage.sql.exec('SELECT applied, revision FROM kv_meta').raw(),
       ]);
     const before = await rows();
     const torn = runInDurableObject(stubOf('torn', 2), (_, state) => {
       const { sql } = state.storage;
       sql.exec('INSERT INTO raft_log VALUES (1000, 1, 0, NULL, 0)');
-      sql.exec("INSERT INTO kv_data VALUES (1 << 30, x'61', x'32')");
+      sql.exec("INSERT INTO kv_history VALUES (1 << 30, 0, NULL, x'32')");
       sql.exec('UPDATE kv_meta SET applied = 1000, revision = 1000');
       state.abort('torn');
     });
@@ -125,8 +124,8 @@ describe('a group in workerd', () => {
       const { sql } = (node as unknown as { member: { platform: Platform } }).member.platform;
       const run = sql.run.bind(sql);
       sql.run = (query, ...bindings) => {
-        if (query.includes('INTO kv_index')) throw new Error('halfway');
         run(query, ...bindings);
+        if (query.includes('raft_log')) throw new Error('halfway');
       };
     });
     for (const value of ['2', '3']) expect((await put('halfway', 'a', value)).status).toBe(200);

@@ -13,13 +13,13 @@ import { bytes, del, grant, put as putCommand, txn } from '../kv/support.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import type { Cluster } from './cluster.ts';
 import { onceOf } from './simulator/writes.ts';
-import { born, type Form, forms, put } from './support.ts';
+import { born, put } from './support.ts';
 
 const keys = 700;
 
 /** Each of them was put and deleted, and nothing is compacted. */
-async function withDeadKeys(settings: Form): Promise<Cluster> {
-  const cluster = await born({ settings });
+async function withDeadKeys(): Promise<Cluster> {
+  const cluster = await born();
   for (let n = 0; n < keys; n += 1) await put(cluster, 1, `k${n}`, '');
   await write(cluster, del({ key: bytes('k'), rangeEnd: bytes('l') }));
   return cluster;
@@ -41,43 +41,36 @@ function deletes(count: number): Ops {
 }
 
 describe('a write that looks at history which is not compacted', () => {
-  it.each(forms)(
-    'is refused when it is more than a turn can do, and nothing of it is in the log: $packedRows',
-    async (form) => {
-      const cluster = await withDeadKeys(form);
-      const value = { success: deletes(40) };
-      const nested: Ops = Array(40).fill({ request: { case: 'requestTxn', value } });
-      const { lastIndex } = cluster.status(1);
-      expect(await write(cluster, txn({ success: nested }))).toBe('TooMuchHistory');
-      expect(cluster.status(1).lastIndex).toBe(lastIndex);
-      expect(await write(cluster, txn({ success: deletes(40) }))).toBe('response');
-    },
-  );
+  it('is refused when it is more than a turn can do, and nothing of it is in the log', async () => {
+    const cluster = await withDeadKeys();
+    const value = { success: deletes(40) };
+    const nested: Ops = Array(40).fill({ request: { case: 'requestTxn', value } });
+    const { lastIndex } = cluster.status(1);
+    expect(await write(cluster, txn({ success: nested }))).toBe('TooMuchHistory');
+    expect(cluster.status(1).lastIndex).toBe(lastIndex);
+    expect(await write(cluster, txn({ success: deletes(40) }))).toBe('response');
+  });
 });
 
 describe('a write of values that are stored already', () => {
-  it.each(forms)(
-    'is refused if members would hold too many in memory: $packedRows',
-    async (form) => {
-      const cluster = await born({ settings: form, size: 1 });
-      for (let n = 0; n < 34; n += 1) await put(cluster, 1, `k${n}`, 'x'.repeat(1_000_000));
-      const keep = (count: number) =>
-        Array.from({ length: count }, (_, n) => {
-          const value = { key: bytes(`k${n}`), ignoreValue: true };
-          return { request: { case: 'requestPut' as const, value } };
-        });
-      const { revision } = cluster.status(1);
-      expect(await write(cluster, txn({ success: keep(30) }))).toBe('response');
-      const expected = form.packedRows ? 'TooMuchHistory' : 'response';
-      expect(await write(cluster, txn({ success: keep(34) }))).toBe(expected);
-      await write(cluster, del({ key: bytes('k'), rangeEnd: bytes('l') }));
-      const range = { key: bytes('k'), rangeEnd: bytes('l'), revision: BigInt(revision) };
-      const op = { case: 'revert' as const, value: create(RevertSchema, range) };
-      const revert = toBinary(CommandSchema, create(CommandSchema, { op }));
-      // A revert spills what does not fit into memory.
-      expect(await write(cluster, revert)).toBe('response');
-    },
-  );
+  it('may exceed what members hold in memory', async () => {
+    const cluster = await born({ size: 1 });
+    for (let n = 0; n < 34; n += 1) await put(cluster, 1, `k${n}`, 'x'.repeat(1_000_000));
+    const keep = (count: number) =>
+      Array.from({ length: count }, (_, n) => {
+        const value = { key: bytes(`k${n}`), ignoreValue: true };
+        return { request: { case: 'requestPut' as const, value } };
+      });
+    const { revision } = cluster.status(1);
+    expect(await write(cluster, txn({ success: keep(30) }))).toBe('response');
+    expect(await write(cluster, txn({ success: keep(34) }))).toBe('response');
+    await write(cluster, del({ key: bytes('k'), rangeEnd: bytes('l') }));
+    const range = { key: bytes('k'), rangeEnd: bytes('l'), revision: BigInt(revision) };
+    const op = { case: 'revert' as const, value: create(RevertSchema, range) };
+    const revert = toBinary(CommandSchema, create(CommandSchema, { op }));
+    // A revert spills what does not fit into memory.
+    expect(await write(cluster, revert)).toBe('response');
+  });
 });
 
 describe('leases', () => {

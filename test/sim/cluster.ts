@@ -8,8 +8,10 @@
  * before it. (What was committed counts as durable when the life ends, whatever the gate still
  * held: nobody has been told.)
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { SteadyClock } from '../../src/api/clock.ts';
+import type { ConversionError } from '../../src/api/conversion.ts';
 import {
   type MemberReply,
   MemberReplySchema,
@@ -83,6 +85,8 @@ export interface AlarmLog {
 /** The platform gives up after six attempts, at doubling intervals. */
 const alarmRetryMs = 2_000;
 
+const sqliteFull = 13;
+
 class Place {
   readonly sql = new NodeSql();
   life: Life | null = null;
@@ -135,6 +139,7 @@ export class Life {
 
 export class Cluster {
   readonly world: World;
+  readonly failedConversions = new Map<string, ConversionError>();
   readonly tenant: string;
   readonly doChores: ((life: Life) => void) | null;
   readonly reportUse: Platform['reportUse'] | null;
@@ -432,7 +437,16 @@ function platformOf(cluster: Cluster, place: number, sql: NodeSql, life: Life): 
     },
     transaction: (work) => {
       if (life.ended) throw new Error('an ended life wrote');
-      sql.transaction(work);
+      try {
+        sql.transaction(work);
+      } catch (error) {
+        // A database that is really full makes workerd restart the object, even if the error is caught.
+        if ((error as { errcode?: number }).errcode === sqliteFull) {
+          cluster.aborts.push(`${place}: ${String(error)}`);
+          cluster.end(place, 'full');
+        }
+        throw error;
+      }
       life.durableAt = Math.max(life.durableAt, world.now) + cluster.commitMs;
     },
     write: (work) => {
@@ -496,6 +510,7 @@ function platformOf(cluster: Cluster, place: number, sql: NodeSql, life: Life): 
     ...(doChores && { doChores: () => doChores(life) }),
     ...(reportUse && { reportUse }),
     ...(reportUsage && { reportUsage: (usage) => reportUsage(life, usage) }),
+    failedConversions: cluster.failedConversions,
     abort: (reason) => {
       // Of one that has ended already: it takes nobody else along.
       if (life.ended) return;

@@ -20,8 +20,8 @@ interface Costs {
 }
 
 /** Of one write, when so many come in a minute, with members 50 ms from each other. */
-async function costOfWrite(perMinute: number, packedRows: boolean): Promise<Costs> {
-  const cluster = await born({ latencyMs: () => 50, settings: { packedRows } });
+async function costOfWrite(perMinute: number): Promise<Costs> {
+  const cluster = await born({ latencyMs: () => 50 });
   const sum = (count: (place: number) => number) =>
     places.reduce((all, place) => all + count(place), 0);
   const rowsWritten = () =>
@@ -30,6 +30,11 @@ async function costOfWrite(perMinute: number, packedRows: boolean): Promise<Cost
   const awake = () => places.filter((place) => !cluster.status(place).atRest).length;
   const gapMs = 60_000 / perMinute;
   await cluster.world.pass(gapMs);
+  // The first few writes after a pause cost a row more (replica/rest-saver.ts).
+  for (let n = 0; n < 4 && gapMs < evictedAfterMs; n += 1) {
+    await put(cluster, 1, 'a', 'first');
+    await cluster.world.pass(gapMs + 1_000);
+  }
   const before = [rowsWritten(), rung()] as const;
   cluster.traffic.length = 0;
   let awakeMs = 0;
@@ -66,13 +71,10 @@ function dollars({ requests, rowsWritten, awakeMs }: Costs, perMinute: number): 
 test.each([1, 10, 100])(
   '%i writes a minute',
   async (perMinute) => {
-    const costs = await costOfWrite(perMinute, false);
-    const packed = await costOfWrite(perMinute, true);
+    const costs = await costOfWrite(perMinute);
     const { requests, rowsWritten, awakeMs } = costs;
     const cells = [perMinute, requests, `${(awakeMs / 1_000).toFixed(2)} s`];
-    const old = [rowsWritten, dollars(costs, perMinute)];
-    const cheaper = [packed.rowsWritten, dollars(packed, perMinute)];
-    expect(page).toContain(`| ${[...cells, ...old, ...cheaper].join(' | ')} |`);
+    expect(page).toContain(`| ${[...cells, rowsWritten, dollars(costs, perMinute)].join(' | ')} |`);
   },
   60_000,
 );

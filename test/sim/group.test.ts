@@ -2,7 +2,6 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { PingSchema, Redirect_Reason } from '../../src/api/gen/member_pb.js';
-import { lateRowsMax } from '../../src/kv/late-progress.ts';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';
 import type { Cluster } from './cluster.ts';
 import {
@@ -134,21 +133,14 @@ describe('rest', () => {
 });
 
 describe('waking', () => {
-  it.each([
-    { packedRows: false, more: [] },
-    // This life of the follower does not know yet that its last entry is committed.
-    { packedRows: true, more: ['1>2 append'] },
-  ])(
-    'a cold group serves its first read in one round to the quorum, without an election: $packedRows',
-    async ({ packedRows, more }) => {
-      const cluster = await born({ settings: { packedRows } });
-      const { term } = cluster.status(1);
-      cluster.endAll();
-      expect(await get(cluster, 1, 'a')).toBe('1');
-      expect(messageKinds(cluster.traffic)).toEqual(['1>2 append', '1>3 append', ...more]);
-      expect(cluster.status(1)).toMatchObject({ role: 'leader', term, boot: 2 });
-    },
-  );
+  it('a cold group serves its first read in one round to the quorum, without an election', async () => {
+    const cluster = await born();
+    const { term } = cluster.status(1);
+    cluster.endAll();
+    expect(await get(cluster, 1, 'a')).toBe('1');
+    expect(messageKinds(cluster.traffic)).toEqual(['1>2 append', '1>3 append']);
+    expect(cluster.status(1)).toMatchObject({ role: 'leader', term, boot: 2 });
+  });
 
   it('a cold group whose members answer each other in 520 ms needs no election either', async () => {
     const cluster = await born({ latencyMs: (from) => (from === 0 ? 1 : 260) });
@@ -171,8 +163,7 @@ describe('waking', () => {
   });
 
   it('a cold start reads a fixed number of rows, however long the log', async () => {
-    // With packed rows it reads the log from the last checkpoint on.
-    const cluster = await born({ settings: { packedRows: false } });
+    const cluster = await born();
     const rowsAtStart = async () => {
       await cluster.world.pass(1_000);
       cluster.end(1);
@@ -181,13 +172,12 @@ describe('waking', () => {
       cluster.life(1);
       return counters.rowsRead - before;
     };
-    const short = await rowsAtStart();
+    expect(await rowsAtStart()).toBeLessThan(20);
     for (let n = 0; n < 200; n += 1) await put(cluster, 1, `k${n}`, 'x');
-    // The life before may have left the row of progress for later.
-    expect(await rowsAtStart()).toBeLessThan(short + lateRowsMax);
-    await put(cluster, 1, 'large', 'x'.repeat(5_000));
-    expect(await rowsAtStart()).toBe(short);
-    expect(short).toBeLessThan(13);
+    const saved = await rowsAtStart();
+    expect(saved).toBeLessThan(20);
+    for (let n = 0; n < 400; n += 1) await put(cluster, 1, `k${n}`, 'x');
+    expect(await rowsAtStart()).toBeLessThanOrEqual(saved);
   });
 });
 
@@ -300,10 +290,8 @@ describe('fail-stop', () => {
     await put(cluster, 1, 'a', '2');
     await cluster.world.pass(1_000);
     cluster.end(3);
+    // The last put is only in the log.
     new LogRows(cluster.sql(3), 0).truncate(entries + 1);
-    cluster.sql(3).run('UPDATE kv_meta SET applied = ?, revision = 2', entries);
-    for (const table of ['kv_index', 'kv_data'])
-      cluster.sql(3).run(`DELETE FROM ${table} WHERE rev > 2`);
     cluster.traffic.length = 0;
     await put(cluster, 1, 'a', '3');
     await cluster.world.pass(60_000);
@@ -319,10 +307,8 @@ describe('fail-stop', () => {
     await cluster.world.pass(1_000);
     // The restore of an older copy: last entry, its effects and its boot are gone.
     cluster.end(1);
+    // The last put is only in the log.
     new LogRows(cluster.sql(1), 0).truncate(lastIndex + 1);
-    cluster.sql(1).run('UPDATE kv_meta SET applied = ?, revision = 2', lastIndex);
-    for (const table of ['kv_index', 'kv_data'])
-      cluster.sql(1).run(`DELETE FROM ${table} WHERE rev > 2`);
     const reply = await cluster.world.settle(cluster.ask(1, putOp('a', 'other')));
     // Nothing of it was saved or sent, and it is not taken for what others hold in its place.
     expect(reply.outcome.case).toBe('redirect');

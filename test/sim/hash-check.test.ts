@@ -3,6 +3,8 @@ import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
 import { HistoryHashSchema, MemberReplySchema } from '../../src/api/gen/member_pb.js';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import type { Version } from '../../src/kv/packed/version.ts';
 import type { SqlValue } from '../../src/kv/sql.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Platform } from '../../src/node-do/platform.ts';
@@ -10,14 +12,18 @@ import { dissenters } from '../../src/node-do/upkeep/hash-check.ts';
 import { Hashing } from '../../src/node-do/upkeep/hashing.ts';
 import { Random } from '../support/random.ts';
 import { scaled } from '../support/settings.ts';
+import { falsify } from '../support/stored-versions.ts';
 import type { Cluster } from './cluster.ts';
 import { born, compactOp, persist, put, putOp } from './support.ts';
 
 const revisionsPerHashCheck = 20;
-const tuning = { revisionsPerHashCheck };
-/** Their tables are easy to falsify. */
-const settings = { packedRows: false };
-const corrupted = "UPDATE kv_data SET value = x'00' WHERE rev = 2";
+/** Each put is saved at once, so that it can be falsified. */
+const tuning = {
+  revisionsPerHashCheck,
+  storage: { packed: { ...defaultPackedLimits, unsavedMax: 1 } },
+};
+const corrupt = (cluster: Cluster, place: number, rev = 2, byte = 0) =>
+  falsify(cluster.sql(place), rev, { value: Uint8Array.of(byte) });
 
 /** `CORRUPT place` of each alarm, as the state of `at` has it. */
 function alarms(cluster: Cluster, at: number): string[] {
@@ -53,41 +59,40 @@ describe('once per interval of revisions', () => {
     // The majority is right, be it against the leader.
     { places: [1], called: ['CORRUPT 1'] },
   ])('who holds something else is called corrupt: $places', async ({ places, called }) => {
-    const cluster = await born({ tuning, settings });
-    for (const place of places) cluster.sql(place).run(corrupted);
+    const cluster = await born({ tuning });
+    for (const place of places) corrupt(cluster, place);
     await past(cluster);
     for (const at of [1, 2, 3]) expect(alarms(cluster, at)).toEqual(called);
     const { outcome } = await cluster.world.settle(cluster.ask(1, putOp('a', '2')));
     expect(outcome.case === 'failure' && outcome.value.error).toBe('Corrupt');
   });
 
-  it.each([
-    "UPDATE kv_data SET value = x'00'",
-    "UPDATE kv_data SET key = x'00'",
-    'UPDATE kv_index SET created = 1',
-    'UPDATE kv_index SET version = 99',
-    "UPDATE kv_index SET lease = '7'",
-    'DELETE FROM kv_data',
-    'DELETE FROM kv_index',
+  it.each<Partial<Version> | null>([
+    { value: Uint8Array.of(0) },
+    { key: Uint8Array.of(0) },
+    { created: 1 },
+    { version: 99 },
+    { lease: '7' },
+    { isReplaced: true },
+    null,
   ])(
-    'a row that a member writes in another way is found by the next check: %s',
-    async (statement) => {
-      const cluster = await born({ tuning, settings });
+    'a version that a member has stored in another way is found by the next check: %j',
+    async (change) => {
+      const cluster = await born({ tuning });
       await past(cluster);
       await past(cluster);
+      await put(cluster, 1, 'late', 'v');
+      await cluster.world.pass(5_000);
       expect(alarms(cluster, 1)).toEqual([]);
-      const rev = cluster.status(1).revision + 3;
-      // It is wrong from the transaction that writes it.
-      cluster.sql(2).run(`CREATE TRIGGER wrong AFTER INSERT ON kv_index WHEN new.rev = ${rev}
-      BEGIN ${statement} WHERE rev = ${rev}; END`);
+      falsify(cluster.sql(2), cluster.status(1).revision, change);
+      cluster.end(2);
       await past(cluster);
       expect(alarms(cluster, 1)).toEqual(['CORRUPT 2']);
     },
   );
 
   it('a packed row that a member writes in another way is found by the next check', async () => {
-    const packed = { packedRows: true };
-    const cluster = await born({ tuning: { revisionsPerHashCheck: 300 }, settings: packed });
+    const cluster = await born({ tuning: { revisionsPerHashCheck: 300 } });
     const sql = cluster.sql(2);
     const { run } = sql;
     const falsified = (data: SqlValue) =>
@@ -101,26 +106,26 @@ describe('once per interval of revisions', () => {
   });
 
   it('a row that has been read is not read again in the same life', async () => {
-    const cluster = await born({ tuning, settings });
+    const cluster = await born({ tuning });
     await past(cluster);
     await put(cluster, 1, 'late', 'v');
     await cluster.world.pass(5_000);
     const { revision } = cluster.status(1);
-    cluster.sql(2).run(`UPDATE kv_data SET value = x'00' WHERE rev = ${revision}`);
+    corrupt(cluster, 2, revision);
     await past(cluster);
     expect(alarms(cluster, 1)).toEqual([]);
   });
 
   it('all that are alone with what they hold are called so, but for the leader', async () => {
-    const cluster = await born({ tuning, settings });
-    cluster.sql(2).run(corrupted);
-    cluster.sql(3).run("UPDATE kv_data SET value = x'11' WHERE rev = 2");
+    const cluster = await born({ tuning });
+    corrupt(cluster, 2);
+    corrupt(cluster, 3, 2, 0x11);
     await past(cluster);
     expect(alarms(cluster, 1)).toEqual(['CORRUPT 2', 'CORRUPT 3']);
   });
 
   it('the leader asks each other member, once, and nobody asks at rest', async () => {
-    const cluster = await born({ tuning, settings });
+    const cluster = await born({ tuning });
     await past(cluster);
     const before = asked(cluster);
     expect(before).toBeGreaterThanOrEqual(2);
@@ -136,8 +141,8 @@ describe('once per interval of revisions', () => {
   });
 
   it('members that make their hashes in other ways are not compared', async () => {
-    const cluster = await born({ tuning, settings });
-    cluster.sql(2).run(corrupted);
+    const cluster = await born({ tuning });
+    corrupt(cluster, 2);
     const deliver = cluster.deliver.bind(cluster);
     cluster.deliver = async (...call) => {
       const [from, to, path] = call;
@@ -149,8 +154,8 @@ describe('once per interval of revisions', () => {
   });
 
   it('goes on where a member is away, and the group comes to rest', async () => {
-    const cluster = await born({ tuning, settings });
-    cluster.sql(2).run(corrupted);
+    const cluster = await born({ tuning });
+    corrupt(cluster, 2);
     cluster.drop = ({ from, to }) => from === 3 || to === 3;
     await past(cluster);
     await cluster.world.pass(120_000);
@@ -160,7 +165,7 @@ describe('once per interval of revisions', () => {
   });
 
   it('a life that begins does not look into what it finds', async () => {
-    const cluster = await born({ tuning, settings });
+    const cluster = await born({ tuning });
     for (let n = 0; n < revisionsPerHashCheck; n += 1) await put(cluster, 1, 'k', 'v');
     await cluster.world.pass(5_000);
     const before = asked(cluster);

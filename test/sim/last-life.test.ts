@@ -1,4 +1,4 @@
-/** Members with packed keys: their tables are behind, and the next life shows no less than the last one did. */
+/** The tables of a member are behind, and the next life shows no less than the last one did. */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { StatusResponseSchema } from '../../src/api/gen/maintenance_pb.js';
@@ -7,7 +7,6 @@ import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import type { Cluster } from './cluster.ts';
 import { born, get, put, responseOf } from './support.ts';
 
-const settings = { packedRows: true };
 const serializable = { serializable: true };
 
 /** What the tables of a place say is applied. */
@@ -15,7 +14,7 @@ const savedAt = (cluster: Cluster, place: number) =>
   Number(cluster.sql(place).first('SELECT applied FROM kv_meta')?.[0]);
 
 async function written(count: number, size: 1 | 3 = 3): Promise<Cluster> {
-  const cluster = await born({ settings, size });
+  const cluster = await born({ size });
   for (let n = 0; n < count; n += 1) await put(cluster, 1, 'a', String(n));
   await cluster.world.pass(1_000);
   return cluster;
@@ -48,9 +47,21 @@ describe('a new life', () => {
     }
   });
 
-  it('waits a second for a leader, and may lack the last write then', async () => {
-    const cluster = await written(10);
-    expect(await get(cluster, 2, 'a', serializable)).toBe('9');
+  it.each([1, 2, 3])(
+    'shows the last write at once without a leader, at member %i',
+    async (place) => {
+      const cluster = await written(10);
+      cluster.endAll();
+      cluster.drop = ({ from }) => from !== 0;
+      const begunAt = cluster.world.now;
+      expect(await get(cluster, place, 'a', serializable)).toBe('9');
+      expect(cluster.world.now - begunAt).toBeLessThan(10);
+    },
+  );
+
+  it('after a crash before it came to rest, waits a second for a leader and may lack the last write', async () => {
+    const cluster = await written(9);
+    await put(cluster, 1, 'a', '9');
     cluster.endAll();
     cluster.drop = ({ from }) => from !== 0;
     const begunAt = cluster.world.now;
@@ -62,7 +73,8 @@ describe('a new life', () => {
   });
 
   it('is at work until it has heard what a watch has asked, so the platform does not evict it', async () => {
-    const cluster = await written(10);
+    const cluster = await written(9);
+    await put(cluster, 1, 'a', '9');
     cluster.endAll();
     cluster.drop = ({ from }) => from !== 0;
     const socket = { attachment: null, attach: () => {}, send: () => {}, close: () => {} };
@@ -82,7 +94,7 @@ describe('a new life', () => {
 describe('a member that comes to rest', () => {
   it('leaves few changes to the next life if its tenant is large and sleeps between writes', async () => {
     const packed = { ...defaultPackedLimits, pageBytesMax: 200, freshVersionsMax: 100 };
-    const cluster = await born({ settings, size: 1, tuning: { storage: { packed } } });
+    const cluster = await born({ size: 1, tuning: { storage: { packed } } });
     for (let n = 0; n < 200; n += 1) await put(cluster, 1, `k${n}`, 'x');
     const unsaved = new Set<number>();
     for (let n = 0; n < 12; n += 1) {
@@ -94,14 +106,24 @@ describe('a member that comes to rest', () => {
     expect(unsaved).toEqual(new Set([0, 1, 2, 3]));
   });
 
-  it('saves much that only its memory has, and a little if nothing else was done but to read it', async () => {
+  it('notes the commit index after a few writes in a row, and then once a minute', async () => {
+    const cluster = await born();
+    await cluster.world.pass(300_000);
+    const rowsOfPut = async (gapMs: number) => {
+      const { counters } = cluster.sql(1);
+      const before = counters.rowsWritten;
+      await put(cluster, 1, 'a', 'x');
+      await cluster.world.pass(gapMs);
+      return counters.rowsWritten - before;
+    };
+    const rows: number[] = [];
+    for (const gapMs of [1_000, 1_000, 1_000, 1_000, 1_000, 60_000, 1_000, 1_000])
+      rows.push(await rowsOfPut(gapMs));
+    expect(rows).toEqual([2, 2, 2, 2, 1, 1, 2, 1]);
+  });
+
+  it('saves if much is only in its memory', async () => {
     const cluster = await written(10);
-    for (const [options, isSaved] of [[{}, false] as const, [serializable, true] as const]) {
-      cluster.end(1);
-      await get(cluster, 1, 'a', options);
-      await cluster.world.pass(1_000);
-      expect(savedAt(cluster, 1) === cluster.status(1).appliedIndex).toBe(isSaved);
-    }
     const puts = Array.from({ length: 1_100 }, (_, n) => put(cluster, 1, `k${n}`, 'x'));
     await Promise.all(puts);
     await cluster.world.pass(1_000);

@@ -257,21 +257,13 @@ describe('rule 14: watchdogs converge', () => {
     expect(await endOf(cluster, 3, 7n, 2 * 3_600_000)).toBeLessThan(3_600_000 + 180_000);
   });
 
-  it.each([
-    { packedRows: false, most: 12 + 15 },
-    // This follower also looks for its leader, to learn whether its last entry is committed.
-    { packedRows: true, most: 6 * (12 + 15) },
-  ])(
-    'a leader that cannot end its leases is asked less and less often: $packedRows',
-    async ({ packedRows, most }) => {
-      const cluster = await born({ settings: { packedRows } });
-      await grant(cluster, 1, 7n, 60);
-      await cluster.world.pass(1_000);
-      cluster.drop = ({ path }) => path === 'peer';
-      expect(await ringsWithin(cluster, 2, 12 * 3_600_000)).toBeLessThan(most);
-    },
-    60_000,
-  );
+  it('a leader that cannot end its leases is asked less and less often', async () => {
+    const cluster = await born();
+    await grant(cluster, 1, 7n, 60);
+    await cluster.world.pass(1_000);
+    cluster.drop = ({ path }) => path === 'peer';
+    expect(await ringsWithin(cluster, 2, 12 * 3_600_000)).toBeLessThan(12 + 15);
+  }, 60_000);
 
   const slowMs = 1_000;
   /** The second member's question takes long, and so does the answer. */

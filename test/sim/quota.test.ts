@@ -1,4 +1,5 @@
 /** The quota of a tenant: full, refused, room made, and on (docs/decisions/maintenance.md). */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
@@ -14,18 +15,9 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { addRole, addUser, enable, giveRole } from '../kv/auth/support.ts';
 import { clear, raise } from '../kv/maintenance.ts';
 import { bytes, txn } from '../kv/support.ts';
+import { rewriteAsRows } from '../support/stored-versions.ts';
 import type { Cluster } from './cluster.ts';
-import {
-  born,
-  compactOp,
-  forms,
-  get,
-  grantOp,
-  persist,
-  putOp,
-  responseOf,
-  revokeOp,
-} from './support.ts';
+import { born, compactOp, get, grantOp, persist, putOp, responseOf, revokeOp } from './support.ts';
 
 const kiB = 1_024;
 const quotaBytes = 512 * kiB;
@@ -72,39 +64,36 @@ async function fill(cluster: Cluster): Promise<number> {
 }
 
 describe('a tenant that is full', () => {
-  it.each(forms)(
-    'is refused what adds data, says why at every member, and goes on when room is made: $packedRows',
-    async (form) => {
-      const cluster = await born({ settings: { quotaBytes, ...form } });
-      const count = await fill(cluster);
-      expect(count).toBeGreaterThan(30);
-      expect(count).toBeLessThan(quotaBytes / value.length);
-      expect(cluster.log).toEqual(['1: full, so it refuses what adds data']);
-      // The others hear of the commit when the leader comes to rest.
-      await cluster.world.pass(1_000);
-      for (const place of [1, 2, 3]) {
-        const { errors, dbSize, dbSizeInUse } = await status(cluster, place);
-        expect(errors).toEqual([`memberID:${(await status(cluster, 1)).leader} alarm:NOSPACE `]);
-        // In the tables the values fill whole pages, which are known only once they are written.
-        expect(dbSizeInUse).toBeLessThanOrEqual(quotaBytes + 2 * pageBytes);
-        expect(dbSizeInUse).toBeGreaterThan(quotaBytes / 2);
-        expect(dbSize).toBeGreaterThan(dbSizeInUse);
-      }
-      for (const op of [putOp('a', '2'), grantOp(8n, 60)])
-        expect(await answer(cluster, op)).toBe('NoSpace');
-      expect(await get(cluster, 1, 'a')).toBe('1');
-      const { revision = 0n } = (await status(cluster, 1)).header ?? {};
-      expect(await answer(cluster, deleteOp())).toBe('response');
-      // Room alone does not end it: somebody has to say so.
-      expect(await answer(cluster, compactOp(Number(revision) + 1, true))).toBe('response');
-      expect(await answer(cluster, putOp('a', '2'))).toBe('NoSpace');
-      const { leader } = await status(cluster, 1);
-      expect(await answer(cluster, command(clear(AlarmType.NOSPACE, leader)))).toBe('response');
-      expect(await answer(cluster, putOp('a', '2'))).toBe('response');
-      // As much fits as before: what was deleted has left its room.
-      expect(await fill(cluster)).toBeGreaterThanOrEqual(count - 2);
-    },
-  );
+  it('is refused what adds data, says why at every member, and goes on when room is made', async () => {
+    const cluster = await born({ settings: { quotaBytes } });
+    const count = await fill(cluster);
+    expect(count).toBeGreaterThan(30);
+    expect(count).toBeLessThan(quotaBytes / value.length);
+    expect(cluster.log).toEqual(['1: full, so it refuses what adds data']);
+    // The others hear of the commit when the leader comes to rest.
+    await cluster.world.pass(1_000);
+    for (const place of [1, 2, 3]) {
+      const { errors, dbSize, dbSizeInUse } = await status(cluster, place);
+      expect(errors).toEqual([`memberID:${(await status(cluster, 1)).leader} alarm:NOSPACE `]);
+      // In the tables the values fill whole pages, which are known only once they are written.
+      expect(dbSizeInUse).toBeLessThanOrEqual(quotaBytes + 2 * pageBytes);
+      expect(dbSizeInUse).toBeGreaterThan(quotaBytes / 2);
+      expect(dbSize).toBeGreaterThan(dbSizeInUse);
+    }
+    for (const op of [putOp('a', '2'), grantOp(8n, 60)])
+      expect(await answer(cluster, op)).toBe('NoSpace');
+    expect(await get(cluster, 1, 'a')).toBe('1');
+    const { revision = 0n } = (await status(cluster, 1)).header ?? {};
+    expect(await answer(cluster, deleteOp())).toBe('response');
+    // Room alone does not end it: somebody has to say so.
+    expect(await answer(cluster, compactOp(Number(revision) + 1, true))).toBe('response');
+    expect(await answer(cluster, putOp('a', '2'))).toBe('NoSpace');
+    const { leader } = await status(cluster, 1);
+    expect(await answer(cluster, command(clear(AlarmType.NOSPACE, leader)))).toBe('response');
+    expect(await answer(cluster, putOp('a', '2'))).toBe('response');
+    // As much fits as before: what was deleted has left its room.
+    expect(await fill(cluster)).toBeGreaterThanOrEqual(count - 2);
+  });
 
   it('is so of values that are kept, too, though whoever keeps them sends a few bytes', async () => {
     const cluster = await born({ settings: { quotaBytes } });
@@ -183,14 +172,14 @@ describe('a tenant that is full', () => {
 
 describe('a tenant that is not full', () => {
   it('is not called so while its versions are copied into packed rows', async () => {
-    const cluster = await born({ settings: { quotaBytes, packedRows: false } });
+    const cluster = await born({ settings: { quotaBytes } });
     for (let n = 0; n < 40; n += 1)
       expect(await answer(cluster, putOp(`f${n}`, value))).toBe('response');
     await cluster.world.pass(1_000);
-    cluster.settings = { ...cluster.settings, packedRows: true };
     cluster.endAll();
+    rewriteAsRows(cluster.sql(1));
     cluster.yieldMs = 100;
-    const isPacked = () => StateMachine.open(cluster.sql(1)).savesLate;
+    const isPacked = () => StateMachine.open(cluster.sql(1)).isPacked;
     let most = 0;
     while (!isPacked()) {
       expect(await answer(cluster, putOp('a', 'x'.repeat(1_000)))).toBe('response');
@@ -202,11 +191,11 @@ describe('a tenant that is not full', () => {
   it('is not called so while a leader clears the state that a snapshot has replaced', async () => {
     const storage = { keptEntries: 16, keptBytes: 50_000, entriesPerCheck: 4 };
     const preferredPlaces = [1];
-    const settings = { quotaBytes, packedRows: false };
+    const settings = { quotaBytes };
     const cluster = await born({ settings, preferredPlaces, tuning: { storage } });
     const keys = Array.from({ length: 3_000 }, (_, n) => `f${n}`);
     await cluster.world.settle(
-      Promise.all(keys.map((key) => cluster.ask(1, putOp(key, 'x'.repeat(40))))),
+      Promise.all(keys.map((key) => cluster.ask(1, putOp(key, 'x'.repeat(70))))),
     );
     cluster.drop = ({ from, to }) => from !== 0 && (from === 1 || to === 1);
     for (let n = 0; n < 60; n += 1) await persist(cluster, putOp('a', 'x'.repeat(1_000)), [2, 3]);

@@ -1,14 +1,15 @@
 /** A storage that refuses to write: what goes on, and what clients hear (src/node-do/replica/succession.ts). */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { ChangeMembershipSchema, type MemberRequest } from '../../src/api/gen/member_pb.js';
 import { DeleteRangeRequestSchema, RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
+import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
 import { Cluster } from './cluster.ts';
 import { groupOf } from './simulator/oracle.ts';
 import {
   born,
-  forms,
   get,
   getOp,
   grant,
@@ -20,6 +21,11 @@ import {
   responseOf,
   valueIn,
 } from './support.ts';
+
+/** A large delete writes rows before it is finished. */
+const spillsEarly = {
+  storage: { packed: { ...defaultPackedLimits, freshVersionsMax: 100, historyRowBytesMax: 200 } },
+};
 
 const dailyLimit = 'Exceeded allowed rows written in Durable Objects free tier.';
 
@@ -65,30 +71,27 @@ function deleteOp(from: string, to: string) {
 }
 
 describe('a member whose storage refuses writes', () => {
-  it.each(forms)(
-    'still serves linearizable reads, and says why it takes no write: $packedRows',
-    async (settings) => {
-      const cluster = await born({ settings });
-      const allow = refuseAfter(cluster, 0, [1, 2, 3]);
-      const begunAt = cluster.world.now;
-      const { outcome } = await cluster.world.settle(cluster.ask(1, putOp('a', '2')));
-      expect(outcome).toMatchObject({ value: { error: 'WritesRefused', outcomeUnknown: false } });
-      for (let n = 0; n < 20; n += 1) {
-        expect(await get(cluster, 1, 'a')).toBe('1');
-        await cluster.world.pass(10_000);
-      }
-      expect(cluster.aborts).toEqual([]);
-      expect(cluster.world.now - begunAt).toBeLessThan(201_000);
-      allow();
-      await cluster.world.pass(30_000);
-      await put(cluster, 1, 'a', '3');
-      expect(await get(cluster, 1, 'a')).toBe('3');
-    },
-  );
+  it('still serves linearizable reads, and says why it takes no write', async () => {
+    const cluster = await born();
+    const allow = refuseAfter(cluster, 0, [1, 2, 3]);
+    const begunAt = cluster.world.now;
+    const { outcome } = await cluster.world.settle(cluster.ask(1, putOp('a', '2')));
+    expect(outcome).toMatchObject({ value: { error: 'WritesRefused', outcomeUnknown: false } });
+    for (let n = 0; n < 20; n += 1) {
+      expect(await get(cluster, 1, 'a')).toBe('1');
+      await cluster.world.pass(10_000);
+    }
+    expect(cluster.aborts).toEqual([]);
+    expect(cluster.world.now - begunAt).toBeLessThan(201_000);
+    allow();
+    await cluster.world.pass(30_000);
+    await put(cluster, 1, 'a', '3');
+    expect(await get(cluster, 1, 'a')).toBe('3');
+  });
 
   it('says why at once if it cannot even write its boot number', async () => {
     const cluster = await born();
-    // With packed rows such a life may lack the last write.
+    // Such a life may lack the last write.
     await put(cluster, 1, 'b', '1');
     cluster.endAll();
     refuseAfter(cluster, 0, [1, 2, 3]);
@@ -109,8 +112,7 @@ describe('a member whose storage refuses writes', () => {
   });
 
   it('that is the only one reads on when the last row falls between two parts of a delete', async () => {
-    // With packed rows the parts write none.
-    const cluster = await born({ size: 1, settings: { packedRows: false } });
+    const cluster = await born({ size: 1, tuning: spillsEarly });
     const puts = Array.from({ length: 4_000 }, (_, at) => cluster.ask(1, putOp(`k${at}`, 'x')));
     await cluster.world.settle(Promise.all(puts));
     await cluster.world.pass(5_000);
@@ -200,7 +202,8 @@ describe('without any request, a follower whose storage takes writes again', () 
     const cluster = await born();
     await cluster.world.pass(5_000);
     const allow = refuseAfter(cluster, 1, [2]);
-    await put(cluster, 1, 'a', '2');
+    // A put would be applied without a write.
+    await cluster.world.settle(cluster.ask(1, deleteOp('a', 'b')));
     await cluster.world.pass(30_000);
     cluster.traffic.length = 0;
     await cluster.world.pass(600_000);
@@ -231,13 +234,12 @@ describe('without any request, a follower whose storage takes writes again', () 
   });
 });
 
-describe('a member with packed keys whose storage refuses writes', () => {
-  const settings = { packedRows: true };
+describe('a member with unsaved changes whose storage refuses writes', () => {
   /** Of what its tables lack. */
   const puts = 30;
 
   async function refusing(size: 1 | 3): Promise<Cluster> {
-    const cluster = await born({ settings, size });
+    const cluster = await born({ size });
     for (let n = 2; n <= puts; n += 1) await put(cluster, 1, 'a', `${n}`);
     await cluster.world.pass(1_000);
     refuseAfter(cluster, 0, size === 1 ? [1] : [1, 2, 3]);
@@ -293,7 +295,7 @@ describe('a member whose object is full tries about once a second, and not all t
   });
 
   it('the rest of a large delete', async () => {
-    const cluster = await born({ size: 1 });
+    const cluster = await born({ size: 1, tuning: spillsEarly });
     const puts = Array.from({ length: 4_000 }, (_, at) => cluster.ask(1, putOp(`k${at}`, 'x')));
     await cluster.world.settle(Promise.all(puts));
     await cluster.world.pass(5_000);

@@ -63,7 +63,7 @@ describe('a restoration whose Worker has ended', () => {
       cluster.endAll();
       await cluster.world.pass(50 * 60_000);
     });
-    const rows = () => Number(cluster.sql(1).first('SELECT count(*) FROM kv_data_1')?.[0]);
+    const rows = () => Number(cluster.sql(1).first('SELECT count(*) FROM kv_history_next')?.[0]);
     expect(rows()).toBeGreaterThan(0);
     await cluster.world.pass(20 * 60_000);
     expect(rows()).toBe(0);
@@ -263,7 +263,13 @@ describe('an attempt to restore', () => {
     const cluster = new Cluster({ size: 1 });
     await send(cluster, id, chunks);
     expect(await outcomeOf(cluster, id, abandon)).toBe(Outcome.DONE);
-    for (const table of ['kv_data', 'kv_data_1', 'kv_lease_1', 'kv_reception'])
+    for (const table of [
+      'kv_history',
+      'kv_history_next',
+      'kv_page_next',
+      'kv_lease_1',
+      'kv_reception',
+    ])
       expect(cluster.sql(1).all(`SELECT 1 FROM ${table}`)).toEqual([]);
     expect(await outcomeOf(cluster, id, commit(chunks.length))).toBe(Outcome.FORGOTTEN);
     expect(await put(cluster, 1, 'a', '1')).toBe(2);

@@ -19,7 +19,6 @@ import {
   born,
   bornWithLeases,
   endOf,
-  forms,
   get,
   grant,
   grantOp,
@@ -127,9 +126,9 @@ describe('the log of a leader that stays awake', () => {
 describe('a leader with more log than a leader may have', () => {
   const value = 'x'.repeat(100_000);
 
-  it.each(forms)('writes again though its object is full: $packedRows', async (settings) => {
+  it('writes again though its object is full', async () => {
     const storage = { keptBytes: 1e9, leadersLogBytesMax: 1e9 };
-    const cluster = await born({ settings, tuning: { storage } });
+    const cluster = await born({ tuning: { storage } });
     for (let n = 0; n < 40; n += 1) await put(cluster, 1, 'a', value);
     const { database } = cluster.sql(1);
     const { page_count: pages } = database.prepare('PRAGMA page_count').get() ?? {};

@@ -15,10 +15,10 @@ import {
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { versionsIn } from '../../src/kv/packed/version.ts';
 import { drain } from '../../src/kv/range.ts';
-import { StateMachine } from '../../src/kv/state-machine.ts';
+import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
+import { storedVersions } from '../support/stored-versions.ts';
 import { Cluster, type ClusterOptions, type Traffic } from './cluster.ts';
 
 const encoder = new TextEncoder();
@@ -184,10 +184,6 @@ export async function born(options: ClusterOptions = {}): Promise<Cluster> {
 /** Asked by a place that is about to found a group. */
 export const birthQuestion = toBinary(BirthQuestionSchema, create(BirthQuestionSchema));
 
-/** How members keep the versions of keys (docs/decisions/storage.md). */
-export const forms = [{ packedRows: false }, { packedRows: true }] as const;
-export type Form = (typeof forms)[number];
-
 /** Opens the disk of `place` with all that its member has applied. */
 export function machineAt(cluster: Cluster, place: number): StateMachine {
   const { appliedIndex } = cluster.status(place);
@@ -201,10 +197,7 @@ export function hashAt(cluster: Cluster, place: number): string {
 
 /** How many versions the tables of `place` have. */
 export function versionsAt(cluster: Cluster, place: number): number {
-  const sql = cluster.sql(place);
-  if (!StateMachine.open(sql).savesLate) return sql.all('SELECT 1 FROM kv_data').length;
-  const rows = sql.all('SELECT data FROM kv_history');
-  return rows.flatMap(([data]) => [...versionsIn(data as Uint8Array)]).length;
+  return storedVersions(cluster.sql(place)).length;
 }
 
 /** A call that appends, and so does not only confirm. */

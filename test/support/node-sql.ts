@@ -78,7 +78,8 @@ export class NodeSql implements Sql {
       this.database.exec('COMMIT');
       return result;
     } catch (error) {
-      this.database.exec('ROLLBACK');
+      // SQLite has already rolled back if the database is full.
+      if (this.database.isTransaction) this.database.exec('ROLLBACK');
       throw error;
     }
   }

@@ -32,7 +32,8 @@ const itemBytes = 12;
 type Head = [number, number, number, number, number];
 
 export class Backlog {
-  private readonly sql: Sql;
+  /** Null for tables with a row for each version, whose index never lags behind their history. */
+  private readonly sql: Sql | null;
   /** Up to this revision the pages have everything. */
   pagedTo = 0;
   /** The list has the versions after `pagedTo`, up to this revision. */
@@ -45,14 +46,17 @@ export class Backlog {
   /** Null: this life has not read it. */
   private list: Uint8Array | null = null;
 
-  constructor(sql: Sql) {
+  private constructor(sql: Sql | null, head: Head) {
     this.sql = sql;
+    [this.pagedTo, this.listedTo, this.count, this.bytes, this.pageBytes] = head;
   }
 
-  open(): void {
-    const head = (this.sql.first(selectHead) ?? [0, 0, 0, 0, 0]) as Head;
-    [this.pagedTo, this.listedTo, this.count, this.bytes, this.pageBytes] = head;
-    this.list = null;
+  static open(sql: Sql): Backlog {
+    return new Backlog(sql, (sql.first(selectHead) ?? [0, 0, 0, 0, 0]) as Head);
+  }
+
+  static inMemory(revision: number): Backlog {
+    return new Backlog(null, [revision, revision, 0, 0, 0]);
   }
 
   /** The pages have everything up to the revision. */
@@ -64,7 +68,7 @@ export class Backlog {
 
   /** Saves the size of the pages, after they have changed. */
   measurePages(): void {
-    this.pageBytes = this.sql.first(selectPageBytes)?.[0] as number;
+    this.pageBytes = (this.sql?.first(selectPageBytes)?.[0] ?? 0) as number;
     this.save(this.read());
   }
 
@@ -98,13 +102,13 @@ export class Backlog {
   }
 
   private read(): Uint8Array {
-    this.list ??= (this.sql.first(selectList)?.[0] ?? new Uint8Array()) as Uint8Array;
+    this.list ??= (this.sql?.first(selectList)?.[0] ?? new Uint8Array()) as Uint8Array;
     return this.list;
   }
 
   private save(list: Uint8Array): void {
     this.list = list;
-    this.sql.run(
+    this.sql?.run(
       saveRow,
       this.pagedTo,
       this.listedTo,

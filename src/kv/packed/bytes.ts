@@ -44,7 +44,12 @@ export class ByteWriter {
     return written;
   }
 
-  /** A copy of it. */
+  /** A copy of what was written so far. Further writes continue the same blob. */
+  copy(): Uint8Array {
+    return this.bytes.slice(0, this.end);
+  }
+
+  /** Like `view`, but returns a copy. */
   take(): Uint8Array {
     return this.view().slice();
   }
@@ -63,6 +68,8 @@ export class ByteWriter {
 }
 
 const utf8 = new TextDecoder();
+
+export class DamagedRow extends Error {}
 
 export class ByteReader {
   readonly bytes: Uint8Array;
@@ -103,7 +110,7 @@ export class ByteReader {
 
   private next(): number {
     const byte = this.bytes[this.at];
-    if (byte === undefined) throw new Error('kv: a packed row is cut short');
+    if (byte === undefined) throw new DamagedRow('kv: a packed row is cut short');
     this.at += 1;
     return byte;
   }

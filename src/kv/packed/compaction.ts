@@ -1,22 +1,41 @@
 /**
- * Physical compaction of packed rows (versions/compaction.ts says what it deletes, and why).
+ * Physical compaction: deletes the versions that no read at or above the compact revision can see. The compact
+ * command only raises that revision. The deletion follows in bounded steps, and no response depends on how far
+ * it has come.
  *
- * It finds some thousand versions first and takes them out row by row afterwards, because a row that
- * loses several versions at once is written once. If a life ends meanwhile, the next one finds the rest
- * of them again.
+ * It walks the history from the last compact revision to the new one. Each version there supersedes the previous
+ * version of its key. Every superseded version has such a successor, and earlier compactions left at most one
+ * version per key below the start, so the walk finds all of them.
+ *
+ * A tombstone below the compact revision is deleted, too. One exactly at that revision stays, so that a watch
+ * from there can report the delete. The next compaction therefore starts at that revision and not after it.
+ *
+ * Some thousand versions are found first and then removed row by row, so that a row that loses several versions
+ * is written once. After a restart, the rest of them are found again.
  */
 import { compareBytes } from '../bounds.ts';
 import { endOf, type Position, startOf } from '../position.ts';
 import type { Progress } from '../schema.ts';
-import type { Attachment } from '../versions/attachments.ts';
 import type { PackedVersions } from './packed.ts';
 import type { Gone } from './pages.ts';
-import { comparePositions } from './version.ts';
+import { type Attachment, comparePositions } from './version.ts';
 
-/** Versions that are looked at before any is deleted. */
+/** Versions and bytes that are looked at before any version is deleted. */
 const lookedMax = 8_192;
+const lookedBytesMax = 8 * 1_024 * 1_024;
 /** Compacted keys that one step takes out of their pages. */
 const goneAtOnce = 1_024;
+
+export function compactionPending({ compactRevision, purgedRevision }: Progress): boolean {
+  return compactRevision > purgedRevision;
+}
+
+/** Called when the compact revision rises. A compaction that is still running continues to the new one. */
+export function startCompaction(progress: Progress, revision: number): void {
+  progress.compactRevision = revision;
+  // The walk may have kept the tombstones of its last revision, because that was the old target.
+  progress.scanSub = 0;
+}
 
 export class PackedCompaction {
   private readonly packed: PackedVersions;
@@ -41,7 +60,7 @@ export class PackedCompaction {
     // The pages first: the next life finds these keys by their tombstones.
     if (this.gone.length > 0) {
       this.packed.forget(this.gone.splice(0, goneAtOnce));
-      return { attachments: [], count: goneAtOnce };
+      return { attachments: [], count: 0 };
     }
     const { attachments, done } = this.packed.history.remove(this.places, rowsMax);
     this.places = this.places.slice(done);
@@ -57,7 +76,7 @@ export class PackedCompaction {
     this.target = progress.compactRevision;
     this.end = null;
     const places: Position[] = [];
-    let looked = 0;
+    let [looked, bytes] = [0, 0];
     const first = { rev: progress.scanRevision, sub: progress.scanSub };
     for (const version of packed.history.between(first, endOf(this.target))) {
       const { rev, sub, key, before } = version;
@@ -67,7 +86,8 @@ export class PackedCompaction {
         this.gone.push({ rev, sub, key: key.slice(), isGone: true });
       if (before) places.push(before);
       looked += 1;
-      if (looked < lookedMax) continue;
+      bytes += key.length + (version.value?.length ?? 0);
+      if (looked < lookedMax && bytes < lookedBytesMax) continue;
       this.end = { rev, sub: sub + 1 };
       break;
     }
@@ -82,6 +102,8 @@ export class PackedCompaction {
     progress.scanRevision = rev;
     // The tombstones of the target were kept. If the target has been raised since, they may go.
     progress.scanSub = rev === this.target && this.target < progress.compactRevision ? 0 : sub;
-    if (!this.end) progress.purgedRevision = this.target;
+    if (this.end) return;
+    progress.purgedRevision = this.target;
+    this.packed.pages.purge(this.target);
   }
 }

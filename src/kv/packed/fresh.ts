@@ -7,6 +7,7 @@
 import { binaryString } from '../../api/intervals.ts';
 import { lowerBound } from '../../api/lower-bound.ts';
 import { type Position, startOf } from '../position.ts';
+import type { KeyIndex } from './tables.ts';
 import { comparePositions, type Version } from './version.ts';
 
 /** A version takes so much beside its key and its value. */
@@ -95,7 +96,9 @@ export class FreshVersions {
     for (let at = lowerBound(names.length, (one) => (names[one] as string) < first); ; at += 1) {
       const name = names[at];
       if (name === undefined || (last !== null && name >= last)) return;
-      yield this.ofKeys.get(name) as Version[];
+      const versions = this.ofKeys.get(name) as Version[];
+      // The list is empty if its only version was replaced by a spilled one.
+      if (versions.length > 0) yield versions;
     }
   }
 
@@ -163,11 +166,26 @@ export class FreshVersions {
   }
 }
 
+/** Writes versions into the pages. The history has them, and they follow all that the pages have. */
+export function addToPages(
+  pages: KeyIndex,
+  versions: readonly Version[],
+  purgedRevision: number,
+): void {
+  const seen = versions.filter(({ isReplaced }) => !isReplaced);
+  const ofKeys = Map.groupBy(seen, ({ key }) => binaryString(key));
+  const written = [...ofKeys.keys()].sort().map((name) => {
+    const [latest, ...older] = (ofKeys.get(name) as Version[]).reverse() as [Version, ...Version[]];
+    return { key: latest.key, latest, older };
+  });
+  pages.update(written, purgedRevision);
+}
+
 /** The last one up to the revision. */
-export function lastOf(versions: readonly Version[], rev: number): Version | undefined {
+export function lastOf<T extends Position>(versions: readonly T[], rev: number): T | undefined {
   const last = versions.at(-1);
   if (!last || last.rev <= rev) return last;
-  return versions[lowerBound(versions.length, (at) => (versions[at] as Version).rev <= rev) - 1];
+  return versions[lowerBound(versions.length, (at) => (versions[at] as T).rev <= rev) - 1];
 }
 
 function mergedNames(a: readonly string[], b: readonly string[]): string[] {

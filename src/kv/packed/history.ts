@@ -6,11 +6,18 @@
  */
 import { endOf, maxRevision, type Position, partsOf, positionOf } from '../position.ts';
 import type { Row, Sql } from '../sql.ts';
-import type { Attachment } from '../versions/attachments.ts';
 import type { PackedLimits } from './limits.ts';
 import type { Latest } from './pages.ts';
 import { cutAtOnce, cutVersions, indexOfRow } from './row-index.ts';
-import { comparePositions, RowReader, RowWriter, type Version, versionsIn } from './version.ts';
+import type { HistoryTable, Removed } from './tables.ts';
+import {
+  type Attachment,
+  comparePositions,
+  RowReader,
+  RowWriter,
+  type Version,
+  versionsIn,
+} from './version.ts';
 
 export const historyTable = `CREATE TABLE IF NOT EXISTS kv_history (
     position INTEGER PRIMARY KEY, turns INTEGER NOT NULL, places TEXT, data BLOB NOT NULL
@@ -46,10 +53,12 @@ const updateRow = `UPDATE kv_history SET data = ?3, turns = coalesce(?4, turns),
   WHERE position = ${at}`;
 const deleteRow = `DELETE FROM kv_history WHERE position = ${at}`;
 
+/** One call of `remove` ends after rows of this size together. */
+const removedBytesMax = 8 * 1_024 * 1_024;
 /** Longer rows are read each time. */
 const keptBytesMax = 64 * 1_024;
 
-export class History {
+export class History implements HistoryTable {
   private readonly sql: Sql;
   private readonly rowBytesMax: number;
   /** At the version that was found last. The next one to find is often in the same row. */
@@ -152,13 +161,14 @@ export class History {
 
   /** Writes versions that follow all others. */
   append(versions: readonly Version[]): void {
+    if (versions.length === 0) return;
     this.found = null;
     const writer = new RowWriter();
     let place: Position | null = null;
     let isNew = true;
     let turns = 0;
     const [rev, sub, data, lastTurns] = this.sql.first(selectLast, this.rowBytesMax / 2) ?? [];
-    if (data && versions.length > 0) {
+    if (data) {
       writer.resume(data as Uint8Array);
       place = { rev: rev as number, sub: sub as number };
       isNew = false;
@@ -173,7 +183,7 @@ export class History {
     for (const version of versions) {
       const { key, value } = version;
       const bytes = key.length + (value?.length ?? 0);
-      if (place && writer.length + bytes > this.rowBytesMax) flush();
+      if (place && (writer.length + bytes > this.rowBytesMax || !writer.accepts(version))) flush();
       place ??= version;
       if (isTurn(version)) turns = 1;
       writer.add(version);
@@ -189,26 +199,31 @@ export class History {
    * Takes versions out of at most `rowsMax` rows. `places` are in order. Returns how many of them it
    * has dealt with, and the attachments of those that had a lease.
    */
-  remove(
-    places: readonly Position[],
-    rowsMax: number,
-  ): { attachments: Attachment[]; done: number } {
+  remove(places: readonly Position[], rowsMax: number): Removed {
     this.found = null;
     const attachments: Attachment[] = [];
     let done = 0;
-    for (let rows = 0; rows < rowsMax && done < places.length; rows += 1) {
+    let bytes = 0;
+    for (
+      let rows = 0;
+      rows < rowsMax && bytes < removedBytesMax && done < places.length;
+      rows += 1
+    ) {
       const from = places[done] as Position;
       const row = this.sql.first(selectPlace, from.rev, from.sub);
-      const [rev, sub, data, endRev, endSub] = (row ?? []) as (number | null | undefined)[];
+      const [rev, sub, data, endRev, endSub] = (row ?? []) as [
+        number?,
+        number?,
+        Uint8Array?,
+        number?,
+        number?,
+      ];
       const end = endRev ? { rev: endRev, sub: endSub as number } : endOf(maxRevision);
       const first = done;
       while (done < places.length && comparePositions(places[done] as Position, end) < 0) done += 1;
       if (!data) continue;
-      const removed = this.rewrite(
-        { rev, sub } as Position,
-        data as never,
-        places.slice(first, done),
-      );
+      bytes += data.length;
+      const removed = this.rewrite({ rev, sub } as Position, data, places.slice(first, done));
       for (const { lease, key } of removed)
         if (lease !== '') attachments.push({ lease, key: key.slice() });
     }

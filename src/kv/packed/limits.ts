@@ -36,3 +36,13 @@ export const defaultPackedLimits: PackedLimits = {
   freshVersionsMax: 8_192,
   freshBytesMax: 4 * 1_024 * 1_024,
 };
+
+/** How much a scan reads between two yields. */
+export interface PageLimits {
+  /** Keys or versions. */
+  readonly rowsMax: number;
+  /** Bytes of keys and values. One more record may be read. */
+  readonly bytesMax: number;
+}
+
+export const defaultPageLimits: PageLimits = { rowsMax: 1000, bytesMax: 256 * 1024 };

@@ -1,34 +1,34 @@
 /**
- * The versions of keys in packed rows: pages.ts has the newest of each key, history.ts has all of them
- * in their order. What the pages lack is in memory (fresh.ts), and each read puts the three together.
+ * The versions of all keys. The history has them in the order of revisions, and the pages have the newest one of
+ * each key (tables.ts). What the pages lack is in the memtable (fresh.ts), and each read merges the three.
  *
- * A put writes no row here, because the log has it. `save` adds some hundred versions to the history at once,
- * in the same transaction as the progress up to which the history is complete. The pages get some thousand at
- * once. The next life finds what they lack in the history (backlog.ts), and applies the log after it again.
- * A change that does not fit into memory waits in a table of its own (spill.ts).
- *
- * It is long because only this class knows which of these places has a version.
+ * A put writes no row here, because the log has it. `save` appends about a hundred versions to the history at
+ * once, in the same transaction as the progress up to which the history is complete. The pages get some thousand
+ * at once. After a restart, what they lack is found in the history (backlog.ts), and the rest of the log is
+ * applied again. A change that does not fit into memory waits in a table of its own (spill.ts).
  */
 import { binaryString } from '../../api/intervals.ts';
 import type { Bounds } from '../bounds.ts';
 import { beginning, endOf, maxRevision, type Position, startOf } from '../position.ts';
 import type { Progress } from '../schema.ts';
 import type { Sql } from '../sql.ts';
-import { Backlog } from './backlog.ts';
+import type { Backlog } from './backlog.ts';
 import { PackedCompaction } from './compaction.ts';
-import { FreshVersions, heldBytesOf, lastOf } from './fresh.ts';
-import { History } from './history.ts';
+import { addToPages, FreshVersions, heldBytesOf, lastOf } from './fresh.ts';
 import { LaterKeys } from './later.ts';
 import type { PackedLimits } from './limits.ts';
 import { OlderReader } from './older.ts';
-import { type Entry, type Gone, KeyPages, type Latest, type Written } from './pages.ts';
+import type { Entry, Gone, Latest } from './pages.ts';
+import type { LiveVersion } from './scan.ts';
 import { clearSpill, Spill } from './spill.ts';
+import type { HistoryTable, KeyIndex, Located, VersionTables } from './tables.ts';
 import { comparePositions, isSameKey, type Version } from './version.ts';
 
 /** So many changes are read from the history in a millisecond or two. */
 const readMax = 512;
 /** For so many changes one more page may be written at rest. */
 const changesPerPage = 16;
+const fewPages = 8;
 
 /** A search for an old version looks at so many versions of all keys, then at so many of its own key. */
 const versionsBack = 1_000;
@@ -37,17 +37,19 @@ const stepsBack = 32;
 /** A transaction may hold 100,000 versions, and to sort them all takes as much memory as they do. */
 const pagedAtOnce = 16_384;
 
+/** Writing a version takes about as long as reading this many. */
+export const workOfChange = 10;
+
 export type NewVersion = Omit<Version, 'before' | 'isReplaced'>;
 
 export class PackedVersions {
   private readonly sql: Sql;
   private readonly limits: PackedLimits;
   /** All versions after `storedTo`. */
-  private readonly fresh = new FreshVersions();
-  readonly pages: KeyPages;
-  readonly history: History;
-  readonly backlog: Backlog;
-  readonly compaction = new PackedCompaction(this);
+  private fresh = new FreshVersions();
+  /** A snapshot or a conversion may replace them between two pages of a read. */
+  tables: VersionTables;
+  compaction = new PackedCompaction(this);
   /** Rises whenever the tables change. */
   changes = 0;
   /** Up to this revision versions are read from the tables. It is ahead of the pages while the list serves. */
@@ -61,30 +63,53 @@ export class PackedVersions {
   /** For the revision that was last counted. */
   private later: LaterKeys | null = null;
 
-  constructor(sql: Sql, limits: PackedLimits) {
+  /** `revision`: up to which the tables are complete. Only reads. */
+  constructor(sql: Sql, limits: PackedLimits, tables: VersionTables, revision: number) {
     this.sql = sql;
     this.limits = limits;
-    this.pages = new KeyPages(sql, limits);
-    this.history = new History(sql, limits);
-    this.backlog = new Backlog(sql);
+    this.tables = tables;
+    this.open(tables, revision);
   }
 
-  /** Takes up what the last life has saved. Listed versions are read when somebody needs them. */
-  open(revision: number): void {
-    this.backlog.open();
-    this.storedTo = this.backlog.listedTo;
+  /** Continues on these tables, and forgets all that is in memory. Listed versions are read on demand. */
+  open(tables: VersionTables, revision: number): void {
+    this.tables = tables;
+    this.changes += 1;
+    this.fresh = new FreshVersions();
+    this.compaction = new PackedCompaction(this);
+    this.spill = null;
+    this.hasReadMuch = false;
+    this.storedTo = tables.backlog.listedTo;
     this.savedTo = revision;
-    this.fresh.addBefore(this.history.between(startOf(this.storedTo + 1), endOf(revision)));
+    if (this.storedTo < revision)
+      this.fresh.addBefore(tables.history.between(startOf(this.storedTo + 1), endOf(revision)));
   }
 
-  /** Has all versions that the pages lack of these keys, up to the revision. */
-  unpagedIn(interval: Pick<Bounds, 'start' | 'end'>, rev: number): FreshVersions {
-    if (this.spill && this.spill.rev <= rev && this.spill.mayHave(interval)) this.readSpill();
-    return this.unpaged();
+  get pages(): KeyIndex {
+    return this.tables.pages;
+  }
+
+  get history(): HistoryTable {
+    return this.tables.history;
+  }
+
+  get backlog(): Backlog {
+    return this.tables.backlog;
+  }
+
+  /** Whether applying an entry again would read a page for nearly each of its keys. */
+  get hasManyPages(): boolean {
+    return this.pages.lastId > fewPages;
+  }
+
+  /** The spilled versions that a read of the interval at this revision sees. */
+  spillIn(interval: Pick<Bounds, 'start' | 'end'>, rev: number): Spill | null {
+    const { spill } = this;
+    return spill && spill.rev <= rev && spill.overlaps(interval) ? spill : null;
   }
 
   /** Has the whole backlog, and what is in no table. */
-  private unpaged(): FreshVersions {
+  unpaged(): FreshVersions {
     const { backlog, fresh, history, limits } = this;
     if (!this.isListUsed) return fresh;
     fresh.addBefore(history.between(startOf(backlog.pagedTo + 1), endOf(this.storedTo)));
@@ -155,7 +180,8 @@ export class PackedVersions {
 
   /** The key as it was at the revision, perhaps a tombstone. */
   at(key: Uint8Array, rev: number): Latest | null {
-    if (this.spill && this.spill.rev <= rev && this.spill.mayHaveKey(key)) this.readSpill();
+    const spilled = this.spill && this.spill.rev <= rev ? this.spill.find(key) : undefined;
+    if (spilled) return spilled;
     const unpaged = lastOf(this.fresh.ofKey(binaryString(key)), rev) ?? this.listedAt(key, rev);
     return unpaged ?? this.asOf(this.pages.find(key), rev);
   }
@@ -177,18 +203,31 @@ export class PackedVersions {
   /** The same from what a page has of the key. */
   private asOf(entry: Entry | null, rev: number): Latest | null {
     if (!entry || entry.rev <= rev) return entry;
-    const older = olderAt(entry, rev);
-    if (older.rev <= rev) return this.history.find(older) ?? null;
-    return entry.isCut ? this.search(entry.key, older, rev) : null;
+    const located = this.pages.locate(entry, rev);
+    if (located.kind !== 'found') return this.unlisted(entry.key, located, rev);
+    return this.history.find(located.position) ?? null;
   }
 
   /** The same for each of many keys, in few statements. */
   *eachAsOf(entries: readonly Entry[], rev: number): Generator<Latest | null, void> {
-    const places = entries.map((entry) => (entry.rev > rev ? olderAt(entry, rev) : null));
-    const isKnown = (place?: Position | null): place is OlderReader => !!place && place.rev <= rev;
-    const found = this.history.findEach(places.filter(isKnown));
-    for (const [at, entry] of entries.entries())
-      yield isKnown(places[at]) ? (found.next().value ?? null) : this.asOf(entry, rev);
+    const located = entries.map((entry) =>
+      entry.rev > rev ? this.pages.locate(entry, rev) : null,
+    );
+    const found = this.history.findEach(
+      located.filter((one) => one?.kind === 'found').map(({ position }) => position),
+    );
+    for (const [at, entry] of entries.entries()) {
+      const one = located[at];
+      if (!one) yield entry;
+      else
+        yield one.kind === 'found'
+          ? (found.next().value ?? null)
+          : this.unlisted(entry.key, one, rev);
+    }
+  }
+
+  private unlisted(key: Uint8Array, located: Located, rev: number): Version | null {
+    return located.kind === 'unlisted' ? this.search(key, located.oldest, rev) : null;
   }
 
   /** Goes back in the history from the revision, and from `newer`, a later version of the key. */
@@ -235,17 +274,21 @@ export class PackedVersions {
 
   /** Undefined: it is compacted. */
   find(place: Position): Version | undefined {
-    return this.fresh.at(place) ?? this.history.find(place);
+    const spilled = this.spill?.rev === place.rev ? this.spill.at(place.sub) : undefined;
+    return spilled ?? this.fresh.at(place) ?? this.history.find(place);
   }
 
   /** Versions that exist, with their values, which may be parts of larger rows. */
-  withValues(versions: readonly Latest[]): (Latest & { readonly value: Uint8Array })[] {
+  withValues(versions: readonly Latest[]): LiveVersion[] {
     const found = this.history.findEach(versions.filter(({ value }) => typeof value === 'number'));
     return versions.map((latest) => {
       const { key, rev, sub, created, version, lease } = latest;
-      const value = typeof latest.value === 'number' ? found.next().value?.value : latest.value;
+      const value =
+        typeof latest.value === 'number'
+          ? (found.next().value ?? this.find(latest))?.value
+          : latest.value;
       if (!(value instanceof Uint8Array)) return noValueAt(latest);
-      return { key, rev, sub, created, version, lease, value };
+      return { key, rev, sub, created, version, lease, value, valueBytes: value.length };
     });
   }
 
@@ -256,6 +299,11 @@ export class PackedVersions {
 
   copyAt(place: Position): Uint8Array {
     return this.find(place)?.value?.slice() ?? noValueAt(place);
+  }
+
+  /** The versions after a position, up to a revision. */
+  after({ rev, sub }: Position, to: number): Generator<Version, void> {
+    return this.between({ rev, sub: sub + 1 }, endOf(to));
   }
 
   /** The history from `first` to `last`, both included. Nothing may be written meanwhile. */
@@ -313,21 +361,20 @@ export class PackedVersions {
   private placeBefore({ key, rev }: NewVersion): Position | null {
     const latest = this.latest(key);
     if (latest?.rev !== rev) return latest && placeOf(latest);
-    // Memory must have the next version of the key, too.
-    this.readSpill();
     const { before } = latest as Version;
-    this.fresh.replace(latest as Version);
+    if (this.fresh.at(latest)) this.fresh.replace(latest as Version);
+    else this.spill?.markReplaced(latest.sub);
     return before;
   }
 
-  /** The keys of an interval and perhaps of its surroundings; null: there are more than `atMost`. */
-  keysIn({ start, end }: Bounds, atMost: number): number | null {
+  /** A quick check, which may include keys around the interval. */
+  mayHaveMoreKeys({ start, end }: Bounds, atMost: number): boolean {
     let count = this.pages.liveAround(start, end) + (this.spill?.count ?? 0);
     for (const _ of this.unpaged().within(start, end)) {
       if (count > atMost) break;
       count += 1;
     }
-    return count > atMost ? null : count;
+    return count > atMost;
   }
 
   /** Finds which keys the pages have gained since the revision. */
@@ -343,29 +390,22 @@ export class PackedVersions {
     if (this.isFull) this.spill ??= new Spill(this.sql, this.limits, rev);
   }
 
-  /** A transaction reads what it has spilled. */
-  private readSpill(): void {
-    for (const versions of this.spill?.take() ?? [])
-      for (const version of versions) this.fresh.add(version);
-    this.spill = null;
-  }
-
   /**
-   * The revision of `progress` is visible now. True: the tables have got its spilled versions, so the same
+   * The revision of `progress` is visible now. If its versions were spilled, they are saved, and the same
    * transaction must save the progress.
    */
-  finish(progress: Progress): boolean {
+  finish(progress: Progress): 'saved' | 'inMemory' {
     const { spill } = this;
-    if (!spill) return false;
+    if (!spill) return 'inMemory';
     this.save(progress);
     this.pageFresh(progress);
-    for (const versions of spill.take()) {
+    for (const versions of spill.drain()) {
       this.history.append(versions);
       this.addToPages(versions, progress.purgedRevision);
     }
     this.spill = null;
     this.backlog.measurePages();
-    return true;
+    return 'saved';
   }
 
   /** Takes back a change that is not finished. */
@@ -397,7 +437,7 @@ export class PackedVersions {
     if (this.unpagedCount === 0) return;
     this.pageFresh(progress);
     // A crash may have left rows there.
-    if (!this.spill) this.sql.run(clearSpill);
+    if (!this.spill && this.tables.isPacked) this.sql.run(clearSpill);
   }
 
   private pageFresh({ revision, purgedRevision }: Progress): void {
@@ -410,13 +450,9 @@ export class PackedVersions {
   }
 
   /** The history has these versions, which follow all others of the pages. */
-  addToPages(versions: readonly Version[], purgedRevision: number): void {
+  private addToPages(versions: readonly Version[], purgedRevision: number): void {
     this.changes += 1;
-    const seen = versions.filter(({ isReplaced }) => !isReplaced);
-    const ofKeys = Map.groupBy(seen, ({ key }) => binaryString(key));
-    const names = [...ofKeys.keys()].sort();
-    const written = names.map((name) => writtenOf(ofKeys.get(name) as Version[]));
-    this.pages.update(written, purgedRevision);
+    addToPages(this.pages, versions, purgedRevision);
   }
 
   /** Forgets compacted keys. `gone`: in the order of their keys. */
@@ -425,24 +461,6 @@ export class PackedVersions {
     this.pages.update(gone);
     this.backlog.measurePages();
   }
-
-  /** Whether there are versions from the revision on. */
-  hasVersions(rev: number): boolean {
-    return !this.between(startOf(rev), endOf(maxRevision)).next().done;
-  }
-}
-
-/** `versions`: of one key, which this reverses. */
-function writtenOf(versions: Version[]): Written {
-  const [latest, ...older] = versions.reverse() as [Version, ...Version[]];
-  return { key: latest.key, latest, older };
-}
-
-/** Stops at the last version up to the revision, or else at the oldest one that the page knows. */
-function olderAt(entry: Entry, rev: number): OlderReader {
-  const older = new OlderReader(entry);
-  while (older.rev > rev && older.next());
-  return older;
 }
 
 function noValueAt({ rev, sub }: Position): never {

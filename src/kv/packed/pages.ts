@@ -13,8 +13,10 @@ import { parsedOnce } from '../table-sets.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import type { PackedLimits } from './limits.ts';
 import { type Older, OlderReader, OlderWriter } from './older.ts';
+import { Overflow } from './overflow.ts';
 import { PageCache } from './page-cache.ts';
 import { KeyReader, KeySeeker, sharedLength, writeKey } from './page-keys.ts';
+import type { KeyIndex, Located } from './tables.ts';
 
 /** The newest version of a key that a page or the memory knows. */
 export interface Latest extends Position {
@@ -36,8 +38,6 @@ export interface Written {
   readonly latest: Latest;
   /** Those before it that the page does not know, the last one first. */
   readonly older: readonly Position[];
-  /** There are even older ones, of which neither knows. */
-  readonly isCut?: boolean;
 }
 
 /** The key is compacted: nothing is left of it. */
@@ -69,12 +69,11 @@ interface Changed {
 }
 
 export const pageTable = `CREATE TABLE IF NOT EXISTS kv_page (
-    id INTEGER PRIMARY KEY, first BLOB NOT NULL, live INTEGER NOT NULL, newest INTEGER NOT NULL,
+    id INTEGER PRIMARY KEY, first BLOB NOT NULL UNIQUE, live INTEGER NOT NULL, newest INTEGER NOT NULL,
     data BLOB NOT NULL
   )`;
-export const pageIndex = 'CREATE UNIQUE INDEX IF NOT EXISTS kv_page_first ON kv_page (first)';
 
-// An empty blob may be bound as NULL. `+`: as in versions/scan.ts.
+// An empty blob may be bound as NULL. Without `+`, SQLite compiles the statement again at each call.
 const bound = "coalesce(+?1, x'')";
 const holding = `(SELECT max(first) FROM kv_page WHERE first <= ${bound})`;
 const selectHolding = `SELECT id, first, live, newest, data,
@@ -82,7 +81,8 @@ const selectHolding = `SELECT id, first, live, newest, data,
 const selectBefore = `SELECT id, first, live, newest, data,
   (SELECT min(first) FROM kv_page WHERE first > p.first)
   FROM kv_page p WHERE first = (SELECT max(first) FROM kv_page WHERE ?1 IS NULL OR first < ?1)`;
-const selectHeads = parsedOnce(`SELECT id, first, live, newest FROM kv_page
+const selectHeads =
+  parsedOnce(`SELECT id, iif(length(first) <= ?4, first, NULL), live, newest FROM kv_page
   WHERE first >= ${bound} AND (?2 IS NULL OR first < ?2) ORDER BY first LIMIT ?3`);
 const selectLive = `SELECT coalesce(sum(live), 0) FROM kv_page
   WHERE first >= ${holding} AND (?2 IS NULL OR first < ?2)`;
@@ -92,7 +92,8 @@ const insertPage = `INSERT INTO kv_page (first, live, newest, data)
 const updatePage = "UPDATE kv_page SET live = ?, newest = ?, data = coalesce(?, x'') WHERE id = ?";
 const deletePage = 'DELETE FROM kv_page WHERE id = ?';
 
-const fewPages = 8;
+/** The first keys of the heads that are read at once may have this size together. */
+const headBytesMax = 256 * 1_024;
 const nothing: Uint8Array = new Uint8Array();
 
 const flags = { value: 1, lease: 2, older: 4, cut: 8 } as const;
@@ -103,9 +104,10 @@ export function valueBytesOf(latest: Pick<Latest, 'value'> | null): number {
   return typeof value === 'number' ? value : (value?.length ?? 0);
 }
 
-export class KeyPages {
+export class KeyPages implements KeyIndex {
   private readonly sql: Sql;
   private readonly limits: PackedLimits;
+  private readonly overflow: Overflow;
   private readonly cache = new PageCache();
   /** Null: the pages have changed since it was read. */
   private knownLastId: number | null = null;
@@ -113,6 +115,7 @@ export class KeyPages {
   constructor(sql: Sql, limits: PackedLimits) {
     this.sql = sql;
     this.limits = limits;
+    this.overflow = new Overflow(sql);
   }
 
   /** Its value and places are views of the page. */
@@ -122,7 +125,21 @@ export class KeyPages {
     return seeker?.find(key) ? entryAt(seeker.rest, key) : null;
   }
 
-  /** The page that the key belongs to. Undefined: there is no page. */
+  locate(entry: Entry, rev: number): Located {
+    let list: Older & Position = entry;
+    let position = olderAt(list, rev);
+    if (position.rev > rev && entry.isCut) {
+      list = this.overflow.after(entry.key, rev) ?? entry;
+      position = olderAt(list, rev);
+    }
+    if (position.rev <= rev) return { kind: 'found', position };
+    return list.isCut ? { kind: 'unlisted', oldest: position } : { kind: 'absent' };
+  }
+
+  purge(revision: number): void {
+    this.overflow.purge(revision);
+  }
+
   holding(key: Uint8Array): Page | undefined {
     const known = this.cache.holding(key);
     if (known) return known;
@@ -136,25 +153,20 @@ export class KeyPages {
     return pageOf(this.sql.first(selectBefore, key));
   }
 
-  /** Undefined: there is none. */
-  get lastKey(): Uint8Array | undefined {
-    const last = this.before(null);
-    return last && [...entriesFrom(last, last.first)].at(-1)?.key;
-  }
-
   /** The pages that begin within the interval, without their keys. */
   heads(start: Uint8Array, end: Uint8Array | null, atMost: number): PageHead[] {
-    return this.sql.all(selectHeads, start, end, atMost).map(headOf);
+    // The keys are probably about as long as `start`. The list ends before one that is much longer.
+    const lengthMax = Math.max(headBytesMax / atMost, 2 * start.length);
+    const count = Math.max(2, Math.floor(headBytesMax / lengthMax));
+    const rows = this.sql.all(selectHeads, start, end, count, Math.floor(lengthMax));
+    const tooLong = rows.findIndex(([, first]) => first === null);
+    return rows.slice(0, tooLong < 0 ? undefined : tooLong).map(headOf);
   }
 
   /** About as many pages as there are. */
   get lastId(): number {
     this.knownLastId ??= (this.sql.first(selectLastId)?.[0] ?? 0) as number;
     return this.knownLastId;
-  }
-
-  get areMany(): boolean {
-    return this.lastId > fewPages;
   }
 
   /** The live keys of all pages that have a part of the interval. */
@@ -173,7 +185,12 @@ export class KeyPages {
     const { pageBytesMax, pagesWithValues, valueBytesMax, olderMax } = this.limits;
     const hasValues = lastId <= pagesWithValues;
     const bytesMax = hasValues ? pageBytesMax : pageBytesMax / 2;
-    const writer = new PageWriter(hasValues ? valueBytesMax : -1, olderMax, purgedRevision);
+    const writer = new PageWriter(
+      hasValues ? valueBytesMax : -1,
+      olderMax,
+      purgedRevision,
+      this.overflow,
+    );
     let held: Changed | null = null;
     for (let from = 0; from < changes.length; ) {
       const page = this.holding((changes[from] as Written).key);
@@ -222,6 +239,50 @@ export class KeyPages {
       isFirst = false;
     }
   }
+}
+
+/** Stops at the last version up to the revision, or else at the oldest one in the list. */
+function olderAt(list: Older & Position, rev: number): OlderReader {
+  const older = new OlderReader(list);
+  while (older.rev > rev && older.next());
+  return older;
+}
+
+/** Builds a page that is not stored. The entries are sorted by key. */
+export function pageWith(
+  first: Uint8Array,
+  end: Uint8Array | null,
+  entries: readonly Entry[],
+): Page {
+  const [page, rest] = [new ByteWriter(), new ByteWriter()];
+  for (const entry of entries) {
+    writeKey(page, entry.key, 0);
+    writeEntry(rest, entry, entry, Number.POSITIVE_INFINITY);
+    page.blob(rest.view());
+  }
+  const data = page.view();
+  return { ...summaryOf(data), id: 0, first, end, data };
+}
+
+/** Writes what follows the key. */
+function writeEntry(writer: ByteWriter, latest: Latest, older: Older, valueBytesMax: number): void {
+  const { rev, sub, created, version, lease, value } = latest;
+  const { places, isCut } = older;
+  const isShort = value instanceof Uint8Array && value.length <= valueBytesMax;
+  writer.number(
+    (isShort ? flags.value : 0) |
+      (lease === '' ? 0 : flags.lease) |
+      (places.length === 0 ? 0 : flags.older) |
+      (isCut ? flags.cut : 0),
+  );
+  writer.number(rev);
+  writer.number(sub);
+  writer.number(version);
+  if (version > 0) writer.number(rev - created);
+  if (lease !== '') writer.text(lease);
+  if (places.length > 0) writer.blob(places);
+  if (isShort) writer.blob(value);
+  else if (version > 0) writer.number(valueBytesOf(latest));
 }
 
 /** Cuts a page, so that each part can grow. */
@@ -276,9 +337,11 @@ class PageWriter {
   private readonly valueBytesMax: number;
   private readonly olderMax: number;
   private readonly purgedRevision: number;
+  private readonly overflow: Overflow;
 
   /** `valueBytesMax`: longer values are left to the history; -1: all of them. */
-  constructor(valueBytesMax: number, olderMax: number, purgedRevision: number) {
+  constructor(valueBytesMax: number, olderMax: number, purgedRevision: number, overflow: Overflow) {
+    this.overflow = overflow;
     this.valueBytesMax = valueBytesMax;
     this.olderMax = olderMax;
     this.purgedRevision = purgedRevision;
@@ -333,42 +396,34 @@ class PageWriter {
   }
 
   private add(change: Written, past: Entry | null): void {
-    const { page, rest } = this;
-    const { rev, sub, created, version, lease, value } = change.latest;
-    const { places, isCut } = this.olderOf(change, past);
-    const isShort = value instanceof Uint8Array && value.length <= this.valueBytesMax;
-    rest.number(
-      (isShort ? flags.value : 0) |
-        (lease === '' ? 0 : flags.lease) |
-        (places.length === 0 ? 0 : flags.older) |
-        (isCut ? flags.cut : 0),
-    );
-    rest.number(rev);
-    rest.number(sub);
-    rest.number(version);
-    if (version > 0) rest.number(rev - created);
-    if (lease !== '') rest.text(lease);
-    if (places.length > 0) rest.blob(places);
-    if (isShort) rest.blob(value);
-    else if (version > 0) rest.number(valueBytesOf({ value }));
-    page.blob(rest.view());
+    writeEntry(this.rest, change.latest, this.olderOf(change, past), this.valueBytesMax);
+    this.page.blob(this.rest.view());
   }
 
-  /** The versions before the last one, unless they are compacted or too many. */
-  private olderOf({ latest, older, isCut = false }: Written, past: Entry | null): Older {
-    const writer = new OlderWriter(this.places, latest.rev);
-    let isMore = isCut || (past?.isCut ?? false);
-    let left = this.olderMax;
-    for (const place of allOlder(older, past)) {
-      isMore ||= left === 0;
-      if (left === 0) break;
-      writer.add(place);
-      left -= 1;
-      if (place.rev > this.purgedRevision) continue;
+  /** The versions before the last one, unless they are compacted. A list that is too long overflows. */
+  private olderOf({ key, latest, older }: Written, past: Entry | null): Older {
+    if (!past && older.length === 0) return { places: nothing, isCut: false };
+    let isMore = past?.isCut ?? false;
+    const all: Position[] = [];
+    for (const { rev, sub } of allOlder(older, past)) {
+      all.push({ rev, sub });
+      if (rev > this.purgedRevision) continue;
       isMore = false;
       break;
     }
-    return { places: this.places.view(), isCut: isMore };
+    if (all.length <= this.olderMax) return { places: this.listOf(latest, all), isCut: isMore };
+    // Half of the list moves, so that not every update of the page writes a row there.
+    const moved = all.splice(Math.floor(this.olderMax / 2));
+    const { rev, sub } = all.at(-1) ?? latest;
+    this.overflow.add(key, { rev, sub, places: this.listOf({ rev, sub }, moved), isCut: isMore });
+    return { places: this.listOf(latest, all), isCut: true };
+  }
+
+  /** Returns a view, which the next call overwrites. */
+  private listOf({ rev }: Position, older: readonly Position[]): Uint8Array {
+    const writer = new OlderWriter(this.places, rev);
+    for (const place of older) writer.add(place);
+    return this.places.view();
   }
 
   take(): Uint8Array {

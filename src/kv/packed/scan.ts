@@ -1,8 +1,10 @@
 /** Reads the keys of an interval as they were at one revision, in key order and in pages. */
+import { binaryString } from '../../api/intervals.ts';
+import { valueBytesPerVersion } from '../../api/limits.ts';
 import { type Bounds, compareBytes, isIn, keyAfter } from '../bounds.ts';
 import type { SetSql } from '../table-sets.ts';
-import { countValues, type LiveVersion, type PageLimits } from '../versions/scan.ts';
 import { lastOf, turnOf } from './fresh.ts';
+import type { PageLimits } from './limits.ts';
 import type { PackedVersions } from './packed.ts';
 import {
   type Entry,
@@ -13,15 +15,34 @@ import {
   valueBytesOf,
 } from './pages.ts';
 import { cutAtOnce } from './row-index.ts';
-import type { Version } from './version.ts';
+
+/** The version of a key that is live at the revision of the read. */
+export interface LiveVersion {
+  readonly key: Uint8Array;
+  readonly rev: number;
+  readonly sub: number;
+  readonly created: number;
+  readonly version: number;
+  readonly lease: string;
+  /** Null unless the values were requested. */
+  readonly value: Uint8Array | null;
+  readonly valueBytes: number;
+}
+
+/** `sql` counts the work. */
+interface Source {
+  readonly sql: Pick<SetSql, 'work'>;
+  readonly versions: PackedVersions;
+  readonly limits: { readonly pages: PageLimits };
+}
 
 /** Pages that are counted at once, without being read. */
 const headsAtOnce = 1_000;
 /** One step reads pages of this size together, so that one statement finds the values of many keys. */
 const pageBytesAtOnce = 256 * 1_024;
 
-export class PackedScan {
-  private readonly sql: SetSql;
+export class KeyScan {
+  private readonly sql: Source['sql'];
   private readonly versions: PackedVersions;
   private readonly bounds: Bounds;
   private readonly rev: number;
@@ -35,18 +56,12 @@ export class PackedScan {
   /** Keys that were looked at, live or not. */
   rowsRead = 0;
 
-  constructor(
-    sql: SetSql,
-    versions: PackedVersions,
-    bounds: Bounds,
-    rev: number,
-    limits: PageLimits,
-  ) {
-    this.sql = sql;
-    this.versions = versions;
+  constructor(source: Source, bounds: Bounds, rev: number) {
+    this.sql = source.sql;
+    this.versions = source.versions;
     this.bounds = bounds;
     this.rev = rev;
-    this.limits = limits;
+    this.limits = source.limits.pages;
     this.next = isEmpty(bounds) ? null : bounds.start;
   }
 
@@ -54,15 +69,12 @@ export class PackedScan {
     return this.next === null;
   }
 
-  /** What is left to read; null: nothing. */
-  get rest(): Bounds | null {
-    return this.next && { ...this.bounds, start: this.next };
-  }
-
+  /** Live versions without values. A page may be empty although the scan is not done. */
   indexPage(): LiveVersion[] {
     return this.read(this.limits.rowsMax).map(withoutValue);
   }
 
+  /** With their values, about `keysMax` keys at most. */
   valuePage(keysMax: number): LiveVersion[] {
     return this.joinedPage(keysMax).map((version) => ({
       ...version,
@@ -71,27 +83,28 @@ export class PackedScan {
     }));
   }
 
+  /** Like `valuePage`, for a caller that keeps all versions or none, because they share their memory. */
   joinedPage(keysMax: number): LiveVersion[] {
     const rowsMax = Math.min(this.limits.rowsMax, Math.max(1, keysMax));
     const page = this.versions.withValues(this.read(rowsMax, true));
-    countValues(
-      this.sql,
-      page.reduce((bytes, { value }) => bytes + value.length, 0),
-    );
+    const bytes = page.reduce((sum, { valueBytes }) => sum + valueBytes, 0);
+    this.sql.work += Math.floor(bytes / valueBytesPerVersion);
     return page;
   }
 
   /** Whole pages are counted without being read. */
   countPage(): number {
     const start = this.startOfNext();
-    const whole = this.takeHeads(start);
+    // The counts of pages do not include spilled versions.
+    const hasSpill = this.versions.spillIn({ start, end: this.bounds.end }, this.rev) !== null;
+    const whole = hasSpill ? [] : this.takeHeads(start);
     const end = this.heads[0]?.first;
     if (whole.length === 0 || !end) return this.read(this.limits.rowsMax).length;
     this.next = end;
     this.count(whole.length);
     const interval = { start, end };
     let keys = whole.reduce((sum, { live }) => sum + live, 0);
-    for (const version of this.versions.unpagedIn(interval, this.rev).turns)
+    for (const version of this.versions.unpaged().turns)
       if (version.rev <= this.rev && isIn(interval, version.key)) keys += turnOf(version);
     if (whole.some(({ newest }) => newest > this.rev)) keys -= this.gainedIn(interval);
     return keys;
@@ -123,6 +136,7 @@ export class PackedScan {
     return keys;
   }
 
+  /** Also returns the newest revision in which one of the keys changed. */
   countNewest(): { count: number; newest: number } {
     const page = this.read(this.limits.rowsMax);
     return { count: page.length, newest: page.reduce((rev, one) => Math.max(rev, one.rev), 0) };
@@ -165,13 +179,13 @@ export class PackedScan {
   private pagesFrom(start: Uint8Array, keys: number): Page[] {
     const pages: Page[] = [];
     let [live, bytes] = [0, 0];
-    for (let page = this.versions.pages.holding(start); page; ) {
+    for (let page = this.versions.pages.holding(start, this.bounds.end); page; ) {
       pages.push(page);
       live += page.live;
       bytes += page.data.length;
       const { end } = page;
       if (!end || live >= keys || bytes >= pageBytesAtOnce || !isIn(this.bounds, end)) break;
-      page = this.versions.pages.holding(end);
+      page = this.versions.pages.holding(end, this.bounds.end);
     }
     return pages;
   }
@@ -188,32 +202,24 @@ export class PackedScan {
 }
 
 /** The same from the last key down, without values. */
-export class FallingPackedScan {
-  private readonly sql: SetSql;
+export class FallingKeyScan {
+  private readonly source: Source;
+  private readonly sql: Source['sql'];
   private readonly versions: PackedVersions;
   private readonly rev: number;
   private readonly limits: PageLimits;
   private left: Bounds;
   private isAtStart: boolean;
-  private counting: PackedScan | null = null;
+  private counting: KeyScan | null = null;
 
-  constructor(
-    sql: SetSql,
-    versions: PackedVersions,
-    bounds: Bounds,
-    rev: number,
-    limits: PageLimits,
-  ) {
-    this.sql = sql;
-    this.versions = versions;
+  constructor(source: Source, bounds: Bounds, rev: number) {
+    this.sql = source.sql;
+    this.versions = source.versions;
     this.rev = rev;
+    this.source = source;
     this.left = bounds;
-    this.limits = limits;
+    this.limits = source.limits.pages;
     this.isAtStart = isEmpty(bounds);
-  }
-
-  get rest(): Bounds {
-    return this.counting?.rest ?? this.left;
   }
 
   get done(): boolean {
@@ -244,7 +250,7 @@ export class FallingPackedScan {
 
   /** After this only further counts are possible. */
   countPage(): number {
-    this.counting ??= new PackedScan(this.sql, this.versions, this.left, this.rev, this.limits);
+    this.counting ??= new KeyScan(this.source, this.left, this.rev);
     return this.counting.countPage();
   }
 }
@@ -260,7 +266,7 @@ function* keysIn(
   rev: number,
   keysMax = cutAtOnce,
 ): Generator<readonly [Uint8Array, Latest | null], void> {
-  const changed = versions.unpagedIn({ start, end }, rev).within(start, end);
+  const changed = unpagedIn(versions, { start, end }, rev);
   let next = changed.next().value;
   for (const entries of stretchesOf(pages, { start, end }, Math.min(keysMax, cutAtOnce))) {
     const stored = versions.eachAsOf(entries, rev);
@@ -273,11 +279,29 @@ function* keysIn(
       }
       const isChanged = next !== undefined && order === 0;
       const version = stored.next().value ?? null;
-      yield [key, (isChanged && lastOf(next as Version[], rev)) || version];
+      yield [key, (isChanged && lastOf(next as Latest[], rev)) || version];
       if (isChanged) next = changed.next().value;
     }
   }
   for (; next; next = changed.next().value) yield [keyOf(next), lastOf(next, rev) ?? null];
+}
+
+/** For each key of the interval, in the order of keys, the versions that its page lacks. */
+function unpagedIn(
+  versions: PackedVersions,
+  interval: Pick<Bounds, 'start' | 'end'>,
+  rev: number,
+): Iterator<readonly Latest[], void> {
+  const inMemory = versions.unpaged().within(interval.start, interval.end);
+  const spill = versions.spillIn(interval, rev);
+  if (!spill) return inMemory;
+  const ofKeys = new Map<string, readonly Latest[]>();
+  for (const list of inMemory) ofKeys.set(binaryString(keyOf(list)), list);
+  for (const [name, spilled] of spill.within(interval)) ofKeys.set(name, [spilled]);
+  return [...ofKeys.keys()]
+    .sort()
+    .map((name) => ofKeys.get(name) as readonly Latest[])
+    .values();
 }
 
 /** The entries of the pages that lie in the interval, `size` at a time, because a read may need only the first. */
@@ -300,11 +324,20 @@ function* stretchesOf(
 /** The key of an old version is a view of its row, which may have a large value. */
 function withoutValue({ key, rev, sub, created, version, lease, value }: Latest): LiveVersion {
   const own = value instanceof Uint8Array ? key.slice() : key;
-  return { key: own, rev, sub, created, version, lease, value: null };
+  return {
+    key: own,
+    rev,
+    sub,
+    created,
+    version,
+    lease,
+    value: null,
+    valueBytes: valueBytesOf({ value }),
+  };
 }
 
-function keyOf([version]: readonly Version[]): Uint8Array {
-  return (version as Version).key;
+function keyOf([version]: readonly Latest[]): Uint8Array {
+  return (version as Latest).key;
 }
 
 function earlier(a: Uint8Array | null, b: Uint8Array | null): Uint8Array | null {

@@ -29,6 +29,12 @@ export interface Version extends Position {
   readonly isReplaced: boolean;
 }
 
+/** A key and its lease, as decimal text. */
+export interface Attachment {
+  readonly lease: string;
+  readonly key: Uint8Array;
+}
+
 const flags = { tombstone: 1, replaced: 2, lease: 4, time: 8, before: 16 } as const;
 
 export function comparePositions(a: Position, b: Position): number {
@@ -71,6 +77,11 @@ export class RowWriter {
     this.row.number(baseTime);
   }
 
+  /** A row cannot hold a time before that of its first version. */
+  accepts({ time }: Version): boolean {
+    return time === null || time >= this.baseTime;
+  }
+
   add(found: Version): void {
     const { row, version } = this;
     const { rev, sub, key, value, lease, time, before, isReplaced } = found;
@@ -100,6 +111,11 @@ export class RowWriter {
       version.number(before.sub);
     }
     row.blob(version.view());
+  }
+
+  /** The row as it is so far. */
+  copyOfRow(): Uint8Array {
+    return this.row.copy();
   }
 
   /** The row, until the next one overwrites it. */

@@ -7,11 +7,10 @@
  * leaves behind do no harm. Compaction deletes those of old versions.
  */
 import { keyAfter } from '../bounds.ts';
-import { positionOf } from '../position.ts';
-import type { Row } from '../sql.ts';
+import { defaultPageLimits } from '../packed/limits.ts';
+import type { Attachment } from '../packed/version.ts';
 import type { Store } from '../store.ts';
 import { perSet, type SetSql } from '../table-sets.ts';
-import { defaultPageLimits } from './scan.ts';
 
 /** Rows looked at in one statement. */
 const pageRows = 1_000;
@@ -20,63 +19,28 @@ const firstKey = new Uint8Array([0]);
 
 const insertRow = perSet(({ leaseKey }) => `INSERT OR IGNORE INTO ${leaseKey} VALUES (?, ?)`);
 const findRow = perSet(({ leaseKey }) => `SELECT 1 FROM ${leaseKey} WHERE lease = ? AND key = ?`);
-const deleteOld = perSet(
-  ({ leaseKey, index }) => `
-  DELETE FROM ${leaseKey} WHERE lease = ?1 AND key = ?2
-    AND ?1 <> (SELECT lease FROM ${index} WHERE key = ?2 ORDER BY rev DESC LIMIT 1)`,
-);
 const deleteRow = perSet(({ leaseKey }) => `DELETE FROM ${leaseKey} WHERE lease = ? AND key = ?`);
 const deleteUpTo = perSet(({ leaseKey }) => `DELETE FROM ${leaseKey} WHERE lease = ? AND key <= ?`);
 const deleteLease = perSet(({ leaseKey }) => `DELETE FROM ${leaseKey} WHERE lease = ?`);
 const countRows = perSet(
   ({ leaseKey }) => `SELECT count(*) FROM (SELECT 1 FROM ${leaseKey} WHERE lease = ? LIMIT ?)`,
 );
-const selectPage = perSet(
-  ({ leaseKey, index }) => `
-  SELECT key, ?1 = (
-    SELECT lease FROM ${index} WHERE key = k.key AND rev <= ?4 ORDER BY rev DESC LIMIT 1)
-  FROM ${leaseKey} k WHERE lease = ?1 AND key >= ?2 ORDER BY key LIMIT ?3`,
-);
-const selectFirst = perSet(
-  ({ leaseKey, index }) => `
-  SELECT key FROM ${leaseKey} k WHERE lease = ?1 AND key >= ?2 AND (?3 IS NULL OR key < ?3)
-    AND ?1 = (SELECT lease FROM ${index} WHERE key = k.key ORDER BY rev DESC LIMIT 1)
-  ORDER BY key LIMIT ?4`,
-);
 const selectKeys = perSet(
   ({ leaseKey }) => `
   SELECT key FROM ${leaseKey} WHERE lease = ?1 AND key >= ?2 AND (?3 IS NULL OR key < ?3)
   ORDER BY key LIMIT ?4`,
 );
-const deleteSuperseded = perSet(
-  ({ leaseKey, index, data }) => `
-  DELETE FROM ${leaseKey} WHERE (lease, key) IN (
-    SELECT i.lease, i.key FROM json_each(?1) j
-    CROSS JOIN ${data} d ON d.position = ${positionOf('(j.value ->> 0)', '(j.value ->> 1)')}
-    CROSS JOIN ${index} i ON i.key = d.key AND i.rev = d.rev
-    WHERE i.lease <> (SELECT lease FROM ${index} WHERE key = d.key ORDER BY rev DESC LIMIT 1))`,
-);
 
-/** A lease here is its decimal text, '' for none. */
-export interface Attachment {
-  readonly lease: string;
-  readonly key: Uint8Array;
-}
+type Source = Pick<Store, 'sql' | 'versions' | 'progress'>;
 
 export function attach(sql: SetSql, { lease, key }: Attachment): void {
   // An entry that is applied again must not write, because the storage may refuse that.
-  if (!sql.packed || !sql.first(findRow, lease, key)) sql.repeat(insertRow, lease, key);
+  if (!sql.first(findRow, lease, key)) sql.repeat(insertRow, lease, key);
 }
 
 /** Does nothing if the newest version of the key still has this lease. */
-export function detachOld(sql: SetSql, { lease, key }: Attachment): void {
-  if (!sql.packed) sql.run(deleteOld, lease, key);
-  else if (sql.packed.latest(key)?.lease !== lease) sql.repeat(deleteRow, lease, key);
-}
-
-/** Detaches the keys of old versions that are about to be deleted. `places`: JSON of [rev, sub]. */
-export function detachSuperseded(sql: SetSql, places: string): void {
-  sql.run(deleteSuperseded, places);
+export function detachOld({ sql, versions }: Source, { lease, key }: Attachment): void {
+  if (versions.latest(key)?.lease !== lease) sql.repeat(deleteRow, lease, key);
 }
 
 /** Counts at most `atMost` rows of a lease, also rows that do not count. */
@@ -96,7 +60,7 @@ export function forgetKeys(sql: SetSql, lease: string, last: Uint8Array | null):
  * state in which it is read.
  */
 export function* attachedKeys(
-  { sql, progress }: Pick<Store, 'sql' | 'progress'>,
+  { sql, versions, progress }: Source,
   lease: string,
   bytesMax = defaultPageLimits.bytesMax,
 ): Generator<Uint8Array[], void> {
@@ -106,11 +70,11 @@ export function* attachedKeys(
     let bytes = 0;
     let last: Uint8Array = start;
     const { revision } = progress;
-    for (const [key, counts] of rowsFrom(sql, lease, start, revision)) {
+    for (const [key] of sql.iterate(selectKeys, lease, start, null, pageRows)) {
       last = key as Uint8Array;
       rows += 1;
       bytes += last.length;
-      if (counts === 1) keys.push(last);
+      if (versions.at(last, revision)?.lease === lease) keys.push(last);
       if (bytes > bytesMax) break;
     }
     start = rows === pageRows || bytes > bytesMax ? keyAfter(last) : null;
@@ -118,37 +82,19 @@ export function* attachedKeys(
   }
 }
 
-/** A page of the rows of a lease, each with 1 if it counts. */
-function* rowsFrom(
-  sql: SetSql,
-  lease: string,
-  start: Uint8Array,
-  revision: number,
-): Generator<Row, void> {
-  const { packed } = sql;
-  if (!packed) return yield* sql.iterate(selectPage, lease, start, pageRows, revision);
-  for (const [key] of sql.iterate(selectKeys, lease, start, null, pageRows)) {
-    const counts = packed.at(key as Uint8Array, revision)?.lease === lease;
-    yield [key as Uint8Array, counts ? 1 : 0];
-  }
-}
-
 /** The first keys that are attached to a lease, from `start` on and before `end`, if that is no null. */
 export function firstAttached(
-  { sql, progress }: Pick<Store, 'sql' | 'progress'>,
+  { sql, versions, progress }: Source,
   lease: string,
   [start, end]: readonly [start: Uint8Array, end: Uint8Array | null],
   atMost: number,
 ): Uint8Array[] {
-  const { packed } = sql;
-  if (!packed)
-    return sql.all(selectFirst, lease, start, end, atMost).map(([key]) => key as Uint8Array);
   const keys: Uint8Array[] = [];
   for (let from: Uint8Array | null = start; from && keys.length < atMost; ) {
     const page: Uint8Array[] = sql
       .all(selectKeys, lease, from, end, atMost)
       .map(([key]) => key as Uint8Array);
-    keys.push(...page.filter((key) => packed.at(key, progress.revision)?.lease === lease));
+    keys.push(...page.filter((key) => versions.at(key, progress.revision)?.lease === lease));
     from = page.length < atMost ? null : keyAfter(page.at(-1) as Uint8Array);
   }
   return keys.slice(0, atMost);

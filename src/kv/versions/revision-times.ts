@@ -5,20 +5,8 @@
  * Physical compaction changes no answer: nothing below the compact revision is looked at.
  */
 import type { Moment } from '../../api/gen/history_pb.js';
-import { packedTime } from '../packed/changes.ts';
-import { endOfSql, positionOf } from '../position.ts';
-import { queryOf, withTimes } from '../stamp.ts';
+import { endOf, startOf } from '../position.ts';
 import { failure, type Outcome, type Store } from '../store.ts';
-import { perSet } from '../table-sets.ts';
-
-const selectTime = withTimes((times) =>
-  perSet(
-    ({ index, data }) => `
-    SELECT ${times} FROM ${data} d JOIN ${index} i ON i.key = d.key AND i.rev = d.rev
-    WHERE d.position BETWEEN ${positionOf('?1', '0')} AND ${endOfSql('?1')}
-    ORDER BY d.position LIMIT 1`,
-  ),
-);
 
 /** The oldest revision that can be read. The first one of all is an empty store. */
 export function oldestOf({ progress }: Store): number {
@@ -31,12 +19,11 @@ export function pastFault(store: Store, revision: number): 'FutureRev' | 'Compac
   return revision < oldestOf(store) ? 'Compacted' : null;
 }
 
-/** Null: the revision has no time, or no row. */
-export function timeOf(store: Store, revision: number): number | null {
-  const { packed } = store.sql;
-  if (packed) return packedTime(packed, revision);
-  const [time] = store.sql.first(queryOf(store, selectTime), revision) ?? [];
-  return (time as number | null | undefined) ?? null;
+/** Returns null if the revision has no time, or is compacted. */
+export function timeOf({ versions }: Store, revision: number): number | null {
+  for (const { time, isReplaced } of versions.between(startOf(revision), endOf(revision)))
+    if (!isReplaced) return time;
+  return null;
 }
 
 /**

@@ -385,7 +385,7 @@ export class Member {
       }
       saveBirth(sql, birth);
       initialize(sql, fromWireConfiguration(founding));
-      StateMachine.create(sql, birth.rulesVersion, this.platform.settings.packedRows);
+      StateMachine.create(sql);
     });
     this.counters.commits += 1;
     this.identity = { ...identity, birth, tombstone: null, plan: noPlan };

@@ -4,7 +4,7 @@
  */
 import { maxBatchBytes, maxVersionsPerEntry, valueBytesPerVersion } from '../../api/limits.ts';
 import type { KeptValues } from '../../kv/kept-values.ts';
-import { workOfChange } from '../../kv/versions/rows.ts';
+import { workOfChange } from '../../kv/packed/packed.ts';
 import type { Entry, LogIndex, Message, Term } from '../../raft/types.ts';
 import type { Sender, Waited } from '../group.ts';
 import type { WriteRefusal } from '../write-refusals.ts';

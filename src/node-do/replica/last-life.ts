@@ -1,8 +1,8 @@
 /**
  * A new life shows nothing older than the last one did.
  *
- * The tables may lack what the last life has applied (StateMachine.savesLate). The log has it, but does not say
- * of its last entries whether they were committed. So whoever reads without a quorum waits until these entries
+ * The tables may lack what the last life has applied. The log has it, but may not say
+ * of its last entries whether they were committed (rest-saver.ts). So whoever reads without a quorum waits until these entries
  * are applied or replaced, or until a read point has brought everything that was committed.
  */
 import type { LogIndex } from '../../raft/types.ts';
@@ -28,7 +28,7 @@ export class LastLife {
   constructor(platform: Platform, group: Reader, shownTo: LogIndex) {
     this.platform = platform;
     this.group = group;
-    this.shownTo = group.machine.savesLate ? shownTo : null;
+    this.shownTo = shownTo;
   }
 
   /** Everything that it has shown is in the state here, or was waited for in vain. */
@@ -43,11 +43,6 @@ export class LastLife {
   /** Up to which entry it may have shown the log; null: that is shown here, too. */
   get missing(): LogIndex | null {
     return this.isShown ? null : this.shownTo;
-  }
-
-  /** Somebody has waited for it. */
-  get isAwaited(): boolean {
-    return this.waiting !== null;
   }
 
   /** Must be called in an event that arrived on this life (docs/decisions/host.md). */

@@ -124,7 +124,7 @@ export class Messages {
   /** A first chunk that cannot be stored now is dropped, and asked for again later. */
   private receivable(message: Message): Message {
     if (message.type !== 'snapshot' || message.cursor !== '') return message;
-    return this.storage.canReceive ? message : { ...message, chunk: null };
+    return this.storage.prepareForSnapshot() === 'ready' ? message : { ...message, chunk: null };
   }
 
   private groupAround() {

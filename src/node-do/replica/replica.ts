@@ -171,9 +171,7 @@ export class Replica implements Group {
     const compactor = new Compactor(platform, this);
     this.meter = new Meter(platform, this);
     this.tokenUse = new TokenUse(platform, this.machine);
-    this.restSaver = new RestSaver(platform, this, () =>
-      this.attempt(() => this.storage.saveAtRest()),
-    );
+    this.restSaver = new RestSaver(platform, this, this.storage, (write) => this.attempt(write));
     this.parts = [
       this.batches,
       watchPart(this.watches, this.storage, platform),

@@ -1,60 +1,87 @@
 /**
  * Saves changes when the member comes to rest. Otherwise the next life would apply them again before it answers
  * (StateMachine.unsaved), or read them from the history (isRestDue).
+ *
+ * If few changes are unsaved, it only notes in the log that they are committed. After a restart, serializable
+ * reads then show them at once, even if there is no leader to ask.
  */
 import type { LogIndex } from '../../raft/types.ts';
 import type { Group } from '../group.ts';
 import type { Platform } from '../platform.ts';
-import type { LastLife } from './last-life.ts';
+import type { MemberStorage } from '../storage/member-storage.ts';
 
 /** To apply a change takes a tenth of a millisecond if its page has to be read. */
 const changesMax = 12;
 /** After a short life the next one may come soon. Each change has a page of its own in a large tenant. */
 const changesOfShortLifeMax = 3;
 
-interface Member extends Pick<Group, 'core' | 'counters' | 'isOver' | 'machine' | 'refusal'> {
-  readonly lastLife: Pick<LastLife, 'isAwaited'>;
-}
+/**
+ * A commit note costs a row, and a tenant with steady but sparse writes comes to rest after each one. So a
+ * member may write a few notes in a row, and then one per minute.
+ */
+const noteBurst = 4;
+const noteIntervalMs = 60_000;
+
+type Storage = Pick<MemberStorage, 'lacksCommitNote' | 'saveAtRest' | 'saveCommitNote'>;
+
+type Member = Pick<Group, 'core' | 'isOver' | 'machine' | 'refusal'>;
 
 export class RestSaver {
   private readonly platform: Platform;
   private readonly member: Member;
-  private readonly save: () => void;
+  private readonly storage: Storage;
+  private readonly attempt: (write: () => void) => void;
+  /** When the whole burst of notes is available again. */
+  private notesRefilledAt = Number.NEGATIVE_INFINITY;
   private readonly foundIndex: LogIndex;
 
-  constructor(platform: Platform, member: Member, save: () => void) {
+  constructor(
+    platform: Platform,
+    member: Member,
+    storage: Storage,
+    attempt: (write: () => void) => void,
+  ) {
     this.platform = platform;
     this.member = member;
-    this.save = save;
+    this.storage = storage;
+    this.attempt = attempt;
     this.foundIndex = member.core.lastIndex;
   }
 
   /** After the last turn before the member may sleep. */
   look(): void {
-    if (!this.isDue) return;
+    if (!this.isSaveDue && !this.isNoteDue) return;
     // The answers of this turn leave first, since they would wait for the rows.
     this.platform
       .yieldTurn()
       .then(() => {
-        if (this.isDue) this.save();
+        if (this.isSaveDue) this.attempt(() => this.storage.saveAtRest());
+        else if (this.isNoteDue) this.saveNote();
       })
       // A refused write has been told to the replica.
       .catch(() => {});
   }
 
-  private get isDue(): boolean {
+  private saveNote(): void {
+    this.notesRefilledAt = Math.max(this.notesRefilledAt, this.platform.now()) + noteIntervalMs;
+    this.attempt(() => this.storage.saveCommitNote());
+  }
+
+  private get isNoteDue(): boolean {
+    const { isOver, refusal } = this.member;
+    const hasBudget =
+      this.notesRefilledAt - this.platform.now() <= (noteBurst - 1) * noteIntervalMs;
+    return !isOver && refusal === null && hasBudget && this.storage.lacksCommitNote;
+  }
+
+  private get isSaveDue(): boolean {
     const { isOver, machine, refusal } = this.member;
     return !isOver && refusal === null && (machine.unsaved > this.unsavedMax || machine.isRestDue);
   }
 
-  /**
-   * A life that writes nothing may have to ask what is committed, for an alarm or a read that needs no quorum.
-   * Then the next ones need not ask again.
-   */
   private get unsavedMax(): number {
-    const { core, counters, lastLife, machine } = this.member;
+    const { core, machine } = this.member;
     const entries = core.lastIndex - this.foundIndex;
-    if (entries === 0 && (counters.alarms > 0 || lastLife.isAwaited)) return 0;
     const isShort = entries <= changesOfShortLifeMax + 1;
     const wouldRead = isShort && machine.unsaved > changesOfShortLifeMax && machine.hasManyPages;
     return wouldRead ? changesOfShortLifeMax : changesMax;

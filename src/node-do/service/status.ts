@@ -92,7 +92,14 @@ function ofGroup(group: Observed) {
     authEnabled: machine.auth.enabled,
     atRest: group.atRest,
     roundTrips: roundTripsOf(group),
+    ...conversionOf(group),
   } as const;
+}
+
+function conversionOf({ machine, refusal }: Observed): Pick<MemberStatus, 'conversion'> {
+  const status = machine.conversionStatus;
+  if (!status) return {};
+  return { conversion: refusal ? { ...status, error: refusal } : status };
 }
 
 /** As the registry has it. Null: it has none for this tenant. */
@@ -120,7 +127,7 @@ export function memberMetrics(platform: Platform, group: Observed): MemberMetric
     pendingProposals: group.pendingProposals,
     authRevision: machine.auth.revision,
     isReceivingSnapshot: machine.receiving !== null,
-    hasPackedRows: machine.savesLate,
+    hasPackedRows: machine.isPacked,
     stateBytes: group.stateBytes,
     quotaBytes: quotaBytesOf(group, platform),
     watchesBehind: group.watches.behind,

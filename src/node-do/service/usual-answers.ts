@@ -67,7 +67,7 @@ export function foundAnswer(
   version: NewestVersion | null,
 ): Uint8Array {
   if (version === null) return header;
-  return withRecords(header, [keyValue({ ...version, key, sub: 0 }, version.value)], countOfOne);
+  return withRecords(header, [keyValue({ ...version, key }, version.value)], countOfOne);
 }
 
 /** To a transaction that counts a key and puts it. */

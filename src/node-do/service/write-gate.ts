@@ -18,10 +18,10 @@ import { leasesMax, maxVersionsPerEntry } from '../../api/limits.ts';
 import { bytesAdded, refusedByAlarm } from '../../kv/alarms.ts';
 import { needsOfCommand, needsOfRevert } from '../../kv/auth/needs.ts';
 import { clusterRulesVersion, roomRulesVersion } from '../../kv/batch.ts';
+import { workOfChange } from '../../kv/packed/packed.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { failure, type Outcome } from '../../kv/store.ts';
 import { refusedBySettings } from '../../kv/tenant/settings.ts';
-import { workOfChange } from '../../kv/versions/rows.ts';
 import type { Shown } from '../callers.ts';
 import { alarmCommand } from '../commands.ts';
 import type { Group, ReadOutcome } from '../group.ts';
@@ -40,12 +40,6 @@ const bytesPerCommand = 1_024;
  * asking here: a delete leaves tombstones.
  */
 const roomBytesMax = 64 * 1024 * 1024;
-
-/**
- * Values that are stored already and that one transaction writes again. With packed rows all that it puts
- * is in memory until the entry is applied, and the objects of an isolate share 128 MB.
- */
-const valuesAgainMax = 32 * 1024 * 1024;
 
 /** The first byte of an encoded change of users and roles. */
 const authTag = tagOf(CommandSchema.field.auth);
@@ -78,7 +72,6 @@ export class WriteGate {
     if (alarms.raised.length > 0 || settings.refusal !== null) return true;
     if (command[0] === authTag && this.group.rules < roomRulesVersion) return true;
     const kept = this.group.machine.keptValues(command).bytes;
-    if (this.isTooMuch(kept)) return true;
     return !this.hasRoomFor(bytesPerByte * command.length + kept + bytesPerCommand);
   }
 
@@ -97,7 +90,6 @@ export class WriteGate {
     const outgrown = await this.refusedForRoom(command, data.length, deadline);
     if (outgrown) return outgrown;
     const kept = machine.keptValues(data).bytes;
-    if (this.isTooMuch(kept)) return 'TooMuchHistory';
     const added = bytesAdded(command) + kept;
     if (added > 0 && !machine.alarms.isRaised(AlarmType.NOSPACE) && !this.hasRoomFor(added)) {
       const refused = await this.raise(deadline);
@@ -144,22 +136,16 @@ export class WriteGate {
     return this.group.machine.auth.hasRoomFor(op.value, bytes) ? null : 'AuthTooLarge';
   }
 
-  /** Other members may have packed rows before this one has. */
-  private isTooMuch(valueBytes: number): boolean {
-    const isPacked = this.platform.settings.packedRows || this.group.machine.savesLate;
-    return isPacked && valueBytes > valuesAgainMax;
-  }
-
   private hasRoomFor(bytes: number): boolean {
     const quotaBytes = quotaBytesOf(this.group, this.platform);
     if (quotaBytes !== this.measuredFor) this.roomBytes = 0;
     this.measuredFor = quotaBytes;
     this.roomBytes -= bytes;
     if (this.roomBytes >= 0) return true;
-    // While rows are copied into packed ones, or replaced rows are being deleted, the database is larger
+    // While the store is being converted, or replaced rows are being deleted, the database is larger
     // than the tenant's data.
     const { machine } = this.group;
-    if (machine.isPacking || machine.clearPending()) return true;
+    if (machine.isConverting || machine.clearPending()) return true;
     const roomBytes = quotaBytes - this.group.stateBytes - bytes;
     this.roomBytes = Math.min(roomBytes, roomBytesMax);
     return roomBytes >= 0;

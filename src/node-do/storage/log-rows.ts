@@ -7,8 +7,8 @@
  *
  * The log may start within a packed row. That row stays until none of its entries is needed.
  *
- * A row may note how far the log was committed when the row was written, for members whose tables are behind
- * (StateMachine.savesLate). The note is part of the kind: how many entries up to the row's last one were not
+ * A row may note how far the log was committed when the row was written, because the tables of the state
+ * machine are behind. The note is part of the kind: how many entries up to the row's last one were not
  * committed.
  */
 import type { Row, Sql } from '../../kv/sql.ts';
@@ -49,6 +49,7 @@ const selectBytesBefore =
   'SELECT bytes_to - coalesce(length(data), 0) FROM raft_log ORDER BY idx LIMIT 1';
 
 const insertRow = 'INSERT INTO raft_log VALUES (?, ?, ?, ?, ?)';
+const updateKind = 'UPDATE raft_log SET kind = ? WHERE idx = ?';
 const updateRow = 'UPDATE raft_log SET kind = ?, data = ?, bytes_to = ? WHERE idx = ?';
 
 /** A packed row that holds the entry after ?1 stays. */
@@ -135,6 +136,14 @@ export class LogRows implements LogReader {
       this.sql.run(insertRow, first, term, kind, pack(packed), bytesTo);
     }
     row.saved = packed.length;
+  }
+
+  /** Notes in the last row how far the log is committed. Writes one row. */
+  noteCommitted(committed: LogIndex): void {
+    const row = readRow(this.sql, selectLast);
+    if (!row) return;
+    this.committed = committed;
+    this.sql.run(updateKind, this.noted(row.kind % kinds, lastIndexOf(row)), row.first);
   }
 
   private noted(kind: number, last: LogIndex): number {

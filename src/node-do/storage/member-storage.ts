@@ -7,9 +7,13 @@
  */
 import { maxVersionsPerEntry } from '../../api/limits.ts';
 import { rulesVersionOf } from '../../kv/batch.ts';
-import { defaultPackedLimits, type PackedLimits } from '../../kv/packed/limits.ts';
+import {
+  defaultPackedLimits,
+  defaultPageLimits,
+  type PackedLimits,
+  type PageLimits,
+} from '../../kv/packed/limits.ts';
 import type { CommandResult, StateMachine } from '../../kv/state-machine.ts';
-import { defaultPageLimits, type PageLimits } from '../../kv/versions/scan.ts';
 import type {
   BootState,
   Chunk,
@@ -234,8 +238,7 @@ export class MemberStorage {
       if (savesBoot) saveBoot(this.platform.sql, this.boot, leaderLife);
       if (effects.abandonReception) this.machine.abandonReceive();
       this.receive(effects);
-      const noted = this.machine.savesLate ? committed : null;
-      this.log.persist(effects, this.platform.wallTime(), noted);
+      this.log.persist(effects, this.platform.wallTime(), committed);
       applied = this.apply(effects.committed, audience);
       audience.onApplied();
       if (effects.closeSnapshot) this.closeSnapshot();
@@ -252,8 +255,8 @@ export class MemberStorage {
 
   /**
    * The storage may refuse a write halfway through a turn, and the next replica of this life starts
-   * from what is there. It copes with new entries in the log that were not sent, and with rows above
-   * the revision. So a turn that writes nothing else needs no undo.
+   * from what is there. It copes with new entries in the log that were not sent, and usual commands
+   * are applied in memory. So a turn that writes nothing else needs no undo.
    */
   private mayBreakOff(effects: Effects): boolean {
     const { hardState, chunks, truncateFrom, append, committed } = effects;
@@ -321,14 +324,24 @@ export class MemberStorage {
   private saveProgress(applied: readonly Entry[]): void {
     const { machine } = this;
     const first = applied[0]?.index ?? Number.POSITIVE_INFINITY;
-    if (machine.savesLate && first <= this.lastOther && applied.some(isOther))
-      machine.saveProgress();
-    else machine.saveProgressLate();
+    if (first <= this.lastOther && applied.some(isOther)) machine.saveProgress();
+    else machine.saveProgressIfRequired();
   }
 
   /** Writes all that is applied into the tables. */
   saveAtRest(): void {
     this.platform.transaction(() => this.machine.saveAtRest());
+    this.counters.commits += 1;
+  }
+
+  /** Whether the member would lack applied changes after a restart, until a leader confirms them. */
+  get lacksCommitNote(): boolean {
+    const { machine, log } = this;
+    return machine.unsaved > 0 && log.rows.committedThen < machine.appliedIndex;
+  }
+
+  saveCommitNote(): void {
+    this.platform.transaction(() => this.log.rows.noteCommitted(this.machine.appliedIndex));
     this.counters.commits += 1;
   }
 
@@ -344,11 +357,12 @@ export class MemberStorage {
   }
 
   /**
-   * Whether the first chunk of a snapshot could be stored now. Rows of another one may be in the
-   * way.
+   * Called when the first chunk of a snapshot arrives. Rows of another snapshot, or of a conversion, may be
+   * in the way, and are deleted first.
    */
-  get canReceive(): boolean {
-    return this.machine.canReceive;
+  prepareForSnapshot(): 'ready' | 'notYet' {
+    this.machine.cancelConversion();
+    return this.machine.canReceive ? 'ready' : 'notYet';
   }
 
   /** Opens a snapshot of what is applied now. */

@@ -8,12 +8,10 @@ import { writeRefusal } from '../write-refusals.ts';
 import { dataOf, isOther } from './entries.ts';
 import { LogRows } from './log-rows.ts';
 
-/** Of the entries that are read at once to find what is applied. */
-const bytesMax = 64 * 1_024;
-/** Of those that are read at once to be applied again. */
-const appliedBytesMax = 1_024 * 1_024;
+/** Entries of this size together are read at once to be applied again. */
+const bytesMax = 1_024 * 1_024;
 
-/** `applied`: by an earlier machine of this life. */
+/** `applied`: by an earlier machine since the last restart. */
 export function openMachine(
   sql: Sql,
   limits: Partial<Limits> = {},
@@ -21,37 +19,34 @@ export function openMachine(
   applied: LogIndex = 0,
 ): StateMachine {
   const log = new LogRows(sql, 0);
-  const open = () => {
-    const machine = StateMachine.open(sql, limits, rulesVersion);
-    machine.findProgress((from, atMost) =>
-      log
-        .entries(from, Number.MAX_SAFE_INTEGER, bytesMax, atMost)
-        .map((entry) => ({ index: entry.index, data: dataOf(entry) })),
-    );
-    return machine;
-  };
-  const machine = open();
-  if (!machine.savesLate) return machine;
-  const refusedAt = applyAgain(machine, log, Math.max(applied, log.committedThen));
+  const machine = StateMachine.open(sql, limits, rulesVersion);
+  const committed = Math.max(applied, log.committedThen);
+  const refusedAt = applyAgain(machine, log, committed, machine.lastRevisionInRows);
   if (refusedAt === null) return machine;
-  const whole = open();
+  const whole = StateMachine.open(sql, limits, rulesVersion);
   applyAgain(whole, log, refusedAt - 1);
   return whole;
 }
 
 /**
- * Applies committed entries whose effects the tables may lack. Returns an entry that was never applied here, and has
- * to write what the storage refuses; null: there is none.
+ * Applies committed entries whose effects the tables may lack: those up to index `to`, and further ones until
+ * the store has reached `revision`. If the storage refuses a write, returns the index of that entry.
  */
-function applyAgain(machine: StateMachine, log: LogRows, to: LogIndex): LogIndex | null {
-  while (machine.appliedIndex < to) {
-    const from = machine.appliedIndex + 1;
-    const entries = log.entries(from, to, appliedBytesMax, Number.MAX_SAFE_INTEGER);
+function applyAgain(
+  machine: StateMachine,
+  log: LogRows,
+  to: LogIndex,
+  revision = 0,
+): LogIndex | null {
+  const isBehind = () => machine.appliedIndex < to || machine.revision < revision;
+  while (isBehind()) {
+    const last = machine.revision < revision ? Number.MAX_SAFE_INTEGER : to;
+    const entries = log.entries(machine.appliedIndex + 1, last, bytesMax, Number.MAX_SAFE_INTEGER);
     if (entries.length === 0) return null;
     machine.readAhead(entries.map(dataOf));
     for (const entry of entries) {
-      // Such an entry is saved in the turn that applies it.
-      if (isOther(entry)) return null;
+      // Other entries are saved in the turn that applies them.
+      if (!isBehind() || isOther(entry)) return null;
       try {
         if (!machine.apply(entry.index, dataOf(entry)).ok) return null;
       } catch (error) {

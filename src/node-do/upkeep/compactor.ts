@@ -1,25 +1,36 @@
 /**
- * Physical compaction: deletes rows that a compaction has dropped or that an installed snapshot has
- * replaced, and copies versions into packed rows if the operator wants these. It works in limited
- * steps. Each step is a transaction in an event of its own, so that no turn gets longer. If a life
- * ends meanwhile, the next one continues.
+ * Background work on the tables: deletes rows that a compaction has dropped or that a snapshot has replaced,
+ * and converts a store of version 0.1.0 to packed rows (kv/conversion.ts). Each step is a bounded transaction
+ * in an event of its own, so that no turn gets longer. After a restart the work continues.
  */
+import type { ConversionError } from '../../api/conversion.ts';
 import type { Group } from '../group.ts';
 import { inPages } from '../pages.ts';
 import type { Part } from '../part.ts';
 import type { Platform } from '../platform.ts';
+import { writeRefusal } from '../write-refusals.ts';
 
 const rowsPerStep = 1_000;
 /** A commit costs more than the deletion of many small versions. */
 const smallRowsPerStep = 4_000;
 /** A larger database may have large values, whose pages are freed one by one. */
 const smallDatabaseBytes = 256 * 1_024 * 1_024;
+/** Dropping a table of this size takes about a second. Every object of the free plan is smaller. */
+const droppedBytesMax = 1_024 * 1_024 * 1_024;
+
+const failures: Readonly<Record<ConversionError, string>> = {
+  NoSpace: 'the database has no room for the copy; compact the history or delete keys',
+  WritesRefused: 'the storage refuses writes',
+  StepFailed: 'a step has failed',
+  CopyMismatch: 'the copy differs from the old rows',
+};
 
 export class Compactor implements Part {
   readonly writes = true;
   private readonly platform: Platform;
   private readonly group: Group;
   private running = false;
+  private isInConversionStep = false;
 
   constructor(platform: Platform, group: Group) {
     this.platform = platform;
@@ -30,7 +41,7 @@ export class Compactor implements Part {
     return this.running;
   }
 
-  /** Begins if there is something to delete. */
+  /** Begins if there is work. */
   afterTurn(): void {
     if (this.running || !this.isPending) return;
     this.running = true;
@@ -45,13 +56,12 @@ export class Compactor implements Part {
 
   private get isPending(): boolean {
     const { machine } = this.group;
-    return machine.compactionPending() || machine.clearPending() || this.packs;
+    return machine.compactionPending() || machine.clearPending() || this.canConvert;
   }
 
-  /** What has begun goes on, whatever the settings say. */
-  private get packs(): boolean {
+  private get canConvert(): boolean {
     const { machine } = this.group;
-    return machine.canPack && (machine.isPacking || this.platform.settings.packedRows);
+    return !machine.isPacked && machine.canConvert(this.platform.wallTime());
   }
 
   private *steps(): Generator<void, void> {
@@ -60,29 +70,62 @@ export class Compactor implements Part {
       try {
         this.platform.transaction(() => this.step());
       } catch (error) {
+        if (this.isInConversionStep) this.noteFailure(error);
         // The state machine in memory may be ahead of its rows.
         this.platform.abort(`compaction: ${String(error)}`);
         return;
       }
+      this.isInConversionStep = false;
       this.group.counters.commits += 1;
     }
   }
 
-  /** A turn may have begun an entry since `isPending` was asked. Then only `clearStep` may run. */
+  /** A turn may have begun an entry since `isPending` was checked, so each condition is checked again. */
   private step(): void {
+    const { platform } = this;
     const { machine } = this.group;
-    if (machine.clearPending()) machine.clearStep(rowsPerStep);
+    if (machine.clearPending())
+      machine.clearStep(rowsPerStep, platform.databaseBytes() <= droppedBytesMax);
     else if (machine.compactionPending()) {
-      const isSmall = this.platform.databaseBytes() <= smallDatabaseBytes;
+      const isSmall = platform.databaseBytes() <= smallDatabaseBytes;
       machine.compactStep(isSmall ? smallRowsPerStep : rowsPerStep);
       machine.saveProgress();
-    } else if (this.packs) this.packStep();
+    } else if (this.canConvert) this.convertStep();
   }
 
-  private packStep(): void {
+  /**
+   * When the database is full, the platform rolls back and restarts the object, so the error cannot be stored.
+   * Without this note, the member would repeat the step after each restart, and never serve.
+   */
+  private noteFailure(error: unknown): void {
+    const refusal = writeRefusal(error);
+    // The copy is kept, and continues when the storage takes writes again.
+    if (refusal === 'WritesRefused') return;
+    this.platform.failedConversions?.set(this.name, refusal ?? 'StepFailed');
+  }
+
+  private get name(): string {
+    return `${this.platform.tenant}/${this.platform.place}`;
+  }
+
+  /** Logs how the conversion begins and ends. */
+  private convertStep(): void {
     const { machine } = this.group;
-    if (!machine.isPacking) this.platform.log?.('copies its keys into packed rows');
-    machine.packStep();
-    if (machine.savesLate) this.platform.log?.('has its keys in packed rows');
+    const { platform } = this;
+    const { failedConversions } = platform;
+    const failure = failedConversions?.get(this.name);
+    this.isInConversionStep = true;
+    if (failure) machine.suspendConversion(failure, platform.wallTime());
+    else {
+      if (!machine.isConverting) platform.log?.('converting its store to packed rows');
+      machine.convertStep(platform.wallTime());
+    }
+    failedConversions?.delete(this.name);
+    const status = machine.conversionStatus;
+    if (!status) this.platform.log?.('converted its store to packed rows');
+    else if (status.error)
+      this.platform.log?.(
+        `conversion to packed rows postponed, and the old rows stay in use: ${failures[status.error]}`,
+      );
   }
 }

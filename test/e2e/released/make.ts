@@ -6,9 +6,11 @@
  *   git worktree add --detach ../released 257d64e && (cd ../released && npm install)
  *   npx node test/e2e/released/make.ts ../released
  *
- * With a name it makes only the Worker, as of b15a099, whose rules are the last ones without times:
+ * With a name it makes only the Worker, as of b15a099, whose rules are the last ones without times, or
+ * as of d4d2985, the oldest version that may run beside this one:
  *
  *   npx node test/e2e/released/make.ts ../released worker-rules-11
+ *   npx node test/e2e/released/make.ts ../released worker-rules-14
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

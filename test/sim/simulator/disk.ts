@@ -9,9 +9,11 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { BirthRecordSchema } from '../../../src/api/gen/peer_pb.js';
 import type { Row, Sql, SqlValue } from '../../../src/kv/sql.ts';
+import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { memberId } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
 import { NodeSql } from '../../support/node-sql.ts';
+import { rewriteAsRows } from '../../support/stored-versions.ts';
 
 export interface Backup {
   readonly schema: readonly string[];
@@ -77,6 +79,12 @@ export class Disk {
     if (this.isDirty) this.sql.run('ROLLBACK');
     this.isDirty = false;
     this.inTransaction = false;
+  }
+
+  /** Turns a state machine into what version 0.1.0 would have stored, unless writes are pending. */
+  rewriteAsRows(): void {
+    const { sql } = this;
+    if (!this.isDirty && StateMachine.exists(sql)) sql.transaction(() => rewriteAsRows(sql));
   }
 
   /** As deleteAll() would. */

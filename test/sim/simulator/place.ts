@@ -270,6 +270,7 @@ export class Life {
       ...tuning.storage,
       packedRowBytes: this.packedRowBytes(),
     };
+    if (wakesWithOldRows(simulation.plan.shape, place)) place.disk.rewriteAsRows();
     this.member = new Member(platformOf(simulation, place, this), newCounters(), this.code, {
       ...tuning,
       storage,
@@ -410,7 +411,7 @@ function platformOf(simulation: Simulation, place: Place, life: Life): Platform 
     place: place.number,
     sql: sqlOf(life),
     preferredPlaces: simulation.plan.shape.preferredPlaces,
-    settings: { ...defaultSettings, packedRows: isPacked(simulation.plan.shape, place) },
+    settings: defaultSettings,
     transaction: (work) => life.transaction(work),
     write: (work) => life.transaction(work),
     databaseBytes: () => 0,
@@ -453,12 +454,12 @@ function sqlOf(life: Life): Sql {
   };
 }
 
-/** Some lives keep keys in packed rows, also those that an earlier life has written otherwise. */
-function isPacked({ seed }: Shape, { number, lives }: Place): boolean {
-  return new Random(seed * 37 + number * 1_013 + lives).next() < 0.5;
+/** Some lives find the rows of version 0.1.0, and convert them. */
+function wakesWithOldRows({ seed }: Shape, { number, lives }: Place): boolean {
+  return new Random(seed * 37 + number * 1_013 + lives).next() < 0.2;
 }
 
-/** Some of them fill small rows, and save after few changes. */
+/** Some places fill small rows, and save after few changes. */
 function packedLimitsOf({ seed }: Shape, { number }: Place): PackedLimits {
   const random = new Random(seed * 41 + number * 1_019);
   if (random.next() < 0.5) return defaultPackedLimits;

@@ -293,7 +293,7 @@ function makeTuning(random: Random, odds: Odds): Tuning {
 const smallestTurns = {
   answerBytesMax: 1,
   workMax: 1,
-  pages: { rowsMax: 1, countRowsMax: 1, bytesMax: 1 },
+  pages: { rowsMax: 1, bytesMax: 1 },
 };
 
 /** In a quarter of the seeds a turn applies one operation, or the part of a lease's end that deletes one key. */

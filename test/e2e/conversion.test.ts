@@ -1,6 +1,6 @@
 // @module-tag long
 /**
- * The rows of a release are copied into packed rows while clients write and read, and while `kill -9` ends
+ * The rows of a release are converted to packed rows while clients write and read, and while `kill -9` ends
  * the service again and again.
  */
 import { readdirSync, readFileSync } from 'node:fs';
@@ -27,7 +27,7 @@ function formsIn(dataDir: string): Form[] {
     const sql = new NodeSql(join(folder, name));
     if (StateMachine.exists(sql)) {
       const machine = StateMachine.open(sql);
-      forms.push(machine.savesLate ? 'packed' : machine.isPacking ? 'half packed' : 'rows');
+      forms.push(machine.isPacked ? 'packed' : machine.isConverting ? 'half packed' : 'rows');
     }
     sql.close();
   }
@@ -54,10 +54,11 @@ async function use(url: string, key: string, first: number, isOver: () => boolea
 it.each([
   ['the first release', 'worker.js.gz'],
   ['the last release without times', 'worker-rules-11.js.gz'],
-])('the rows of %s are packed, and nobody is refused', async (_, name) => {
+  ['the last release with a row for each version', 'worker-rules-14.js.gz'],
+])('the rows of %s are converted, and nobody is refused', async (_, name) => {
   const script = gunzipSync(readFileSync(join(import.meta.dirname, 'released', name))).toString();
   let worker = async () => ({ script, compatibility: await readCompatibility() });
-  const env = { PACKED_ROWS: 'true', EVICT_IDLE: 'false' };
+  const env = { PACKED_ROWS: 'false', EVICT_IDLE: 'false' };
   await withServer({ env, worker: () => worker() }, async (server) => {
     const filling = new Gateway(server.url);
     const oldValue = (at: number) => `${at}`.padEnd(valueBytes, '.');
@@ -88,6 +89,8 @@ it.each([
       if (forms.every((form) => form === 'packed')) break;
     }
     expect([...seen]).toContain('half packed');
+    expect(server.log()).toContain('PACKED_ROWS=false has no effect');
+    expect(server.log()).not.toContain('postponed');
 
     const reading = new Gateway(server.url);
     for (const [at, last] of written.entries()) {
