@@ -34,6 +34,7 @@ export interface QuorateEnv {
   readonly SLOW_REQUEST_MS?: string;
   readonly ALERT_URL?: string;
   readonly ALERT_SECRET?: string;
+  readonly ALERT_FORMAT?: string;
   readonly BACKUP_EVERY?: string;
   readonly BACKUP_KEEP?: string;
   readonly BACKUPS?: R2Bucket;
