@@ -1,6 +1,6 @@
 // @module-tag long
 /** `quorate serve` saves its tenants by itself, and makes a new tenant of what it has saved. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
@@ -77,4 +77,14 @@ it('in a directory, and a minute later only what has changed', async () => {
   expect((await restore('now', second)).status).toBe(201);
   expect((await ask('GET', '/t/now/v1/kv/a')).text).toBe('changed');
   expect((await ask('GET', '/t/now/v1/kv/l')).text).toHaveLength(1_000_000);
+
+  // Version 0.1.0 wrote the same bytes, but no group in the names.
+  const withoutGroup = (name: string) => name.replace(/\.g[\da-f]{16}/, '');
+  const acme = join(folder, 'backups', 'acme');
+  for (const name of readdirSync(acme))
+    renameSync(join(acme, name), join(acme, withoutGroup(name)));
+  const backup = withoutGroup(second.backup);
+  expect(await ofAcme()).toContainEqual({ ...second, backup, group: undefined });
+  expect((await restore('old', { backup })).status).toBe(201);
+  expect((await ask('GET', '/t/old/v1/kv/a')).text).toBe('changed');
 }, 240_000);

@@ -34,7 +34,10 @@ describe.skipIf(!isInstalled)('SeaweedFS', () => {
       ...{ 'master.volumeSizeLimitMB': 64, 'volume.max': 50, 'volume.minFreeSpace': 0 },
       ...{ s3: 'true', 's3.config': 's3.json', 's3.port.iceberg': 0 },
       ...{ 's3.localSocket': 's3.sock', 'filer.localSocket': 'filer.sock' },
-      ...{ 's3.cert.file': support('certs/server.pem'), 's3.key.file': support('certs/server.key') },
+      ...{
+        's3.cert.file': support('certs/server.pem'),
+        's3.key.file': support('certs/server.key'),
+      },
       's3.port.https': await freePort(),
     };
     for (const part of ['master', 'volume', 'filer', 's3'])
