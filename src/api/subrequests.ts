@@ -1,7 +1,7 @@
 /**
  * Calls that background work makes from inside a member's Durable Object. Cloudflare limits their
  * number and their depth for each invocation, so they go through the object's `Invocation`
- * (node-do/invocation.ts). The router's calls never wait.
+ * (node-do/peers/invocation.ts). The router's calls never wait.
  */
 
 /** Says how deep a call to a member is in its chain. Without it, a Worker has called. */

@@ -24,7 +24,7 @@ import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { MemberStatus } from '../../src/api/member.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
-import { Invocation } from '../../src/node-do/invocation.ts';
+import { Invocation } from '../../src/node-do/peers/invocation.ts';
 import { Member } from '../../src/node-do/place/place.ts';
 import {
   type CodeVersion,
