@@ -1,10 +1,10 @@
 /**
- * The service that an example talks to: the one at KV_URL, or, if none answers there and the address is
- * this machine's, one that is started there for as long as the example runs.
+ * Finds the service for an example. If nothing responds at KV_URL and the address is local, a service is
+ * started there and runs until the example exits.
  *
- *   KV_URL     http://127.0.0.1:2379
- *   API_TOKEN  what that service asks for, if it does; one that is started then asks for it, too
- *   DATA_DIR   .quorate                 of a service that is started
+ *   KV_URL     the URL of the service (default: http://127.0.0.1:2379)
+ *   API_TOKEN  the service's token, if it has one; a service started here then requires it
+ *   DATA_DIR   the data directory of a service started here (default: .quorate)
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { buildWorker } from '../scripts/build-worker.ts';
@@ -16,19 +16,19 @@ import {
 
 export interface ExampleService {
   readonly url: string;
-  /** Ends what was started here; a service that ran before goes on. */
+  /** Stops the service if the example started it. */
   stop(): Promise<void>;
 }
 
 const restartAfterMs = 2_000;
-/** So many starts mean a fault, not somebody who tries out what happens. */
+/** More restarts than this indicate a fault rather than an experiment with `kill`. */
 const startsMax = 50;
 const answerTimeoutMs = 5_000;
 
-/** Whichever example starts the service, the page of the other one may come. */
+/** The page's port is always allowed, whichever example starts the service. */
 export const pagePortUnlessSaid = 8080;
 
-/** A service that is started lets in the pages at that port. */
+/** A service started here accepts cross-origin requests from pages on `pagePort`. */
 export async function exampleService(pagePort = pagePortUnlessSaid): Promise<ExampleService> {
   const given = process.env.KV_URL || 'http://127.0.0.1:2379';
   const { origin, hostname, port } = new URL(given);
@@ -38,10 +38,12 @@ export async function exampleService(pagePort = pagePortUnlessSaid): Promise<Exa
     return { url: origin, stop: async () => {} };
   }
   if (answerer === 'another')
-    throw new Error(`What answers at ${origin} is not Quorate. Set KV_URL to another address.`);
+    throw new Error(`The server at ${origin} is not Quorate. Set KV_URL to another address.`);
   if (!['127.0.0.1', 'localhost', '[::1]'].includes(hostname))
-    throw new Error(`Nothing answers at ${origin}, and it cannot be started here.`);
-  // The same place to people, two origins to a browser.
+    throw new Error(
+      `${origin} is unreachable. Start the service there, or set KV_URL to a local address.`,
+    );
+  // Browsers treat these as two different origins.
   const corsOrigins = `http://127.0.0.1:${pagePort},http://localhost:${pagePort}`;
   const keeper = new Keeper(hostname.replace(/[[\]]/g, ''), Number(port || 80), corsOrigins);
   const { url } = await keeper.start();
@@ -50,8 +52,8 @@ export async function exampleService(pagePort = pagePortUnlessSaid): Promise<Exa
 
 async function whoAnswers(url: string): Promise<'quorate' | 'another' | 'nobody'> {
   try {
-    // Nothing is there: Quorate says that, or that it wants a token, in a problem document. An etcd, whose
-    // port this is by default, has /version and /v3, too, but no /v1.
+    // Quorate responds to this path with a problem document (404 or 401). etcd uses the same default port
+    // and also serves /version and /v3, but not /v1.
     const response = await fetch(`${url}/v1/`, { signal: AbortSignal.timeout(answerTimeoutMs) });
     const contentType = response.headers.get('content-type') ?? '';
     return contentType.startsWith('application/problem+json') ? 'quorate' : 'another';
@@ -60,7 +62,7 @@ async function whoAnswers(url: string): Promise<'quorate' | 'another' | 'nobody'
   }
 }
 
-/** Starts the service again when somebody kills it, to see what the example makes of that. */
+/** Restarts the service when it is killed, so that you can watch the example recover. */
 class Keeper {
   private service: Service | null = null;
   private isStopping = false;
@@ -80,7 +82,7 @@ class Keeper {
     const apiToken = process.env.API_TOKEN || undefined;
     const settings: ServiceSettings = {
       host: this.host,
-      // 0, any free one, is for tests.
+      // Tests pass 0 to get any free port.
       port: this.port,
       dataDirectory: process.env.DATA_DIR || '.quorate',
       members: null,
@@ -91,7 +93,7 @@ class Keeper {
       chaos: false,
       evictIdle: false,
       apiToken,
-      ownGroup: true, // The example ends first, and may have something to say.
+      ownGroup: true, // The example must shut down before the service does.
       log: 'inherit',
     };
     const service = await startService(settings, await buildWorker());
@@ -111,11 +113,11 @@ class Keeper {
     if (this.isStopping || this.starts >= startsMax) return;
     await sleep(restartAfterMs);
     if (this.isStopping) return;
-    console.log('The service has ended; it is started again.');
+    console.log('The service has exited. Restarting it.');
     try {
       await this.start();
     } catch (error) {
-      // What was in its way may go: somebody else at its port, for one.
+      // The cause may be temporary, such as another process using the port.
       console.error(error instanceof Error ? error.message : error);
       await this.restart();
     }

@@ -1,11 +1,11 @@
 /**
- * `npm run example:config`: serves the page, and starts the service if none runs.
+ * `npm run example:config`: serves the page, and starts the service if it is not running.
  *
- *   PAGE_PORT  8080    where the page is
+ *   PAGE_PORT  the port of the page (default: 8080)
  *   KV_URL, API_TOKEN, DATA_DIR: see ../service.ts
  *
- * The page is files, and could lie on any web server: it speaks to the service directly, which lets it in
- * because CORS_ORIGINS names it.
+ * The page consists of static files that any web server could host. It calls the service directly, so
+ * its origin must be in the service's CORS_ORIGINS.
  */
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -23,20 +23,20 @@ const contentTypes: Readonly<Record<string, string>> = {
   '.js': 'text/javascript; charset=utf-8',
 };
 
-/** What the page may do, whatever was stored: load what is ours, and speak to the service. */
+/** The Content-Security-Policy: the page may only load its own files and call the service. */
 function policyFor(serviceUrl: string): string {
   const parts = ["default-src 'none'", "script-src 'self'", "style-src 'self'", 'img-src data:'];
   const rest = [`connect-src ${serviceUrl}`, "base-uri 'none'", "frame-ancestors 'none'"];
   return [...parts, ...rest].join('; ');
 }
 
-/** The answer while the service starts: the browser asks again by itself. */
+/** Responds while the service is starting. The browser reloads the page automatically. */
 function answerStarting(_request: IncomingMessage, response: ServerResponse): void {
   response.writeHead(503, { 'content-type': 'text/plain; charset=utf-8', refresh: '1' });
-  response.end('The service is starting. This page loads again in a second.\n');
+  response.end('The service is starting. This page will reload in a second.\n');
 }
 
-/** The library as one file. Without this project, it is index.js of the package quorate-client. */
+/** Bundles the client. Outside this repository, use index.js from the quorate-client package. */
 async function buildLibrary(): Promise<Buffer<ArrayBuffer>> {
   const source = join(import.meta.dirname, '..', '..', 'src', 'client', 'index.ts');
   const options = { bundle: true, format: 'esm', write: false } as const;
@@ -44,7 +44,7 @@ async function buildLibrary(): Promise<Buffer<ArrayBuffer>> {
   return Buffer.from(outputFiles[0]?.text ?? '');
 }
 
-/** Answers with the files of the page, each read once: nothing else can be asked for. */
+/** Serves the page's files from memory, so that no other file can be requested. */
 async function servePage(server: Server, serviceUrl: string): Promise<void> {
   const names = readdirSync(directory).filter((name) => extname(name) in contentTypes);
   const files = new Map(names.map((name) => [`/${name}`, readFileSync(join(directory, name))]));
@@ -72,7 +72,7 @@ async function servePage(server: Server, serviceUrl: string): Promise<void> {
   });
 }
 
-/** A service that ran before may let no page in, or only those of others. */
+/** A service that was already running may not allow this origin. */
 async function letsIn(serviceUrl: string, origin: string): Promise<boolean> {
   const response = await fetch(`${serviceUrl}/v1/watch`, {
     method: 'OPTIONS',
@@ -93,7 +93,9 @@ async function main(): Promise<void> {
   try {
     if (!(await letsIn(service.url, origin))) {
       const command = `CORS_ORIGINS=${origin} npm run serve`;
-      throw new Error(`${service.url} lets no page of ${origin} in. Start it so: ${command}`);
+      throw new Error(
+        `${service.url} does not allow requests from ${origin}. Restart it with: ${command}`,
+      );
     }
     await servePage(server, service.url);
     console.log(`Open ${origin}/`);

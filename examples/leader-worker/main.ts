@@ -1,10 +1,8 @@
 /**
- * `npm run example:leader`: starts three workers, and the service if none runs. To show what
- * happens, it ends the leader every few seconds, in turn with SIGTERM and with SIGKILL, and starts
- * it again.
- *
- * `-- --stall 15` ends no worker; worker a stalls as the leader instead. KV_URL, API_TOKEN and
- * DATA_DIR: see ../service.ts.
+ * `npm run example:leader`: starts three workers, and the service if it is not running. Every few
+ * seconds it stops the leader, alternating between SIGTERM and SIGKILL, and restarts it. With `--
+ * --stall 15`, no worker is stopped, and worker a freezes while it is the leader. See ../service.ts
+ * for KV_URL, API_TOKEN and DATA_DIR.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -20,7 +18,7 @@ const names = ['a', 'b', 'c'];
 const killEveryMs = 8_000;
 const startAgainAfterMs = 2_000;
 const lookEveryMs = 200;
-/** A worker that is asked to end resigns first. */
+/** How long a worker has to resign after SIGTERM. */
 const endWithinMs = 8_000;
 
 const workers = new Map<string, ChildProcess>();
@@ -30,8 +28,8 @@ function startWorker(name: string, url: string, stall: string): void {
   const worker = spawn(
     process.execPath,
     [program, '--name', name, '--stall', stall],
-    // In a process group of its own, so that Ctrl-C reaches it through this program, while the
-    // service still runs.
+    // A separate process group keeps Ctrl-C from reaching the worker directly, so that this program
+    // can stop the workers before the service.
     {
       env: { ...process.env, KV_URL: url },
       stdio: ['ignore', 'inherit', 'inherit'],
@@ -50,13 +48,13 @@ async function endWorker(worker: ChildProcess, signal: NodeJS.Signals): Promise<
   clearTimeout(timer);
 }
 
-/** The leader's name; null: there is none, or the service does not answer. */
+/** Returns the leader's name, or null if there is no leader or the service is unreachable. */
 async function leader(db: Client): Promise<string | null> {
   const office = db.elect('example-worker', '');
   return (await office.leader({ timeout: '5s' }).catch(() => null))?.value ?? null;
 }
 
-/** The worker that will stall has to lead first, so it is alone until then. */
+/** The worker that will stall must be the first leader, so the others start later. */
 async function untilLeading(name: string, db: Client, signal: AbortSignal): Promise<void> {
   while (!signal.aborted && (await leader(db)) !== name)
     await sleep(lookEveryMs, undefined, { signal });

@@ -1,24 +1,23 @@
 /**
- * A worker of which one at a time works: the leader of an election. Start as many as you like.
+ * A worker that does its job only while it is the elected leader. Start as many as you like.
  *
  *   node examples/leader-worker/worker.ts --name a [--stall 15] [--ttl 5] [--election example-worker]
  *
- *   --stall  stops the whole process for so many seconds, once, right before a write that it then sends
- *            all the same
- *   KV_URL, API_TOKEN: the service, and what it asks for
+ *   --stall  freezes the process once for this many seconds, right before it sends a write
+ *   KV_URL, API_TOKEN: the URL of the service, and its token
  *
- * Its work is to count up a report. The library renews the lease, and ends the term before the lease can
- * end. It also fences the writes, so what a paused leader sends too late is refused.
+ * The job is to increment a counter. The client renews the lease, and ends the term before the lease can
+ * expire. Writes are fenced, so the service rejects a late write from a leader that was paused.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-// In a project of your own: from 'quorate-client'.
+// In your own project, import from 'quorate-client'.
 import { type ClientEvent, connect, type Duration, type Lock } from '../../src/client/index.ts';
 
 export interface Report {
   readonly count: number;
   readonly by: string;
-  /** The leader's fencing token: in the key's history it never goes back. */
+  /** The leader's fencing token. It never decreases in the key's history. */
   readonly token: number;
 }
 
@@ -33,7 +32,7 @@ const { values } = parseArgs({
 const { name } = values;
 let stallSeconds = Number(values.stall);
 const roundMs = 1_000;
-/** Stalls in this round of its term. */
+/** The round of its term in which the worker stalls. */
 const stalledRound = 3;
 
 const stopping = new AbortController();
@@ -51,7 +50,7 @@ for await (const term of db.elect(values.election, name, {
 })) {
   say(`leads, token ${term.token}`);
   await work(term);
-  say(signal.aborted ? 'resigns' : 'stops, since its lease may have ended');
+  say(signal.aborted ? 'resigns' : 'stops, because its lease may have expired');
 }
 
 async function work(term: Lock): Promise<void> {
@@ -63,24 +62,24 @@ async function work(term: Lock): Promise<void> {
       });
       say(`writes ${report?.count}`);
     } catch (error) {
-      say(`does not write: ${error instanceof Error ? error.message : error}`);
+      say(`failed to write: ${error instanceof Error ? error.message : error}`);
     }
     await sleep(roundMs, undefined, { signal: term.signal }).catch(() => {});
   }
 }
 
-/** Stops everything in this process, also timers and renewals. */
+/** Blocks the whole process, including timers and lease renewals. */
 function stallOnce(): void {
   if (stallSeconds === 0) return;
   say(`stalls for ${stallSeconds} s`);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallSeconds * 1_000);
   stallSeconds = 0;
-  say('is back, and writes as if it had not been away');
+  say('resumes and sends its write anyway');
 }
 
 function tellLate(event: ClientEvent): void {
   if (event.type === 'lease' && event.state === 'late')
-    say(`has no renewal: ${event.error?.message}`);
+    say(`failed to renew its lease: ${event.error?.message}`);
 }
 
 function say(text: string): void {

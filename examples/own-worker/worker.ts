@@ -1,4 +1,7 @@
-/** Your own Worker with Quorate in it: its HTTP API under /kv, and its keys without HTTP. See docs/own-worker.md. */
+/**
+ * A Worker that embeds Quorate. It serves the HTTP API under /kv, and accesses keys directly. See
+ * docs/own-worker.md.
+ */
 import { Hono } from 'hono';
 import { openStore, type QuorateEnv, StoreError, serviceAt } from 'quorate/worker';
 
@@ -10,7 +13,7 @@ const kv = serviceAt('/kv');
 
 app.all('/kv/*', (c) => kv.fetch(c.req.raw, c.env, c.executionCtx));
 
-/** Counts each visit once, however many come at the same time. */
+/** Counts each visit exactly once, even when requests are concurrent. */
 app.post('/visits', async (c) => {
   const store = openStore(c.env);
   for (;;) {

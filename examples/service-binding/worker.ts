@@ -1,13 +1,15 @@
-/** A Worker that uses Quorate as a Worker of its own, through a service binding. See docs/own-worker.md. */
+/**
+ * A Worker that calls a separate Quorate Worker through a service binding. See docs/own-worker.md.
+ */
 import { connect } from 'quorate/client';
 
 interface Env {
   readonly QUORATE: Fetcher;
-  /** An API token, or the API_TOKEN of that Worker. */
+  /** An API token, or the API_TOKEN of the Quorate Worker. */
   readonly QUORATE_TOKEN: string;
 }
 
-/** Answers with the greeting that is stored, in the language that the path names: /en, /de. */
+/** Returns the stored greeting for the language in the path, such as /en or /de. */
 export default {
   async fetch(request, { QUORATE, QUORATE_TOKEN }) {
     const language = new URL(request.url).pathname.slice(1);

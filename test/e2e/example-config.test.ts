@@ -49,7 +49,7 @@ it('a service that was killed is started again, though at first somebody else ha
     process.kill(pid, 'SIGKILL');
     await until('dead', () => !existsSync(`${program.dataDir}/workerd.json`));
     const other = await startStubService(port);
-    await program.says(/started again[\s\S]*address already in use/);
+    await program.says(/Restarting it[\s\S]*address already in use/);
     await other.stop();
     const url = await program.says(
       /address already in use[\s\S]*Started the service at (http:\S+)/,

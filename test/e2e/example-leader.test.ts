@@ -77,8 +77,8 @@ it('a leader that was away for longer than its lease is refused, and another one
     await a.says(/a writes (\d+)/);
     const b = startWorker(url, 'b');
     await b.says(/b writes \d+/);
-    await a.says(/a is back/);
-    await a.says(/a does not write: fenced-out/);
+    await a.says(/a resumes/);
+    await a.says(/a failed to write: fenced-out/);
     const reports = await history(url);
     assertOneAtATime(reports);
     expect(reports.at(-1)?.by).toBe('b');
@@ -90,9 +90,9 @@ it('a leader that hears nothing of its lease stops before it ends, and works aga
     const a = startWorker(server.url, 'a');
     await a.says(/a writes (\d+)/);
     await server.kill9();
-    await a.says(/a stops, since its lease may have ended/);
+    await a.says(/a stops, because its lease may have expired/);
     await server.restart();
-    await a.says(/stops, since[\s\S]*a leads[\s\S]*a writes (\d+)/);
+    await a.says(/stops, because[\s\S]*a leads[\s\S]*a writes (\d+)/);
     assertOneAtATime(await history(server.url));
   });
 });

@@ -1,6 +1,6 @@
 /**
- * The page: which keys it shows is in its address (`?tenant=acme&prefix=config/`). The library keeps
- * them up to date, and reconnects by itself.
+ * The page's entry point. The URL selects the keys (`?tenant=acme&prefix=config/`). The client
+ * keeps them up to date and reconnects automatically.
  */
 import { Editor } from './editor.js';
 import { KeyList } from './key-list.js';
@@ -33,7 +33,7 @@ const editor = new Editor(/** @type {HTMLDialogElement} */ (element('editor')), 
   element('add').focus(),
 );
 
-/** The token is kept in this page alone, and never in its address. */
+/** The token is kept only in memory, never in the URL. */
 let token = '';
 let prefix = prefixUnlessSaid;
 let db = connect(serviceUrl);
@@ -41,7 +41,7 @@ let db = connect(serviceUrl);
 let config = null;
 let ending = new AbortController();
 
-/** Shows what the address says, from scratch. */
+/** Loads and shows the keys that the URL selects. */
 async function begin() {
   ending.abort();
   ending = new AbortController();
@@ -86,12 +86,12 @@ function show() {
   editor.hear(config.items);
   element('empty').hidden = config.items.size > 0;
   element('empty-text').textContent =
-    prefix === '' ? 'There are no keys yet.' : `No key begins with “${prefix}” yet.`;
+    prefix === '' ? 'There are no keys yet.' : `No keys start with “${prefix}” yet.`;
   setText('revision', `revision ${config.revision}`);
 }
 
 const stateTexts = {
-  reading: 'Reading',
+  reading: 'Loading',
   live: 'Live',
   reconnecting: 'Reconnecting',
   refused: 'Stopped',
@@ -109,7 +109,7 @@ function showState(phase, error) {
   field('token').focus();
 }
 
-/** Only what is new is set: a screen reader says it each time. @param {string} id @param {string} text */
+/** Skips unchanged text, which a screen reader would announce again. @param {string} id @param {string} text */
 function setText(id, text) {
   if (element(id).textContent !== text) element(id).textContent = text;
 }

@@ -1,7 +1,7 @@
 /**
- * The dialog that edits one key. It never overwrites what its user has not seen: a save names the revision
- * that was opened (If-Match), and if the key has changed meanwhile, what it says now is shown beside the
- * user's text, who then chooses. The user's text is never replaced without being asked.
+ * The dialog that edits one key. It never overwrites a value that the user has not seen: each save
+ * is conditional on the revision that was opened. If the key has changed since then, the dialog
+ * shows both values and lets the user choose.
  */
 import { keyText } from './key-list.js';
 import { Conflict, QuorateError } from './quorate.js';
@@ -11,16 +11,16 @@ import { bytesOf, lineEndOf, sizeText, withLineEnd } from './text.js';
 /** @typedef {import('./quorate.js').Key} Key */
 /** @typedef {ReturnType<typeof import('./quorate.js').connect>} Client */
 
-/** What is edited, and what it was when that began. */
+/** The key being edited, and its state when editing began. */
 /**
  * @typedef {object} Draft
  * @property {Client} db
- * @property {Key | null} key null: one that is yet to be named
- * @property {string} prefix of a new key
- * @property {number} base the revision that the user has seen; 0: that there is no such key
- * @property {string} before the text that the field began with
+ * @property {Key | null} key null for a new key that has no name yet
+ * @property {string} prefix the prefix for a new key
+ * @property {number} base the revision that the user has seen, or 0 if the key did not exist
+ * @property {string} before the initial text of the field
  * @property {'\n' | '\r\n'} lineEnd
- * @property {boolean} isUnknown a save had no answer
+ * @property {boolean} isUnknown whether a save got no response
  */
 
 const shownCharsMax = 20_000;
@@ -30,7 +30,7 @@ const editedCharsMax = 100_000;
 export class Editor {
   /** @type {Draft | null} */
   #draft = null;
-  /** @type {Item | null} what the key is now, where that is not what the user has seen */
+  /** @type {Item | null} the current item, if the user has not seen it */
   #theirs = null;
   #isBusy = false;
 
@@ -109,7 +109,7 @@ export class Editor {
   }
 
   /**
-   * Somebody has changed keys. (Or it was our own save, whose answer is still to come.)
+   * Handles changed keys. The change may be our own save, whose response has not arrived yet.
    * @param {ReadonlyMap<string, Item>} items
    */
   hear(items) {
@@ -136,7 +136,7 @@ export class Editor {
     const isText = encoding === 'utf8';
     const isShort = value.length <= editedCharsMax;
     this.value.value = isText ? value.slice(0, isShort ? editedCharsMax : shownCharsMax) : '';
-    // Mixed line ends, for one, do not survive a text field.
+    // A text field changes some values, such as those with mixed line endings.
     const isKept = isText && this.#text() === value;
     this.valueField.hidden = !isText;
     this.value.readOnly = !isKept;
@@ -144,21 +144,21 @@ export class Editor {
     this.note.hidden = isKept;
     const size = sizeText(bytesOf(shown));
     if (!isText)
-      this.note.textContent = `This value is no text but ${size}, so it is not edited here.`;
+      this.note.textContent = `This value is binary (${size}) and cannot be edited here.`;
     else if (!isShort)
-      this.note.textContent = `This is the beginning of ${size}: too large to edit here.`;
+      this.note.textContent = `This value is too large to edit here (${size}). Only the beginning is shown.`;
     else
       this.note.textContent =
-        'A text field cannot keep this value as it is (its line ends, mostly), so it is only shown.';
+        'This value is read-only, because a text field would change it (usually its line endings).';
   }
 
-  /** The text as it is to be saved. */
+  /** The text to save, with its original line endings. */
   #text() {
     return withLineEnd(this.value.value, this.#draft?.lineEnd ?? '\n');
   }
 
   /**
-   * Shows what the key is now, if that is not what the user has seen.
+   * Shows the key's current value if the user has not seen it yet.
    * @param {Draft} draft
    * @param {Item | null} now
    */
@@ -167,31 +167,33 @@ export class Editor {
     const shown = now?.toJSON();
     if (revision === draft.base) return;
     if (shown?.encoding === 'utf8' && shown.value === this.#text()) {
-      // It says what the user wants it to say: most of all after a save that had no answer.
+      // The key already has the user's value, typically after a save that got no response.
       draft.base = revision;
       this.conflict.hidden = true;
       if (draft.isUnknown) this.dialog.close();
       return;
     }
     if (now !== null && draft.base !== 0 && this.#text() === draft.before) {
-      // Nothing of the user's is in the field.
+      // The user has not edited the field.
       this.open(draft.db, now);
-      return this.#fail(`Somebody has just changed it, at revision ${revision}.`);
+      return this.#fail(`Someone else just changed this key, at revision ${revision}.`);
     }
     this.#theirs = now;
     this.conflict.hidden = false;
-    this.takeTheirs.textContent = now === null ? 'Close' : 'Take theirs';
+    this.takeTheirs.textContent = now === null ? 'Close' : 'Discard my changes';
     this.conflictField.hidden = now === null;
     if (now === null) {
-      this.conflictText.textContent = 'Somebody has deleted this key meanwhile.';
+      this.conflictText.textContent = 'Someone else deleted this key while you were editing.';
       return;
     }
     const what =
-      draft.base === 0 ? 'There is such a key already, written' : 'Somebody has changed it';
+      draft.base === 0
+        ? 'This key already exists. It was written'
+        : 'Someone else changed this key';
     this.conflictText.textContent = `${what} at revision ${revision}.`;
     this.conflictValue.value =
       shown?.encoding === 'base64'
-        ? `${sizeText(bytesOf(shown))} that are no text`
+        ? `${sizeText(bytesOf(shown))} of binary data`
         : now.text().slice(0, shownCharsMax) + (now.text().length > shownCharsMax ? ' …' : '');
   }
 
@@ -201,7 +203,7 @@ export class Editor {
     else this.open(db, this.#theirs);
   }
 
-  /** The user has seen theirs, and is about to write over it: at the next save, and no other change. */
+  /** Lets the next save overwrite the value that the user has just seen, but no later change. */
   #keepMine() {
     if (this.#draft === null) return;
     this.#draft.base = this.#theirs?.revision ?? 0;
@@ -212,9 +214,10 @@ export class Editor {
   async #save() {
     const draft = this.#draft;
     if (draft === null || this.#isBusy) return;
-    if (!this.conflict.hidden) return this.#fail('Say first what is to happen with their change.');
+    if (!this.conflict.hidden)
+      return this.#fail('First choose whether to keep or discard your changes.');
     if (draft.key === null) {
-      if (this.key.value === '') return this.#fail('The key needs a name.');
+      if (this.key.value === '') return this.#fail('Enter a name for the key.');
       draft.key = new TextEncoder().encode(draft.prefix + this.key.value);
     } else if (draft.base !== 0 && this.#text() === draft.before) {
       return this.dialog.close();
@@ -224,14 +227,15 @@ export class Editor {
     await this.#ask(draft, () => db.put(key, text, { ifRevision: base }));
   }
 
-  /** The first time it only asks. */
+  /** The first click asks for confirmation. */
   async #delete() {
     const draft = this.#draft;
     if (draft === null || draft.key === null || draft.base === 0 || this.#isBusy) return;
-    if (!this.conflict.hidden) return this.#fail('Say first what is to happen with their change.');
+    if (!this.conflict.hidden)
+      return this.#fail('First choose whether to keep or discard your changes.');
     if (this.delete.dataset.asked !== 'yes') {
       this.delete.dataset.asked = 'yes';
-      this.delete.textContent = 'Delete it for good?';
+      this.delete.textContent = 'Confirm delete';
       return;
     }
     const { db, key, base } = draft;
@@ -266,13 +270,13 @@ export class Editor {
     const isUnknown = error.outcome === 'unknown';
     draft.isUnknown ||= isUnknown;
     if (!(error instanceof Conflict)) {
-      const more = 'Nobody knows whether it was done. Save again: it will be done once.';
+      const more = 'Your change may not have been saved. It is safe to save again.';
       return this.#fail(isUnknown ? `${error.message} ${more}` : error.message);
     }
     this.key.readOnly = true;
-    // A large value comes with the next change of the list.
+    // A large value is not part of the error. It arrives with the next update of the list.
     if (error.item !== undefined) this.#compare(draft, error.item);
-    else this.#fail('Somebody has changed it meanwhile.');
+    else this.#fail('Someone else changed this key while you were editing.');
   }
 
   /** @param {string} message */
@@ -288,10 +292,10 @@ export class Editor {
     this.save.textContent = isBusy ? 'Saving' : 'Save';
   }
 
-  /** Escape does not drop a text; the second one does. */
+  /** With unsaved changes, the first Escape warns and the second discards them. */
   #guardEscape(/** @type {Event} */ event) {
     const isChanged = !this.value.readOnly && this.#text() !== this.#draft?.before;
-    const message = 'There are changes that are not saved. Escape again drops them.';
+    const message = 'You have unsaved changes. Press Escape again to discard them.';
     if (!isChanged || this.problem.textContent === message) return;
     event.preventDefault();
     this.#fail(message);

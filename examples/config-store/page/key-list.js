@@ -1,6 +1,6 @@
 /**
- * The list of keys in the page. Whatever somebody stored is set as text, never as HTML. Rows are kept, so
- * that focus and scrolling stay where they are while others change the keys.
+ * The list of keys. Stored values are rendered as text, never as HTML. Rows are reused, so that
+ * focus and scroll position survive changes by other clients.
  */
 import { bytesOf, preview, sizeText } from './text.js';
 

@@ -1,4 +1,4 @@
-/** Values as text for people: what fits on a row, how large it is, and what a text field does to it. */
+/** Formats values for display: previews, sizes and line endings. */
 
 /** @typedef {ReturnType<import('./quorate.js').Item['toJSON']>} Shown an item in the JSON of /v1 */
 
@@ -6,7 +6,7 @@ const previewChars = 200;
 const previewLines = 5;
 
 /**
- * The beginning of a value; of one that is no text, its first bytes.
+ * Returns the beginning of a value, in hex if the value is binary.
  * @param {Pick<Shown, 'value' | 'encoding'>} item
  * @returns {{ text: string, isCut: boolean }}
  */
@@ -41,7 +41,7 @@ export function sizeText(bytes) {
 }
 
 /**
- * A text field makes every line end `\n`: what they have to be again when its text is saved.
+ * Returns the line ending to restore on save, because a text field converts them all to `\n`.
  * @param {string} value
  * @returns {'\n' | '\r\n'}
  */
