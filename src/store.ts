@@ -246,7 +246,7 @@ const ownSecret = 'store.ts';
 /** The store has the rights of the deployment's secret. Your code decides who may do what. */
 export function openStore(env: QuorateEnv, tenant: string = defaultTenant): OwnStore {
   if (tenant !== defaultTenant && !tenantPattern.test(tenant))
-    throw new TypeError(`${JSON.stringify(tenant)} is no name of a tenant`);
+    throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
   const ownEnv = { ...trimmedEnv(env), API_TOKEN: ownSecret };
 
   async function serveOwn(url: string, init: RequestInit = {}): Promise<Response> {
@@ -317,6 +317,6 @@ function base64Url(key: Uint8Array): string {
 function bytesOf(text: string | Uint8Array): Uint8Array {
   if (typeof text !== 'string') return text;
   // The encoder would store something else instead of a lone surrogate.
-  if (!text.isWellFormed()) throw new TypeError('text with half a character');
+  if (!text.isWellFormed()) throw new TypeError('the string contains an unpaired surrogate');
   return new TextEncoder().encode(text);
 }

@@ -99,7 +99,7 @@ export const systemTenant = '_system' as TenantId;
 
 export const tenantPattern = /^[a-z0-9-]{1,63}$/;
 /** The same for people. */
-export const tenantRule = 'it has 1 to 63 lower-case letters, digits and hyphens';
+export const tenantRule = 'use 1 to 63 lowercase letters, digits and hyphens';
 
 /** The state and the costs of a member, for `GET /v1/status` and `/metrics`. */
 export interface MemberStatus {

@@ -3,7 +3,6 @@
  * Each alert is a job. Its first step stores the body, so that every attempt sends the same bytes.
  */
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { sha256 } from '@noble/hashes/sha2.js';
 import { dateMs } from '../api/clock.ts';
 import { isBuiltIn } from '../api/expiring-tokens.ts';
 import { systemTenant } from '../api/member.ts';
@@ -119,19 +118,25 @@ async function send(
   body: string,
   atMs: number,
 ): Promise<Outcome> {
-  const url = base64Encode(sha256(new TextEncoder().encode(context.env.ALERT_URL)));
   const row = await readRow(context, pauseKey);
   const pause = row && (JSON.parse(row.text) as { url: string; untilMs: number });
-  if (pause?.url === url && dateMs() < pause.untilMs) return paused(pause.untilMs);
+  if (pause && dateMs() < pause.untilMs && pause.url === (await urlHash(context.env)))
+    return paused(pause.untilMs);
   const delivery = await deliver(context.env, message, body);
   if (delivery.status === 'gone') {
     const untilMs = dateMs() + pausedForMs;
-    const put = [[pauseKey, JSON.stringify({ url, untilMs })]] as const;
+    const put = [[pauseKey, JSON.stringify({ url: await urlHash(context.env), untilMs })]] as const;
     return { ...paused(untilMs), writes: { put, drop: [] } };
   }
   if (delivery.status === 'retry' && dateMs() - atMs >= retriedForMs)
     return { status: 'failed', error: `not delivered within three days: ${delivery.error}` };
   return delivery;
+}
+
+/** The URL may contain a secret, so the registry stores only its hash. */
+async function urlHash({ ALERT_URL }: ControlEnv): Promise<string> {
+  const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(ALERT_URL));
+  return base64Encode(new Uint8Array(hash));
 }
 
 function paused(untilMs: number): Outcome {

@@ -5,13 +5,13 @@
  */
 import type { EtcdErrorName } from '../api/errors.ts';
 import type { BirthRecord } from '../api/gen/peer_pb.js';
+import type { ApiToken, ShownToken } from '../api/gen/tenant_pb.js';
 import type { CommandResult, StateMachine } from '../kv/state-machine.ts';
 import type { Configuration } from '../raft/configuration.ts';
 import type { RaftCore } from '../raft/core.ts';
 import type { MemberId } from '../raft/types.ts';
 import type { Counters } from './counters.ts';
 import type { Roster } from './roster.ts';
-import type { TokenUse } from './upkeep/token-use.ts';
 import type { WriteRefusal } from './write-refusals.ts';
 
 export interface Group {
@@ -23,7 +23,8 @@ export interface Group {
   /** What clients call the members. */
   readonly roster: Roster;
   readonly counters: Counters;
-  readonly tokenUse: TokenUse;
+  /** Learns which API tokens are in use (upkeep/token-use.ts). */
+  readonly tokenUse: { used(token: ShownToken): void; changed(token: ApiToken): void };
   /** The configuration of the last entry that is applied here: it is committed. */
   readonly appliedConfiguration: Configuration;
   /** The newest rules of the state machine that this member may write as the leader. */

@@ -72,15 +72,15 @@ export function settingsFault(env: SettingsEnv): string | null {
   const { QUOTA_BYTES, AUTO_COMPACTION_MODE = '', AUTO_COMPACTION_RETENTION = '' } = env;
   const { PACKED_ROWS } = env;
   if (!['true', 'false'].includes(PACKED_ROWS || 'false'))
-    return `PACKED_ROWS=${PACKED_ROWS}: true or false`;
+    return `PACKED_ROWS=${PACKED_ROWS} is invalid: expected true or false`;
   const quota = wholeNumber(QUOTA_BYTES);
   if (QUOTA_BYTES && (quota === null || quota > maxQuotaBytes))
-    return `QUOTA_BYTES=${QUOTA_BYTES} is not allowed: it is 1 to ${maxQuotaBytes}`;
+    return `QUOTA_BYTES=${QUOTA_BYTES} is invalid: expected a number from 1 to ${maxQuotaBytes}`;
   if (!['', 'periodic', 'revision'].includes(AUTO_COMPACTION_MODE))
-    return `AUTO_COMPACTION_MODE=${AUTO_COMPACTION_MODE}: periodic or revision`;
+    return `AUTO_COMPACTION_MODE=${AUTO_COMPACTION_MODE} is invalid: expected periodic or revision`;
   const isOff = /^0?$/.test(AUTO_COMPACTION_RETENTION);
   if (isOff || autoCompactionOf(env)) return null;
-  return `AUTO_COMPACTION_RETENTION=${AUTO_COMPACTION_RETENTION}: 1h or 30m (1s at least), hours, or revisions`;
+  return `AUTO_COMPACTION_RETENTION=${AUTO_COMPACTION_RETENTION} is invalid: expected a duration of at least 1s, such as 1h or 30m, or a number of hours or revisions`;
 }
 
 function autoCompactionOf(env: SettingsEnv): AutoCompaction | null {

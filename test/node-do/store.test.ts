@@ -107,7 +107,7 @@ it('keeps what it wrote before the registry knew the tenant', async () => {
 it('needs no token, also where requests from outside do', async () => {
   await openStore(closed, 'closed').put('key', 'value');
   expect(await openStore(closed, 'closed').get('key')).toMatchObject({ value: 'value' });
-  expect(() => openStore(env, 'No Name')).toThrow('is no name of a tenant');
+  expect(() => openStore(env, 'No Name')).toThrow('invalid tenant name');
 });
 
 it('is a binding for the client library, with its locks, leases and watches', async () => {

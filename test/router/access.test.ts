@@ -136,7 +136,7 @@ test.each(['Acme', 'a_b', 'a.b', 'x'.repeat(64), '%61'])(
   async (tenant) => {
     const { answer, text, fake } = await ask({}, `/t/${tenant}/v1/kv?prefix=`);
     expect(answer.status).toBe(400);
-    expect(JSON.parse(text).detail).toContain('1 to 63 lower-case letters, digits and hyphens');
+    expect(JSON.parse(text).detail).toContain('1 to 63 lowercase letters, digits and hyphens');
     expect(fake.sent).toEqual([]);
   },
 );

@@ -69,7 +69,7 @@ describe('a tenant that is full', () => {
     const count = await fill(cluster);
     expect(count).toBeGreaterThan(30);
     expect(count).toBeLessThan(quotaBytes / value.length);
-    expect(cluster.log).toEqual(['1: full, so it refuses what adds data']);
+    expect(cluster.log).toEqual(['1: storage quota exceeded; writes that add data are rejected']);
     // The others hear of the commit when the leader comes to rest.
     await cluster.world.pass(1_000);
     for (const place of [1, 2, 3]) {

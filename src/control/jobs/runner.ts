@@ -55,7 +55,10 @@ const reconcilers: Readonly<Record<JobKind, Reconciler>> = {
   },
   // A newer version may run beside this one, so its jobs are kept.
   unknown: {
-    reconcile: async () => ({ status: 'retry', error: 'this version does not know the job' }),
+    reconcile: async () => ({
+      status: 'retry',
+      error: 'this version does not support this kind of job',
+    }),
   },
 };
 

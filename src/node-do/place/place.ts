@@ -99,7 +99,7 @@ export class Member {
     if (this.identity?.birth) this.join(this.identity, this.identity.birth);
     else {
       for (const socket of platform.sockets())
-        socket.close(closeCode.again, 'no member of a group');
+        socket.close(closeCode.again, 'not a member of a group');
       // The life in which the member was removed may have ended before its rows were deleted.
       void this.discard();
     }
@@ -234,7 +234,7 @@ export class Member {
    */
   private async goOnAlone(): Promise<string> {
     const { group } = this;
-    if (!group) throw new Error('only a member goes on alone');
+    if (!group) throw new Error('cannot recover: not a member of a group');
     const { sql, place } = this.platform;
     const incarnation = this.platform.randomId();
     const founding = { voters: [{ place, incarnation }], outgoing: [], learners: [] };
@@ -301,7 +301,7 @@ export class Member {
     if (group && !group.lastLife.isShown)
       return group.lastLife.wait().then(() => this.hear(socket, data));
     if (group) group.watches.hear(socket, data);
-    else socket.close(closeCode.again, 'no member of a group');
+    else socket.close(closeCode.again, 'not a member of a group');
     return undefined;
   }
 
@@ -339,7 +339,7 @@ export class Member {
       this.identity = createIdentity(this.platform.sql, incarnation, region);
     });
     this.counters.commits += 1;
-    if (!this.identity) throw new Error('an identity was just made');
+    if (!this.identity) throw new Error("the new member's identity is missing");
     return this.identity;
   }
 
@@ -375,7 +375,7 @@ export class Member {
   /** Makes this place a member of a group: one transaction, and then the first life begins. */
   private begin(identity: Identity, birth: BirthRecord): Replica {
     const { founding } = birth;
-    if (!founding) throw new Error('a birth record has its founding configuration');
+    if (!founding) throw new Error('the birth record is missing its initial configuration');
     const { sql } = this.platform;
     this.platform.transaction(() => {
       // Rows of a member that was lost have stayed until now.
@@ -416,7 +416,7 @@ export class Member {
 
   /** Within the last transaction of a member. From now on the place offers a fresh incarnation. */
   private bury(member: Group, fate: Fate): void {
-    if (!this.identity) throw new Error('a member has an identity');
+    if (!this.identity) throw new Error("the member's identity is missing");
     const { groupId } = member.birth;
     const kind = kindOf[fate];
     const members = toWireConfiguration(member.core.configuration);

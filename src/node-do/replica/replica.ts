@@ -449,7 +449,7 @@ export class Replica implements Group {
 
   /** The storage has refused a write: another replica takes over (succession.ts). */
   giveWay(refusal: WriteRefusal): void {
-    if (this.before === null) this.platform.log?.(`the storage refuses to write (${refusal})`);
+    if (this.before === null) this.platform.log?.(`storage rejected a write (${refusal})`);
     this.ended = true;
     this.hasGivenWay = true;
     this.proposals.refuse(this.storage.log.boot().last.index, refusal);

@@ -168,7 +168,7 @@ export class WriteGate {
     switch (outcome.type) {
       case 'applied':
         if (!outcome.result.ok) return 'NoSpace';
-        this.platform.log?.('full, so it refuses what adds data');
+        this.platform.log?.('storage quota exceeded; writes that add data are rejected');
         return null;
       case 'notProposed':
         return 'notLeader';

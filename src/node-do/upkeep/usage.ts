@@ -18,6 +18,7 @@ import type { Part } from '../part.ts';
 import type { Platform } from '../platform.ts';
 import { Leaderless } from './leaderless.ts';
 import { quotaBytesOf } from './quota.ts';
+import type { TokenUse } from './token-use.ts';
 
 /** A busy leader waits so long if the registry took no report. */
 const againAfterMs = 10_000;
@@ -25,7 +26,8 @@ const againAfterMs = 10_000;
 /** Shorter searches for a leader end by themselves. */
 const searchMs = 10_000;
 
-type Observed = Pick<Group, 'core' | 'machine' | 'stateBytes' | 'counters' | 'tokenUse'> & {
+type Observed = Pick<Group, 'core' | 'machine' | 'stateBytes' | 'counters'> & {
+  readonly tokenUse: TokenUse;
   readonly atRest: boolean;
 };
 

@@ -94,7 +94,10 @@ async function restoreNamed(
   const record = row === null ? null : parseRecord(row);
   const present = record?.tenant ?? null;
   if (present !== null && !(await isEmpty(call(), present)))
-    throw new Refusal('tenant-exists', `${name} ${whyNot(present)}; restore under another name`);
+    throw new Refusal(
+      'tenant-exists',
+      `${name} ${whyNot(present)}; restore under a different name`,
+    );
   const tenant = await successorOf(call(), name, present, jurisdiction);
   const restored = { ...given, env: envFor(given.env, tenant), tenant: tenant.id };
   const naming = new RestoredName(call, tenant, record, (one) => isEmpty(call(), one));
@@ -121,7 +124,9 @@ async function successorOf(
 }
 
 const whyNot = ({ state }: Tenant) =>
-  state === 'active' ? 'has, or had, keys, users or API tokens' : `is ${state}`;
+  state === 'active'
+    ? 'is not empty: it has users or API tokens, or keys were written to it'
+    : `is ${state}`;
 
 /** It never had a key, and has neither users nor API tokens. */
 async function isEmpty({ env, deadline }: Call, { id, state }: Tenant): Promise<boolean> {
@@ -142,8 +147,7 @@ async function isEmpty({ env, deadline }: Call, { id, state }: Tenant): Promise<
   );
   const { members } = await groupStatus(env, id);
   const silent = members.find((one) => 'error' in one);
-  if (silent)
-    throw new Refusal('not-ready', `member ${silent.place} of the tenant does not answer`);
+  if (silent) throw new Refusal('not-ready', `member ${silent.place} of the tenant is unreachable`);
   return (
     fromBinary(AuthUserListResponseSchema, users).users.length === 0 &&
     fromBinary(ApiTokensSchema, tokens).tokens.length === 0 &&

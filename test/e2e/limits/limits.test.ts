@@ -117,7 +117,7 @@ it('one round saves every tenant', async () => {
   expect(calls.external).toBeGreaterThanOrEqual(names.length);
   expect(depthMax).toBeGreaterThan(3);
   expect(statements).toBeGreaterThan(0);
-  expect(server.log()).not.toContain('no leader is found');
+  expect(server.log()).not.toContain('no leader; writes');
 });
 
 it('a backup, a snapshot and a clone each become a tenant', async () => {

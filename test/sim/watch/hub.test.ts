@@ -588,7 +588,7 @@ describe('one socket', () => {
     at.hub.end();
     expect([first.closed, second.closed]).toEqual([
       '1012 the state was replaced',
-      '1012 no member of the group any more',
+      '1012 no longer a member of the group',
     ]);
   });
 });
