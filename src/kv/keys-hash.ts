@@ -14,7 +14,7 @@ import { Fnv64, folded } from './hash.ts';
 import { addKeys } from './history-hash.ts';
 import { KeyScan } from './packed/scan.ts';
 import { endOf } from './position.ts';
-import { failure, type Outcome, type Store } from './store.ts';
+import { failure, type HashedPart, type Outcome, type Store } from './store.ts';
 import { WordHash } from './word-hash.ts';
 
 export interface HashedKeys {
@@ -72,13 +72,6 @@ export function* keysHash(store: Store, asked: bigint): Generator<void, Outcome<
   }
   const revisions = { compactRevision, revision, newestRevision };
   return { ok: true, response: { hash: folded(hash.digest()), ...revisions } };
-}
-
-/** The last hash of the history, to go on from. */
-export interface HashedPart {
-  readonly compactRevision: number;
-  readonly revision: number;
-  readonly hash: WordHash;
 }
 
 /** Begins again when a compaction comes in between. */

@@ -9,13 +9,6 @@ import type { Auth } from './auth/auth.ts';
 import type { Caller } from './auth/permit.ts';
 import type { Store } from './store.ts';
 
-/** Of what is written at the moment. */
-export interface Stamp {
-  /** Milliseconds since the epoch; null: the entry has no time, and nothing is kept. */
-  time: number | null;
-  who: string;
-}
-
 export const operatorName = 'operator';
 /** The keys went with their lease. */
 export const leaseName = 'lease';

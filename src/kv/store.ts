@@ -12,7 +12,6 @@ import {
 } from '../api/limits.ts';
 import type { Alarms } from './alarms.ts';
 import type { Auth } from './auth/auth.ts';
-import type { HashedPart } from './keys-hash.ts';
 import type { Leases } from './leases.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
 import {
@@ -26,11 +25,11 @@ import type { Attachment } from './packed/version.ts';
 import type { RecentVersions } from './recent-versions.ts';
 import type { Records } from './records.ts';
 import type { Progress } from './schema.ts';
-import type { Stamp } from './stamp.ts';
 import type { SetSql } from './table-sets.ts';
 import type { Settings } from './tenant/settings.ts';
 import type { Tokens } from './tenant/tokens.ts';
 import type { Counts } from './versions/counts.ts';
+import type { WordHash } from './word-hash.ts';
 
 /**
  * Part of the rules that apply an entry: all members must use the same, so only tests set others.
@@ -63,6 +62,20 @@ export const defaultLimits: Limits = {
   pages: defaultPageLimits,
   packed: defaultPackedLimits,
 };
+
+/** The time and author of the versions that are being written. */
+export interface Stamp {
+  /** Milliseconds since the epoch; null: the entry has no time, and nothing is kept. */
+  time: number | null;
+  who: string;
+}
+
+/** The last hash of the history, to go on from. */
+export interface HashedPart {
+  readonly compactRevision: number;
+  readonly revision: number;
+  readonly hash: WordHash;
+}
 
 export interface Store {
   /** On the active set of tables. */
