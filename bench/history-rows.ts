@@ -1,12 +1,12 @@
 /**
  * `node bench/history-rows.ts`: what it costs to key the history (kv_data) by two columns, WITHOUT ROWID, and by one
- * integer, as it is (src/kv/position.ts): look-ups of small values with large ones on the way, bytes of a value of
+ * integer, as it is (src/kv/common/position.ts): look-ups of small values with large ones on the way, bytes of a value of
  * 1,000 bytes, and the copy from the one to the other that an older storage needs.
  */
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { positionOf } from '../src/kv/position.ts';
+import { positionOf } from '../src/kv/common/position.ts';
 import { NodeSql } from '../test/support/node-sql.ts';
 
 const layouts = {

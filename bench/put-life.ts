@@ -1,6 +1,6 @@
 /**
  * `--ledger`: the rows that a put writes in its whole life, in today's tables and in packed rows
- * (src/kv/packed/packed.ts), beside each other.
+ * (src/kv/storage/version-store.ts), beside each other.
  *
  * After the puts, the log is cut and the history compacted, so what the puts leave behind is counted, too.
  */

@@ -5,7 +5,7 @@
 const MiB = 1024 * 1024;
 
 /**
- * Largest quota of a tenant. Two sets of its tables (src/kv/table-sets.ts) and the log have to fit
+ * Largest quota of a tenant. Two sets of its tables (src/kv/common/table-sets.ts) and the log have to fit
  * into one object.
  */
 export const maxQuotaBytes = 4 * 1024 * MiB;
@@ -53,7 +53,7 @@ export const valueBytesPerVersion = 1_024;
 /** Leases of one tenant; above: TooManyLeases. A leader has the deadlines of all in memory. */
 export const leasesMax = 200_000;
 
-/** Answers kept of commands that take effect once (src/kv/once.ts); above, the oldest go. */
+/** Answers kept of commands that take effect once (src/kv/commands/once.ts); above, the oldest go. */
 export const maxOnceRecords = 65_536;
 
 /** Keys and values in the reply of a command that takes effect once; above: ReplyTooLarge. */

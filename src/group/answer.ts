@@ -8,7 +8,7 @@ import type { RequestTimer } from './request-timer.ts';
 
 export interface Ask extends Question {
   readonly deadline: Deadline;
-  /** A write that takes effect once, however often it is sent (src/kv/once.ts). */
+  /** A write that takes effect once, however often it is sent (src/kv/commands/once.ts). */
   readonly repeatable?: boolean;
   /** The most that the answer may have, whatever the store holds (api/small-answers.ts). */
   readonly answerBytesMax?: number;
@@ -76,7 +76,7 @@ export const ownFailures: ReadonlySet<string> = new Set<EtcdErrorName>([
 /**
  * Refusals that say nothing about the other copies of a write with an idempotency key. They come
  * from the router, from the member's host, or from the state machine before it looks the key up or
- * without storing the refusal (src/kv/once.ts).
+ * without storing the refusal (src/kv/commands/once.ts).
  */
 export const unsettled: ReadonlySet<EtcdErrorName> = new Set([
   'Corrupt',

@@ -39,7 +39,7 @@ import type { AskKind, MemberOp } from './call.ts';
 import { randomLeaseId } from './lease-id.ts';
 
 /**
- * Marks a write that takes effect once, however often it is sent (src/kv/once.ts). Hashes have 16
+ * Marks a write that takes effect once, however often it is sent (src/kv/commands/once.ts). Hashes have 16
  * bytes.
  */
 export interface OnceMark {

@@ -1,21 +1,28 @@
 import type { ConversionError, ConversionStatus } from '../api/conversion.ts';
-import { Alarms } from './alarms.ts';
-import { type Answers, applyCommands, takesRuns } from './apply.ts';
-import { Auth } from './auth/auth.ts';
-import { currentRulesVersion, type DecodedBatch, decodeBatch } from './batch.ts';
-import { Conversion } from './conversion.ts';
-import { Garbage } from './garbage.ts';
-import { type LeaseChanges, Leases } from './leases.ts';
-import { OpenSnapshots } from './open-snapshots.ts';
-import { compactionPending } from './packed/compaction.ts';
-import { PackedVersions } from './packed/packed.ts';
-import { RowTables } from './packed/row-tables.ts';
-import { packedTables } from './packed/tables.ts';
-import type { NewestVersion } from './recent-reads.ts';
-import { RecentVersions } from './recent-versions.ts';
-import { type Receipt, type Receiving, Reception } from './reception.ts';
-import { notInBackups, Records } from './records.ts';
-import { readAhead } from './run.ts';
+import { type Answers, applyCommands, takesRuns } from './commands/apply.ts';
+import { usualCommandIn } from './commands/fast-path.ts';
+import { readAhead } from './commands/run.ts';
+import { currentRulesVersion, type DecodedBatch, decodeBatch } from './common/batch.ts';
+import type { Sql } from './common/sql.ts';
+import { SetSql } from './common/table-sets.ts';
+import { newestOf } from './reads/newest.ts';
+import { type Receipt, type Receiving, Reception } from './snapshot/reception.ts';
+import { type Chunk, type SnapshotMeta, SnapshotSource } from './snapshot/source.ts';
+import { Alarms } from './state/alarms.ts';
+import { Tokens } from './state/api-tokens.ts';
+import { detachOld } from './state/attachments.ts';
+import { Auth } from './state/auth/auth.ts';
+import { Counts } from './state/counts.ts';
+import { type LeaseChanges, Leases } from './state/leases.ts';
+import { OpenSnapshots } from './state/open-snapshots.ts';
+import type { NewestVersion } from './state/recent-reads.ts';
+import { RecentVersions } from './state/recent-versions.ts';
+import { notInBackups, Records } from './state/records.ts';
+import { Settings } from './state/settings.ts';
+import { defaultLimits, type Limits, type Store } from './state/store.ts';
+import { StateReader } from './state-reader.ts';
+import { compactionPending } from './storage/compaction.ts';
+import { RowTables } from './storage/row-tables.ts';
 import {
   createTables,
   dropTables,
@@ -25,21 +32,14 @@ import {
   storeProgress,
   tableNames,
   tablesExist,
-} from './schema.ts';
-import { type Chunk, type SnapshotMeta, SnapshotSource } from './snapshot.ts';
-import type { Sql } from './sql.ts';
-import { StateReader } from './state-reader.ts';
-import { defaultLimits, type Limits, type Store } from './store.ts';
-import { SetSql } from './table-sets.ts';
-import { Settings } from './tenant/settings.ts';
-import { Tokens } from './tenant/tokens.ts';
-import { usualCommandIn } from './usual-command.ts';
-import { detachOld } from './versions/attachments.ts';
-import { Counts } from './versions/counts.ts';
-import { newestOf } from './versions/newest.ts';
+} from './storage/schema.ts';
+import { packedTables } from './storage/tables.ts';
+import { PackedVersions } from './storage/version-store.ts';
+import { Conversion } from './upkeep/conversion.ts';
+import { Garbage } from './upkeep/garbage.ts';
 
-export type { CommandResponse, CommandResult } from './apply.ts';
-export type { Lease, LeaseChanges } from './leases.ts';
+export type { CommandResponse, CommandResult } from './commands/apply.ts';
+export type { Lease, LeaseChanges } from './state/leases.ts';
 export type { RangeResult, TxnResult } from './state-reader.ts';
 export type Applied =
   | ({

@@ -5,36 +5,36 @@ import type { Command, MemberRecord } from '../api/gen/command_pb.js';
 import type { KeyChanges, ReadChanges, Revert } from '../api/gen/history_pb.js';
 import type { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from '../api/gen/rpc_pb.js';
 import type { AuditPage, ReadAudit } from '../api/gen/tenant_pb.js';
-import type { Alarms } from './alarms.ts';
-import type { Auth } from './auth/auth.ts';
-import type { Needs } from './auth/needs.ts';
-import { type Caller, permit } from './auth/permit.ts';
-import { rightsOf } from './auth/rights.ts';
-import type { Bounds } from './bounds.ts';
-import { Browse } from './browse.ts';
-import { readChanges } from './change-log.ts';
-import { downgradeRefusal } from './downgrade.ts';
-import { encodeEvent, previousOf } from './events.ts';
-import { logicalHash } from './hash.ts';
-import { type KeptValues, keptValues } from './kept-values.ts';
-import { type HashedHistory, type HashedKeys, historyHash, keysHash } from './keys-hash.ts';
-import type { Lease } from './leases.ts';
-import { memberRecords } from './members.ts';
-import { isAnswered } from './once.ts';
-import type { Position } from './position.ts';
-import { rangeAt, unboundedVisits } from './range.ts';
-import { header, ReplyBudget } from './reply.ts';
-import { type LookedAt, lookAtRevert } from './revert.ts';
-import { failure, type Outcome, type Store } from './store.ts';
-import { auditPage } from './tenant/audit.ts';
-import type { Settings } from './tenant/settings.ts';
-import type { Tokens } from './tenant/tokens.ts';
-import { checkPath, decide, executeRead } from './txn.ts';
-import type { UsualCommand } from './usual-command.ts';
-import { countAttached, keysInReply } from './versions/attachments.ts';
-import { type Change, type ChangePage, changePage } from './versions/change-page.ts';
-import { pastFault, revisionAt } from './versions/revision-times.ts';
-import { versionsLookedAt, versionsReadBy } from './work.ts';
+import type { Needs } from './access/needs.ts';
+import { type Caller, permit } from './access/permit.ts';
+import { rightsOf } from './access/rights.ts';
+import { Browse } from './browse/browse.ts';
+import { auditPage } from './commands/audit.ts';
+import { downgradeRefusal } from './commands/downgrade.ts';
+import type { UsualCommand } from './commands/fast-path.ts';
+import { type KeptValues, keptValues } from './commands/kept-values.ts';
+import { isAnswered } from './commands/once.ts';
+import { type LookedAt, lookAtRevert } from './commands/revert.ts';
+import { checkPath, decide, executeRead } from './commands/txn.ts';
+import { versionsLookedAt, versionsReadBy } from './commands/work.ts';
+import type { Bounds } from './common/bounds.ts';
+import type { Position } from './common/position.ts';
+import { type HashedHistory, type HashedKeys, historyHash, keysHash } from './hashes/keys.ts';
+import { logicalHash } from './hashes/logical.ts';
+import { readChanges } from './reads/change-log.ts';
+import { type Change, type ChangePage, changePage } from './reads/change-page.ts';
+import { encodeEvent, previousOf } from './reads/events.ts';
+import { rangeAt, unboundedVisits } from './reads/range.ts';
+import { pastFault, revisionAt } from './reads/revision-times.ts';
+import type { Alarms } from './state/alarms.ts';
+import type { Tokens } from './state/api-tokens.ts';
+import { countAttached, keysInReply } from './state/attachments.ts';
+import type { Auth } from './state/auth/auth.ts';
+import type { Lease } from './state/leases.ts';
+import { memberRecords } from './state/members.ts';
+import { header, ReplyBudget } from './state/reply.ts';
+import type { Settings } from './state/settings.ts';
+import { failure, type Outcome, type Store } from './state/store.ts';
 
 export type RangeResult = Outcome<RangeResponse>;
 export type TxnResult = Outcome<TxnResponse>;
@@ -250,13 +250,13 @@ export class StateReader {
   }
 
   /**
-   * The hash of the keys at `revision`; 0: the present one (keys-hash.ts). Yields between pages.
+   * The hash of the keys at `revision`; 0: the present one (hashes/keys.ts). Yields between pages.
    */
   keysHash(revision: bigint): Generator<void, Outcome<HashedKeys>> {
     return keysHash(this.store, revision);
   }
 
-  /** The hash of the history up to `revision` (keys-hash.ts). Yields between pages. */
+  /** The hash of the history up to `revision` (hashes/keys.ts). Yields between pages. */
   historyHash(revision: number): Generator<void, Outcome<HashedHistory>> {
     return historyHash(this.store, revision);
   }

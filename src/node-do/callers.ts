@@ -3,9 +3,9 @@
 import { create } from '@bufbuild/protobuf';
 import { type AuthCaller, AuthCallerSchema, type MemberRequest } from '../api/gen/member_pb.js';
 import type { ShownToken } from '../api/gen/tenant_pb.js';
-import type { Auth } from '../kv/auth/auth.ts';
-import type { Caller } from '../kv/auth/permit.ts';
-import { claimsOf } from '../kv/auth/tokens.ts';
+import type { Caller } from '../kv/access/permit.ts';
+import type { Auth } from '../kv/state/auth/auth.ts';
+import { claimsOf } from '../kv/state/auth/tokens.ts';
 
 export type Shown = Exclude<Caller, { kind: 'user' }>;
 

@@ -7,8 +7,8 @@ import { protocolVersion } from '../api/limits.ts';
 import type { LocationHint } from '../api/location-hints.ts';
 import type { Span } from '../api/spans.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
-import { currentRulesVersion } from '../kv/batch.ts';
-import type { Sql } from '../kv/sql.ts';
+import { currentRulesVersion } from '../kv/common/batch.ts';
+import type { Sql } from '../kv/common/sql.ts';
 import type { MemberSettings } from './settings.ts';
 
 export interface Platform {

@@ -1,4 +1,4 @@
-/** The folders inside src/node-do and src/router stand in an order, and imports run one way along it. */
+/** The folders inside src/kv, src/node-do and src/router stand in an order, and imports run one way along it. */
 import { globSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -11,6 +11,16 @@ import { importsOf } from './rules.ts';
 type Order = readonly (readonly string[])[];
 
 const orders: Readonly<Record<string, Order>> = {
+  kv: [
+    ['*'],
+    ['snapshot', 'hashes', 'upkeep'],
+    ['commands', 'browse'],
+    ['access'],
+    ['reads'],
+    ['state'],
+    ['storage'],
+    ['common'],
+  ],
   'node-do': [
     ['raft-node.ts'],
     ['place'],
@@ -46,8 +56,8 @@ const orders: Readonly<Record<string, Order>> = {
 };
 
 it.each([
-  ['packed/row-tables.ts', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 0],
-  ['packed', /\b(FROM|INTO|JOIN) kv_(page|history|backlog|spill)\b/, 2],
+  ['storage/row-tables.ts', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 0],
+  ['storage', /\b(FROM|INTO|JOIN) kv_(page|history|backlog|spill)\b/, 2],
 ])('only src/kv/%s reads and writes its tables of keys and history', (folder, access, least) => {
   const cwd = join(import.meta.dirname, '..', '..', 'src', 'kv');
   const found = globSync('**/*.ts', { cwd }).filter((path) =>

@@ -14,7 +14,7 @@ import { joinBytes } from '../../src/api/join-bytes.ts';
 import { Answers } from '../../src/bridge/answers.ts';
 import { type LongAnswer, Ranges } from '../../src/bridge/ranges.ts';
 import { CallFailed } from '../../src/bridge/status.ts';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, zero } from '../kv/support.ts';
 import { askingAs } from '../support/asking.ts';
 

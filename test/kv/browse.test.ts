@@ -3,7 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import { CountKeysSchema, SearchKeysSchema } from '../../src/api/gen/browse_pb.js';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, compact, del, Machine, set, text } from './support.ts';
 
 const below = (prefix: string) => ({ key: bytes(`${prefix}/`), rangeEnd: bytes(`${prefix}0`) });

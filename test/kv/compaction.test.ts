@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { bytes, compact, del, Machine, set, txn, zero } from './support.ts';
 
 const oneVersionInARow = { packed: { ...defaultPackedLimits, historyRowBytesMax: 1 } };

@@ -1,8 +1,8 @@
 /** A store with a row for each version is converted to packed rows in steps, and serves meanwhile. */
 import { describe, expect, test, vi } from 'vitest';
-import { encodeBatch } from '../../src/kv/batch.ts';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
-import { drain } from '../../src/kv/range.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { drain } from '../../src/kv/reads/range.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { falsify, storedVersions } from '../support/stored-versions.ts';
 import { bytes, compact, del, grant, Machine, put, set, txn, zero } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';

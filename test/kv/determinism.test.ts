@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { CompactionRequestSchema, DeleteRangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { currentRulesVersion, decodeBatch, encodeBatch } from '../../src/kv/batch.ts';
+import { currentRulesVersion, decodeBatch, encodeBatch } from '../../src/kv/common/batch.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { scaled } from '../support/settings.ts';

@@ -1,7 +1,7 @@
 /** etcd's downgrade job, as an announcement that is kept. */
 import { describe, expect, test } from 'vitest';
 import { DowngradeRequest_DowngradeAction as Action } from '../../src/api/gen/maintenance_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { downgrade } from './maintenance.ts';
 import { Machine } from './support.ts';
 

@@ -1,11 +1,11 @@
-/** What watches are told of: the history, change by change (src/kv/events.ts). */
+/** What watches are told of: the history, change by change (src/kv/reads/events.ts). */
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { EventSchema } from '../../src/api/gen/mvcc_pb.js';
-import type { Bounds } from '../../src/kv/bounds.ts';
-import { watchBounds } from '../../src/kv/events.ts';
-import { beginning, endOf, type Position } from '../../src/kv/position.ts';
-import type { Change } from '../../src/kv/versions/change-page.ts';
+import type { Bounds } from '../../src/kv/common/bounds.ts';
+import { beginning, endOf, type Position } from '../../src/kv/common/position.ts';
+import type { Change } from '../../src/kv/reads/change-page.ts';
+import { watchBounds } from '../../src/kv/reads/events.ts';
 import { bytes, compact, del, Machine, set, text, txn, zero } from './support.ts';
 
 const put = (key: string) => ({

@@ -1,7 +1,7 @@
 /** The logical hash tells states apart, and only states: not how far compaction has come. */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { Fnv64 } from '../../src/kv/hash.ts';
+import { Fnv64 } from '../../src/kv/hashes/logical.ts';
 import { scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
 import { anyStepOrCompaction, runStep } from './steps.ts';

@@ -8,10 +8,10 @@ import {
   currentRulesVersion,
   encodeBatch,
   historyRulesVersion,
-} from '../../src/kv/batch.ts';
-import { watchBounds } from '../../src/kv/events.ts';
-import { beginning } from '../../src/kv/position.ts';
-import { drain } from '../../src/kv/range.ts';
+} from '../../src/kv/common/batch.ts';
+import { beginning } from '../../src/kv/common/position.ts';
+import { watchBounds } from '../../src/kv/reads/events.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { as, enabled, wrapped } from './auth/support.ts';
 import {
   bytes,

@@ -1,7 +1,7 @@
 /** Hashes that members compare: the same on all that hold the same, and only on them. */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
 import { anyStepOrCompaction, runStep } from './steps.ts';

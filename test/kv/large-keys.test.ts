@@ -5,10 +5,10 @@
 import { beforeEach, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
 import { RangeRequest_SortOrder as Order } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch, roomRulesVersion } from '../../src/kv/batch.ts';
-import { defaultPageLimits } from '../../src/kv/packed/limits.ts';
-import { drain } from '../../src/kv/range.ts';
-import type { Row, SqlValue } from '../../src/kv/sql.ts';
+import { encodeBatch, roomRulesVersion } from '../../src/kv/common/batch.ts';
+import type { Row, SqlValue } from '../../src/kv/common/sql.ts';
+import { drain } from '../../src/kv/reads/range.ts';
+import { defaultPageLimits } from '../../src/kv/storage/limits.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { allow, as, enabled } from './auth/support.ts';
 import { bytes, expire, grant, Machine, put, revoke, text, txn, zero } from './support.ts';

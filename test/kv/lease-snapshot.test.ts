@@ -2,8 +2,8 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
 import { SnapshotChunkSchema } from '../../src/api/gen/snapshot_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
-import { recordsPerChunkMax } from '../../src/kv/snapshot.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { recordsPerChunkMax } from '../../src/kv/snapshot/source.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { bytes, expire, grant, Machine, put, revoke, set } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';

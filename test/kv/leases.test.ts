@@ -2,7 +2,7 @@
 
 import { describe, expect, test, vi } from 'vitest';
 import { Compare_CompareTarget as Target } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { storedVersions } from '../support/stored-versions.ts';
 import { bytes, del, expire, grant, Machine, put, revoke, set, text, txn } from './support.ts';
 

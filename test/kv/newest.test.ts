@@ -1,6 +1,6 @@
 /** Many single keys, read together. */
 import { expect, test } from 'vitest';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { bytes, del, grant, Machine, put, set } from './support.ts';
 
 const names = [...'abcdefghijklmnopqrstuvwxyz'].map(bytes);

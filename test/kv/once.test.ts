@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema, OnceSchema } from '../../src/api/gen/command_pb.js';
 import { maxRequestBytes, onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
-import { encodeBatch } from '../../src/kv/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
 import type { CommandResult } from '../../src/kv/state-machine.ts';
 import { scaled } from '../support/settings.ts';
 import { bytes, Machine, set } from './support.ts';

@@ -1,9 +1,9 @@
 /** Packed rows take bounded memory and disk, and leave no statement of SQLite open. */
 import { describe, expect, test } from 'vitest';
-import { encodeBatch } from '../../src/kv/batch.ts';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
-import { beginning } from '../../src/kv/position.ts';
-import { drain } from '../../src/kv/range.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { beginning } from '../../src/kv/common/position.ts';
+import { drain } from '../../src/kv/reads/range.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import {
   bytes,
   compact,

@@ -1,15 +1,15 @@
 /** Pages of keys that share their beginnings in all ways, with keys that come and go. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import {
   entriesFrom,
   type Gone,
   KeyPages,
   type Page,
   type Written,
-} from '../../src/kv/packed/pages.ts';
-import { createPackedTables } from '../../src/kv/packed/staging.ts';
+} from '../../src/kv/storage/pages.ts';
+import { createPackedTables } from '../../src/kv/storage/staging.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { bytes, text } from './support.ts';
 

@@ -1,6 +1,6 @@
 /** A store stays right after a recovery has raised its revision, and after a crash within a large change. */
 import { describe, expect, test } from 'vitest';
-import { encodeBatch } from '../../src/kv/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
 import {
   bump,
   bytes,

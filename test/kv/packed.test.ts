@@ -1,10 +1,10 @@
 /** Packed rows give the same answers as one row for each version, at any revision and in any life. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { boundsOf } from '../../src/kv/bounds.ts';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
-import { beginning } from '../../src/kv/position.ts';
-import { drain } from '../../src/kv/range.ts';
+import { boundsOf } from '../../src/kv/common/bounds.ts';
+import { beginning } from '../../src/kv/common/position.ts';
+import { drain } from '../../src/kv/reads/range.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
 import { anyStepInShortLives, expectEqualHistory, runStep } from './steps.ts';

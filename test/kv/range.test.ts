@@ -6,7 +6,7 @@ import {
   RangeRequestSchema,
   RangeRequest_SortTarget as Target,
 } from '../../src/api/gen/rpc_pb.js';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import type { RangeResult } from '../../src/kv/state-machine.ts';
 import { scaled } from '../support/settings.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, text, zero } from './support.ts';

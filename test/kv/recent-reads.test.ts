@@ -3,9 +3,9 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
-import { PackedVersions } from '../../src/kv/packed/packed.ts';
-import { keptValueBytesMax } from '../../src/kv/recent-reads.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { keptValueBytesMax } from '../../src/kv/state/recent-reads.ts';
+import { PackedVersions } from '../../src/kv/storage/version-store.ts';
 import { scaled } from '../support/settings.ts';
 import {
   allKeys,

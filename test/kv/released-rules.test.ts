@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { rulesVersionOf } from '../../src/kv/batch.ts';
+import { rulesVersionOf } from '../../src/kv/common/batch.ts';
 import { hashOf } from './released/results.ts';
 import { Machine } from './support.ts';
 

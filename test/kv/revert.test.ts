@@ -1,4 +1,4 @@
-/** Keys are put back as they were, in one revision (src/kv/revert.ts). */
+/** Keys are put back as they were, in one revision (src/kv/commands/revert.ts). */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -6,8 +6,8 @@ import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { type Revert, RevertSchema } from '../../src/api/gen/history_pb.js';
 import { ReadAuditSchema } from '../../src/api/gen/tenant_pb.js';
-import { encodeBatch, revertRulesVersion } from '../../src/kv/batch.ts';
-import { drain } from '../../src/kv/range.ts';
+import { encodeBatch, revertRulesVersion } from '../../src/kv/common/batch.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { scaled } from '../support/settings.ts';
 import { allow, as, enabled } from './auth/support.ts';

@@ -7,7 +7,7 @@ import {
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
 } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { addRole, addUser, deleteRole, giveRole } from './auth/support.ts';
 import { anyDelete, anyGrant, anyPut, anyRevert, anyRevoke, anyTxn } from './generate.ts';
 import { bytes, compact, del, grant, Machine, put, revoke, txn, zero } from './support.ts';

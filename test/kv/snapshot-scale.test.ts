@@ -1,6 +1,6 @@
 /** What a snapshot of many keys costs is paid in small pieces, on both sides. */
 import { beforeAll, describe, expect, test, vi } from 'vitest';
-import { recordsPerChunkMax } from '../../src/kv/snapshot.ts';
+import { recordsPerChunkMax } from '../../src/kv/snapshot/source.ts';
 import { scaled } from '../support/settings.ts';
 import { Machine, set } from './support.ts';
 import { Transfer } from './transfer.ts';

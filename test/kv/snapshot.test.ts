@@ -2,7 +2,7 @@
 
 import { describe, expect, test, vi } from 'vitest';
 import { joinBytes } from '../../src/api/join-bytes.ts';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { bytes, compact, del, Machine, set, txn, zero } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';
 

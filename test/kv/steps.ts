@@ -15,7 +15,7 @@ import {
   RangeResponseSchema,
   TxnResponseSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import {
   anyDelete,
   anyExpiry,

@@ -11,16 +11,16 @@ import {
   type RangeResponse,
   TxnRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
-import { drain } from '../../src/kv/range.ts';
-import { tableNames } from '../../src/kv/schema.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { tableSets } from '../../src/kv/common/table-sets.ts';
+import { drain } from '../../src/kv/reads/range.ts';
+import type { Limits } from '../../src/kv/state/store.ts';
 import {
   type CommandResponse,
   type CommandResult,
   StateMachine,
 } from '../../src/kv/state-machine.ts';
-import type { Limits } from '../../src/kv/store.ts';
-import { tableSets } from '../../src/kv/table-sets.ts';
+import { tableNames } from '../../src/kv/storage/schema.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { rewriteAsRows, storedVersions } from '../support/stored-versions.ts';
 

@@ -1,6 +1,6 @@
 /** Moves a snapshot from one machine to another as the host does: a transaction a chunk. */
 import { expect } from 'vitest';
-import type { Chunk } from '../../src/kv/snapshot.ts';
+import type { Chunk } from '../../src/kv/snapshot/source.ts';
 import type { Machine } from './support.ts';
 
 /** More chunks than any test needs: a transfer that does not end is a failure. */

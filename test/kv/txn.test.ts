@@ -9,8 +9,8 @@ import {
   Compare_CompareTarget as Target,
   type TxnRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
-import { drain } from '../../src/kv/range.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, compact, del, Machine, put, set, text, txn, zero } from './support.ts';
 
 const op = (request: NonNullable<MessageInitShape<typeof RequestOpSchema>['request']>): RequestOp =>

@@ -1,7 +1,7 @@
 /** The hash of the history is of the bytes in their order, and of nothing else. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { WordHash } from '../../src/kv/word-hash.ts';
+import { WordHash } from '../../src/kv/common/word-hash.ts';
 
 function hashOf(...pieces: readonly Uint8Array[]): string {
   const hash = new WordHash();

@@ -9,8 +9,8 @@ import {
   TxnRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
 import { maxVersionsPerEntry } from '../../src/api/limits.ts';
-import { encodeBatch, roomRulesVersion } from '../../src/kv/batch.ts';
-import { drain } from '../../src/kv/range.ts';
+import { encodeBatch, roomRulesVersion } from '../../src/kv/common/batch.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, Machine, put, set, txn, zero } from './support.ts';
 
 type Init = Parameters<typeof txn>[0];

@@ -6,7 +6,7 @@ import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { Redirect_Reason } from '../../src/api/gen/member_pb.js';
 import { patienceMs } from '../../src/group/group.ts';
-import { signToken } from '../../src/kv/auth/tokens.ts';
+import { signToken } from '../../src/kv/state/auth/tokens.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import {

@@ -12,7 +12,7 @@ import {
   RangeRequest_SortTarget as Target,
 } from '../../src/api/gen/rpc_pb.js';
 import { joinBytes } from '../../src/api/join-bytes.ts';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, zero } from '../kv/support.ts';
 import { frames } from '../support/frames.ts';

@@ -2,7 +2,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { TxnResponseSchema } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch } from '../../src/kv/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { type Platform, thisCode } from '../../src/node-do/platform.ts';

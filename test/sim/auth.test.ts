@@ -23,8 +23,8 @@ import {
   AuthUserListResponseSchema,
   LeaseLeasesRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { claimsOf, signToken } from '../../src/kv/auth/tokens.ts';
-import { roomRulesVersion } from '../../src/kv/batch.ts';
+import { roomRulesVersion } from '../../src/kv/common/batch.ts';
+import { claimsOf, signToken } from '../../src/kv/state/auth/tokens.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import {
   addRole,

@@ -1,6 +1,6 @@
 /** Snapshots that clients take: what they show, and when a member gives one up. */
 import { describe, expect, it } from 'vitest';
-import type { SnapshotSource } from '../../src/kv/snapshot.ts';
+import type { SnapshotSource } from '../../src/kv/snapshot/source.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import type { Platform } from '../../src/node-do/platform.ts';
 import { Backups, backupIdleMs } from '../../src/node-do/upkeep/backups.ts';

@@ -13,7 +13,7 @@ import { depthHeader } from '../../src/api/subrequests.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';

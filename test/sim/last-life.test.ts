@@ -3,7 +3,7 @@ import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { StatusResponseSchema } from '../../src/api/gen/maintenance_pb.js';
 import { MaintenanceQuerySchema } from '../../src/api/gen/member_pb.js';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import type { Cluster } from './cluster.ts';
 import { born, get, put, responseOf } from './support.ts';
 

@@ -2,7 +2,7 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { LeaseLeasesRequestSchema, LeaseLeasesResponseSchema } from '../../src/api/gen/rpc_pb.js';
-import { decodeBatch } from '../../src/kv/batch.ts';
+import { decodeBatch } from '../../src/kv/common/batch.ts';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';
 import type { Cluster } from './cluster.ts';
 import {

@@ -1,6 +1,6 @@
 /** What waits in a member: proposals, reads, messages to peers and rows to delete. */
 import { describe, expect, it } from 'vitest';
-import { noValues } from '../../src/kv/kept-values.ts';
+import { noValues } from '../../src/kv/commands/kept-values.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import type { Group } from '../../src/node-do/group.ts';

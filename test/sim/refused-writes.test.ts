@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { ChangeMembershipSchema, type MemberRequest } from '../../src/api/gen/member_pb.js';
 import { DeleteRangeRequestSchema, RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
-import { defaultPackedLimits } from '../../src/kv/packed/limits.ts';
+import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { Cluster } from './cluster.ts';
 import { groupOf } from './simulator/oracle.ts';
 import {

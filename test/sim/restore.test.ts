@@ -10,7 +10,7 @@ import {
   type MemberRequest,
   Redirect_Reason,
 } from '../../src/api/gen/member_pb.js';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
 import { abandon, begin, chunk, commit, open, readAll, send, step } from './backup.ts';
 import { Cluster } from './cluster.ts';

@@ -12,7 +12,7 @@ import {
   Tombstone_Kind,
   TombstoneSchema,
 } from '../../src/api/gen/peer_pb.js';
-import { rulesVersionOf } from '../../src/kv/batch.ts';
+import { rulesVersionOf } from '../../src/kv/common/batch.ts';
 import { Versions } from '../../src/node-do/peers/versions.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { saveTombstone } from '../../src/node-do/storage/identity.ts';

@@ -15,7 +15,7 @@ import {
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { drain } from '../../src/kv/range.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
 import { storedVersions } from '../support/stored-versions.ts';

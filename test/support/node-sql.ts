@@ -1,10 +1,10 @@
 /**
- * The Sql interface (src/kv/sql.ts) on node:sqlite, for unit tests and simulations. Statements are
+ * The Sql interface (src/kv/common/sql.ts) on node:sqlite, for unit tests and simulations. Statements are
  * prepared once per text, as the platform does; blobs go in and come out as Uint8Array. A
  * statement that exceeds a Durable Object's limits throws.
  */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
-import type { Row, Sql, SqlValue } from '../../src/kv/sql.ts';
+import type { Row, Sql, SqlValue } from '../../src/kv/common/sql.ts';
 import { sqlRefusal } from './platform-limits.ts';
 
 export interface NodeSqlCounters {

@@ -1,10 +1,11 @@
 /** Reads and rewrites the versions of keys directly in a member's tables. */
-import { indexOfRow } from '../../src/kv/packed/row-index.ts';
-import { RowWriter, type Version, versionsIn } from '../../src/kv/packed/version.ts';
-import { partsOf, positionOf } from '../../src/kv/position.ts';
-import { loadStored, tableNames } from '../../src/kv/schema.ts';
-import type { Sql } from '../../src/kv/sql.ts';
-import { tableSets } from '../../src/kv/table-sets.ts';
+
+import { partsOf, positionOf } from '../../src/kv/common/position.ts';
+import type { Sql } from '../../src/kv/common/sql.ts';
+import { tableSets } from '../../src/kv/common/table-sets.ts';
+import { indexOfRow } from '../../src/kv/storage/row-index.ts';
+import { loadStored, tableNames } from '../../src/kv/storage/schema.ts';
+import { RowWriter, type Version, versionsIn } from '../../src/kv/storage/version.ts';
 
 /** The versions in packed rows. `kv_history_next` is the staging table. */
 export function storedVersions(sql: Sql, table = 'kv_history'): Version[] {

@@ -64,7 +64,7 @@ const partBytes = 2 * 1024 * 1024;
 const largeBytes = 16 * 1024 * 1024;
 /** A restore keeps some of an incremental backup in memory, so more changes lead to a full backup. */
 export const incrementBytesMax = 32 * 1024 * 1024;
-/** No revision has more writes (src/kv/position.ts). */
+/** No revision has more writes (src/kv/common/position.ts). */
 const lastSub = 2 ** 17 - 1;
 
 type Source = ReturnType<typeof sourceOf>;

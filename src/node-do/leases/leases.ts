@@ -3,7 +3,7 @@
  * keep-alives and proposes expiries; every other member has a watchdog. The clock only triggers: a
  * lease ends by an entry of the log.
  */
-import { noValues } from '../../kv/kept-values.ts';
+import { noValues } from '../../kv/commands/kept-values.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Group } from '../group.ts';

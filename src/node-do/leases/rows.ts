@@ -2,8 +2,8 @@
  * The durable deadlines of leases (schema.ts, lease_deadline). They are rows of this member alone,
  * written while it leads. Ids are decimal text here; they never become JS numbers.
  */
-import type { Sql } from '../../kv/sql.ts';
-import { parsedOnce } from '../../kv/table-sets.ts';
+import type { Sql } from '../../kv/common/sql.ts';
+import { parsedOnce } from '../../kv/common/table-sets.ts';
 import type { Term } from '../../raft/types.ts';
 import type { Deadline } from './deadlines.ts';
 

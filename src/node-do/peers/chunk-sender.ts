@@ -8,7 +8,7 @@
  */
 
 import { joinBytes } from '../../api/join-bytes.ts';
-import type { Chunk } from '../../kv/snapshot.ts';
+import type { Chunk } from '../../kv/snapshot/source.ts';
 import type { MemberId, Message, Snapshot } from '../../raft/types.ts';
 import { inPages } from '../pages.ts';
 

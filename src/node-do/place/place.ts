@@ -32,7 +32,7 @@ import {
 import { foundingPlaces } from '../../api/limits.ts';
 import type { MemberStatus, RecoverRequest } from '../../api/member.ts';
 import { joinReplies, splitRequests } from '../../api/member-messages.ts';
-import { ofGroup } from '../../kv/auth/needs.ts';
+import { ofGroup } from '../../kv/access/needs.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import { shownBy } from '../callers.ts';

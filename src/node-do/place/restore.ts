@@ -17,7 +17,7 @@ import {
   type RestoreRequest,
 } from '../../api/gen/backup_pb.js';
 import type { BirthRecord } from '../../api/gen/peer_pb.js';
-import { installable } from '../../kv/snapshot-format.ts';
+import { installable } from '../../kv/snapshot/format.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { Counters } from '../counters.ts';
 import { inPages } from '../pages.ts';

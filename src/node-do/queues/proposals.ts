@@ -3,8 +3,8 @@
  * Pacing decides when. This file owns the queue, its limits, and who waits for which entry.
  */
 import { maxBatchBytes, maxVersionsPerEntry, valueBytesPerVersion } from '../../api/limits.ts';
-import type { KeptValues } from '../../kv/kept-values.ts';
-import { workOfChange } from '../../kv/packed/packed.ts';
+import type { KeptValues } from '../../kv/commands/kept-values.ts';
+import { workOfChange } from '../../kv/storage/version-store.ts';
 import type { Entry, LogIndex, Message, Term } from '../../raft/types.ts';
 import type { Sender, Waited } from '../group.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
@@ -14,7 +14,7 @@ const queueMax = 4_096;
 const queueBytesMax = 16 * 1024 * 1024;
 /**
  * Key versions that the commands of one entry may look at, unless it has only one command. An entry
- * with one command is applied in parts, others in one turn (src/kv/apply.ts). A delete also writes
+ * with one command is applied in parts, others in one turn (src/kv/commands/apply.ts). A delete also writes
  * what it looks at, so this is some 50 ms at most.
  */
 export const sharedVersionsMax = 5_000;

@@ -3,7 +3,7 @@
  * when pacing allows it (queues/pacing.ts), and is answered when the core has the outcome of that
  * batch.
  */
-import { encodeBatch } from '../../kv/batch.ts';
+import { encodeBatch } from '../../kv/common/batch.ts';
 import type { RaftCore } from '../../raft/core.ts';
 import type { Effects, Entry } from '../../raft/types.ts';
 import type { Part } from '../part.ts';

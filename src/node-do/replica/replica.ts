@@ -8,7 +8,7 @@
  * It is long because the order of the steps within a turn has meaning, and is read in one place.
  */
 import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
-import { authRulesVersion } from '../../kv/batch.ts';
+import { authRulesVersion } from '../../kv/common/batch.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers, type Configuration } from '../../raft/configuration.ts';
 import { RaftCore } from '../../raft/core.ts';

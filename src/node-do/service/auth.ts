@@ -24,11 +24,11 @@ import {
   AuthUserGetResponseSchema,
   AuthUserListResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import type { Auth } from '../../kv/auth/auth.ts';
-import { anyUser, type Needs, rootOnly } from '../../kv/auth/needs.ts';
-import { rootRole } from '../../kv/auth/permit.ts';
-import { signToken } from '../../kv/auth/tokens.ts';
-import { kinds } from '../../kv/records.ts';
+import { anyUser, type Needs, rootOnly } from '../../kv/access/needs.ts';
+import { rootRole } from '../../kv/access/permit.ts';
+import type { Auth } from '../../kv/state/auth/auth.ts';
+import { signToken } from '../../kv/state/auth/tokens.ts';
+import { kinds } from '../../kv/state/records.ts';
 import { lastingCaller, type Shown } from '../callers.ts';
 import type { Group } from '../group.ts';
 import type { Platform } from '../platform.ts';

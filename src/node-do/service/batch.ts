@@ -15,8 +15,8 @@ import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../api/limits.t
 import { joinReply, RestReader, splitRequest } from '../../api/member-messages.ts';
 import { RecentMap } from '../../api/recent-map.ts';
 import { keyOfRange, putOfCounted } from '../../api/usual-messages.ts';
-import { needsOfRead } from '../../kv/auth/needs.ts';
-import { usualCommandIn } from '../../kv/usual-command.ts';
+import { needsOfRead } from '../../kv/access/needs.ts';
+import { usualCommandIn } from '../../kv/commands/fast-path.ts';
 import { type Shown, shownBy } from '../callers.ts';
 import type { Group, ProposeOutcome } from '../group.ts';
 import type { Platform } from '../platform.ts';

@@ -20,8 +20,8 @@ import {
 import type { ChangeMembership, Cluster, MemberReply } from '../../api/gen/member_pb.js';
 import { learnersMax } from '../../api/limits.ts';
 import { nameOfPlace, type PeerUrls, parsePeerUrls } from '../../api/peer-urls.ts';
-import { ofGroup } from '../../kv/auth/needs.ts';
-import { clusterRulesVersion } from '../../kv/batch.ts';
+import { ofGroup } from '../../kv/access/needs.ts';
+import { clusterRulesVersion } from '../../kv/common/batch.ts';
 import { type Configuration, isMember, isVoter } from '../../raft/configuration.ts';
 import type { MemberId } from '../../raft/types.ts';
 import type { Shown } from '../callers.ts';

@@ -15,10 +15,10 @@ import {
   type LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { anyChange, anyUser, type Needs, needsOfLeases } from '../../kv/auth/needs.ts';
-import type { LeftOf } from '../../kv/lease-list.ts';
+import { anyChange, anyUser, type Needs, needsOfLeases } from '../../kv/access/needs.ts';
+import type { LeftOf } from '../../kv/browse/lease-list.ts';
+import type { Outcome } from '../../kv/state/store.ts';
 import type { Lease } from '../../kv/state-machine.ts';
-import type { Outcome } from '../../kv/store.ts';
 import type { Group, ReadOutcome } from '../group.ts';
 import { skewAllowanceMs } from '../leases/clock.ts';
 import type { Leases } from '../leases/leases.ts';
@@ -129,7 +129,7 @@ export class LeaseService {
     return this.replies.current(LeaseLeasesResponseSchema, response);
   }
 
-  /** Lists for people (kv/browse.ts): `read` is given how long a lease has left. */
+  /** Lists for people (kv/browse/browse.ts): `read` is given how long a lease has left. */
   async browse<D extends DescMessage>(
     schema: D,
     read: (leftOf: LeftOf) => Generator<void, Outcome<MessageShape<D>>>,

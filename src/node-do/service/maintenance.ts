@@ -27,8 +27,8 @@ import {
 } from '../../api/gen/member_pb.js';
 import { joinBytes } from '../../api/join-bytes.ts';
 import { etcdVersions } from '../../api/version.ts';
-import { anyUser, type Needs, rootOnly } from '../../kv/auth/needs.ts';
-import { folded } from '../../kv/hash.ts';
+import { anyUser, type Needs, rootOnly } from '../../kv/access/needs.ts';
+import { folded } from '../../kv/hashes/logical.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { Shown } from '../callers.ts';
 import type { Group } from '../group.ts';

@@ -8,9 +8,9 @@ import {
   needsOfRead,
   needsOfRevert,
   needsOfTxn,
-} from '../../kv/auth/needs.ts';
-import type { BriefList } from '../../kv/browse.ts';
-import type { Outcome } from '../../kv/store.ts';
+} from '../../kv/access/needs.ts';
+import type { BriefList } from '../../kv/browse/browse.ts';
+import type { Outcome } from '../../kv/state/store.ts';
 import { shownBy } from '../callers.ts';
 import { countTxn } from '../counters.ts';
 import type { Group } from '../group.ts';

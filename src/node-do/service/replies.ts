@@ -47,7 +47,7 @@ import {
 import { TenantChangedSchema } from '../../api/gen/tenant_pb.js';
 import { joinBytes } from '../../api/join-bytes.ts';
 import { protocolVersion } from '../../api/limits.ts';
-import type { BriefList } from '../../kv/browse.ts';
+import type { BriefList } from '../../kv/browse/browse.ts';
 import type { CommandResponse } from '../../kv/state-machine.ts';
 import type { Group, ReadOutcome } from '../group.ts';
 import { numericId, placeOf } from '../ids.ts';

@@ -18,9 +18,9 @@ import {
 } from '../../api/gen/member_pb.js';
 import { NoteSchema, TenantChangeSchema } from '../../api/gen/tenant_pb.js';
 import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../api/limits.ts';
-import { type Needs, ofGroup, rootOnly } from '../../kv/auth/needs.ts';
-import { auditRulesVersion } from '../../kv/batch.ts';
-import type { LeftOf } from '../../kv/lease-list.ts';
+import { type Needs, ofGroup, rootOnly } from '../../kv/access/needs.ts';
+import type { LeftOf } from '../../kv/browse/lease-list.ts';
+import { auditRulesVersion } from '../../kv/common/batch.ts';
 import { type Shown, shownBy } from '../callers.ts';
 import { encodeCommand } from '../commands.ts';
 import { placeOf } from '../ids.ts';

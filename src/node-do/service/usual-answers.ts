@@ -23,8 +23,8 @@ import {
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { joinBytes } from '../../api/join-bytes.ts';
-import type { NewestVersion } from '../../kv/recent-reads.ts';
-import { keyValue } from '../../kv/reply.ts';
+import type { NewestVersion } from '../../kv/state/recent-reads.ts';
+import { keyValue } from '../../kv/state/reply.ts';
 import { withRecords } from './large-replies.ts';
 
 const revisionTag = numberTagOf(ResponseHeaderSchema.field.revision);

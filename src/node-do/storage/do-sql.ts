@@ -1,5 +1,5 @@
 /** The Sql interface over `ctx.storage.sql`, counting the rows that the platform bills. */
-import type { Row, Sql, SqlValue } from '../../kv/sql.ts';
+import type { Row, Sql, SqlValue } from '../../kv/common/sql.ts';
 import type { Counters } from '../counters.ts';
 
 type Cursor = SqlStorageCursor<Record<string, SqlStorageValue>>;

@@ -1,5 +1,5 @@
 /** What the storage of a member asks of log entries. */
-import { hasOnlyUsual } from '../../kv/usual-command.ts';
+import { hasOnlyUsual } from '../../kv/commands/fast-path.ts';
 import type { Entry } from '../../raft/types.ts';
 
 const noData = new Uint8Array();
@@ -9,7 +9,7 @@ export function dataOf({ payload }: Entry): Uint8Array {
   return payload.type === 'data' ? payload.data : noData;
 }
 
-/** The entry has a command that no run takes (src/kv/run.ts). */
+/** The entry has a command that no run takes (src/kv/commands/run.ts). */
 export function isOther({ payload }: Entry): boolean {
   return payload.type === 'data' ? !hasOnlyUsual(payload.data) : payload.type !== 'noop';
 }

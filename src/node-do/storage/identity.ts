@@ -11,7 +11,7 @@ import {
   type Tombstone,
   TombstoneSchema,
 } from '../../api/gen/peer_pb.js';
-import type { Sql } from '../../kv/sql.ts';
+import type { Sql } from '../../kv/common/sql.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { addLeaderColumns, checkSchema, createSchema, hasSchema, regionTable } from './schema.ts';
 

@@ -11,8 +11,8 @@
  * machine are behind. The note is part of the kind: how many entries up to the row's last one were not
  * committed.
  */
-import type { Row, Sql } from '../../kv/sql.ts';
-import { parsedOnce } from '../../kv/table-sets.ts';
+import type { Row, Sql } from '../../kv/common/sql.ts';
+import { parsedOnce } from '../../kv/common/table-sets.ts';
 import { payloadBytes } from '../../raft/log.ts';
 import type { Entry, LogIndex, LogReader, Payload, Term } from '../../raft/types.ts';
 import { unreachable } from '../../raft/types.ts';

@@ -5,7 +5,7 @@
  * Methods that write are called within the turn's transaction. `boot` reads a fixed number of rows,
  * whatever the length of the log.
  */
-import type { Sql } from '../../kv/sql.ts';
+import type { Sql } from '../../kv/common/sql.ts';
 import type { Configuration } from '../../raft/configuration.ts';
 import { noEffects } from '../../raft/effects.ts';
 import type {

@@ -6,14 +6,14 @@
  * ahead of the disk, so this life ends.
  */
 import { maxVersionsPerEntry } from '../../api/limits.ts';
-import { rulesVersionOf } from '../../kv/batch.ts';
+import { rulesVersionOf } from '../../kv/common/batch.ts';
+import type { CommandResult, StateMachine } from '../../kv/state-machine.ts';
 import {
   defaultPackedLimits,
   defaultPageLimits,
   type PackedLimits,
   type PageLimits,
-} from '../../kv/packed/limits.ts';
-import type { CommandResult, StateMachine } from '../../kv/state-machine.ts';
+} from '../../kv/storage/limits.ts';
 import type {
   BootState,
   Chunk,
@@ -142,7 +142,7 @@ export class MemberStorage {
   /** The rules version of the last entry in the log that has one; 0: none has. */
   private tailVersion: number;
   /**
-   * Later entries have only usual commands (src/kv/run.ts). This life has not looked at the entries
+   * Later entries have only usual commands (src/kv/commands/run.ts). This life has not looked at the entries
    * that it found, so they count as others.
    */
   private lastOther: LogIndex = Number.POSITIVE_INFINITY;

@@ -1,8 +1,8 @@
 /** Opens the state machine of a member as its last life has left it. */
 
-import type { Sql } from '../../kv/sql.ts';
+import type { Sql } from '../../kv/common/sql.ts';
+import type { Limits } from '../../kv/state/store.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
-import type { Limits } from '../../kv/store.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { writeRefusal } from '../write-refusals.ts';
 import { dataOf, isOther } from './entries.ts';

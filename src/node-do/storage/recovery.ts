@@ -4,7 +4,7 @@
  * revisions again, two clients could hold the same fencing token, and a watch could take a new
  * change for one that it knows.
  */
-import { encodeBatch, recoveryRulesVersion } from '../../kv/batch.ts';
+import { encodeBatch, recoveryRulesVersion } from '../../kv/common/batch.ts';
 import { encodeCommand } from '../commands.ts';
 
 /** The revision rises by at least so much, which is more than any turn applies. */

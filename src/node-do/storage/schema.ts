@@ -5,7 +5,7 @@
  * All of them share one schema version. A member whose tables have an unknown version is refused,
  * so that no deployment writes into tables that it does not understand.
  */
-import type { Sql } from '../../kv/sql.ts';
+import type { Sql } from '../../kv/common/sql.ts';
 
 const schemaVersion = 2;
 /** The log has packed rows (log-rows.ts). Otherwise nothing differs. */

@@ -8,9 +8,9 @@
  * because any member may lead later.
  */
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
-import { asCaller } from '../../kv/auth/as.ts';
-import { noValues } from '../../kv/kept-values.ts';
-import type { Sql } from '../../kv/sql.ts';
+import { asCaller } from '../../kv/access/as.ts';
+import { noValues } from '../../kv/commands/kept-values.ts';
+import type { Sql } from '../../kv/common/sql.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Platform } from '../platform.ts';

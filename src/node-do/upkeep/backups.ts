@@ -14,7 +14,7 @@ import {
   BackupPartSchema,
   type BackupRead,
 } from '../../api/gen/backup_pb.js';
-import type { SnapshotSource } from '../../kv/snapshot.ts';
+import type { SnapshotSource } from '../../kv/snapshot/source.ts';
 import type { Counters } from '../counters.ts';
 import { inPages } from '../pages.ts';
 import type { Part } from '../part.ts';

@@ -8,7 +8,7 @@
 import { create } from '@bufbuild/protobuf';
 import { RangeRequestSchema } from '../../api/gen/rpc_pb.js';
 import { systemTenant } from '../../api/member.ts';
-import { drain } from '../../kv/range.ts';
+import { drain } from '../../kv/reads/range.ts';
 import type { Group } from '../group.ts';
 import type { Platform } from '../platform.ts';
 

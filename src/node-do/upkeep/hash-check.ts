@@ -14,8 +14,8 @@ import {
   HistoryHashSchema,
   MaintenanceQuerySchema,
 } from '../../api/gen/member_pb.js';
-import { clusterRulesVersion } from '../../kv/batch.ts';
-import { historyHashAlgorithm } from '../../kv/keys-hash.ts';
+import { clusterRulesVersion } from '../../kv/common/batch.ts';
+import { historyHashAlgorithm } from '../../kv/hashes/keys.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { alarmCommand } from '../commands.ts';

@@ -6,8 +6,8 @@
  * Between two hashes that others ask for, the member reads along while its history grows. Rows that
  * were just written are in SQLite's cache. Later, nearly each of them would cost a page from disk.
  */
-import type { HashedHistory } from '../../kv/keys-hash.ts';
-import { failure, type Outcome } from '../../kv/store.ts';
+import type { HashedHistory } from '../../kv/hashes/keys.ts';
+import { failure, type Outcome } from '../../kv/state/store.ts';
 import type { Group } from '../group.ts';
 import type { Platform } from '../platform.ts';
 import type { Hashing } from './hashing.ts';

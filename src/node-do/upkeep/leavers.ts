@@ -8,7 +8,7 @@
  * answered or is given up. All members do this, because the leader may leave next. They keep rows
  * for it, because no life lasts that long.
  */
-import type { Sql } from '../../kv/sql.ts';
+import type { Sql } from '../../kv/common/sql.ts';
 import { allMembers, isMember } from '../../raft/configuration.ts';
 import type { MemberId } from '../../raft/types.ts';
 import type { Group } from '../group.ts';

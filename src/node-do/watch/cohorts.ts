@@ -4,8 +4,8 @@
  */
 import { binaryString } from '../../api/intervals.ts';
 import { maxReplyBytes } from '../../api/limits.ts';
-import { endOf } from '../../kv/position.ts';
-import type { Change } from '../../kv/versions/change-page.ts';
+import { endOf } from '../../kv/common/position.ts';
+import type { Change } from '../../kv/reads/change-page.ts';
 import { type History, pageBytes } from './history.ts';
 import { IntervalIndex } from './interval-index.ts';
 import { type Audience, type Cohort, passes, type Watch, wholeUpTo } from './watches.ts';

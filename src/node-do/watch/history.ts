@@ -1,8 +1,8 @@
 /** Watches read history in pages, at the pace of their clients. */
 import { binaryString } from '../../api/intervals.ts';
-import type { Bounds } from '../../kv/bounds.ts';
-import type { Position } from '../../kv/position.ts';
-import type { Change, ChangePage } from '../../kv/versions/change-page.ts';
+import type { Bounds } from '../../kv/common/bounds.ts';
+import type { Position } from '../../kv/common/position.ts';
+import type { Change, ChangePage } from '../../kv/reads/change-page.ts';
 import { passes, type Watch } from './watches.ts';
 
 /** How much history a client is sent before it has to ask for more. */

@@ -15,10 +15,10 @@ import {
   type WatchTell,
   WatchTellSchema,
 } from '../../api/gen/watch_pb.js';
-import { type Needs, needsOfRead } from '../../kv/auth/needs.ts';
-import type { Caller } from '../../kv/auth/permit.ts';
-import { watchBounds } from '../../kv/events.ts';
-import { endOf, type Position } from '../../kv/position.ts';
+import { type Needs, needsOfRead } from '../../kv/access/needs.ts';
+import type { Caller } from '../../kv/access/permit.ts';
+import { endOf, type Position } from '../../kv/common/position.ts';
+import { watchBounds } from '../../kv/reads/events.ts';
 import { callerOf } from '../callers.ts';
 import type { WatchSocket } from '../platform.ts';
 import { skippedRevisions } from '../storage/recovery.ts';

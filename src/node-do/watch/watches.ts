@@ -1,8 +1,8 @@
 /** What a member knows of the watches of its clients. */
 import type { WatchCreate } from '../../api/gen/watch_pb.js';
-import type { Bounds } from '../../kv/bounds.ts';
-import { endOf, type Position } from '../../kv/position.ts';
-import type { Change } from '../../kv/versions/change-page.ts';
+import type { Bounds } from '../../kv/common/bounds.ts';
+import { endOf, type Position } from '../../kv/common/position.ts';
+import type { Change } from '../../kv/reads/change-page.ts';
 import type { WatchSocket } from '../platform.ts';
 
 /**

@@ -4,7 +4,7 @@ import type { JWTPayload } from 'jose';
 import * as v from 'valibot';
 import { type Identity, IdentitySchema, TokenScope } from '../../api/gen/tenant_pb.js';
 
-/** A command may be this much larger because of its caller (src/kv/apply.ts). */
+/** A command may be this much larger because of its caller (src/kv/commands/apply.ts). */
 const identityBytesMax = 2_048;
 const encoder = new TextEncoder();
 

@@ -1,7 +1,7 @@
 /**
  * Idempotency-Key (draft-ietf-httpapi-idempotency-key-header): a write takes effect once, however
  * often it is sent with its key. This file hashes the key and the request; the state machine
- * compares them (src/kv/once.ts).
+ * compares them (src/kv/commands/once.ts).
  */
 
 import { dateMs } from '../../api/clock.ts';

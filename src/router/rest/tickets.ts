@@ -29,7 +29,7 @@ import { hashOf } from './idempotency.ts';
 import { problem, storeRefusal } from './problems.ts';
 import { type TicketScope, ticketScopes } from './route.ts';
 
-/** Shorter than the 90 s for which src/kv/once.ts remembers each use at least. */
+/** Shorter than the 90 s for which src/kv/commands/once.ts remembers each use at least. */
 const ttlMaxSeconds = 60;
 const form = /^(\d{1,12})\.([\w-]{22})\.([\w-]{43})$/;
 const nonceBytes = 16;

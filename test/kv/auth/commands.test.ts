@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
-import { authRulesVersion, encodeBatch } from '../../../src/kv/batch.ts';
+import { authRulesVersion, encodeBatch } from '../../../src/kv/common/batch.ts';
 import { raise } from '../maintenance.ts';
 import { Machine, set } from '../support.ts';
 import {

@@ -6,7 +6,7 @@ import {
   PermissionSchema,
   Permission_Type as Type,
 } from '../../../src/api/gen/auth_pb.js';
-import { grantsOf, intervalOf, isGrantable } from '../../../src/kv/auth/grants.ts';
+import { grantsOf, intervalOf, isGrantable } from '../../../src/kv/state/auth/grants.ts';
 import { Random } from '../../support/random.ts';
 
 /** All keys of up to three letters of two; every interval between any of them holds some of these. */

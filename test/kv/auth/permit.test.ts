@@ -9,8 +9,8 @@ import {
   TxnRequestSchema,
   WatchCreateRequestSchema,
 } from '../../../src/api/gen/rpc_pb.js';
-import { needsOfLeases, needsOfRead, needsOfTxn } from '../../../src/kv/auth/needs.ts';
-import { encodeBatch, roomRulesVersion } from '../../../src/kv/batch.ts';
+import { needsOfLeases, needsOfRead, needsOfTxn } from '../../../src/kv/access/needs.ts';
+import { encodeBatch, roomRulesVersion } from '../../../src/kv/common/batch.ts';
 import { bytes, compact, del, expire, grant, Machine, put, revoke, set, txn } from '../support.ts';
 import { Transfer } from '../transfer.ts';
 import {

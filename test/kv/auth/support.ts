@@ -2,7 +2,7 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { type Permission, Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
 import { type AsSchema, AuthChangeSchema, CommandSchema } from '../../../src/api/gen/command_pb.js';
-import { signToken } from '../../../src/kv/auth/tokens.ts';
+import { signToken } from '../../../src/kv/state/auth/tokens.ts';
 import { bytes, type Machine } from '../support.ts';
 
 type Change = NonNullable<MessageInitShape<typeof AuthChangeSchema>['change']>;

@@ -18,7 +18,8 @@ import { hashOf } from './results.ts';
 
 const release = resolve(process.argv[2] ?? '');
 const load = (path: string) => import(join(release, path));
-const { encodeBatch }: typeof import('../../../src/kv/batch.ts') = await load('src/kv/batch.ts');
+const { encodeBatch }: typeof import('../../../src/kv/common/batch.ts') =
+  await load('src/kv/common/batch.ts');
 const { Machine }: typeof import('../support.ts') = await load('test/kv/support.ts');
 
 type Op = NonNullable<MessageInitShape<typeof CommandSchema>['op']>;

@@ -5,8 +5,12 @@ import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
 import { type Command, CommandSchema, OriginSchema } from '../../../src/api/gen/command_pb.js';
 import { Compare_CompareTarget, TxnRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { AuditEntrySchema, ReadAuditSchema } from '../../../src/api/gen/tenant_pb.js';
-import { auditRulesVersion, encodeBatch, operatorRulesVersion } from '../../../src/kv/batch.ts';
-import { auditEntriesMax } from '../../../src/kv/tenant/audit.ts';
+import { auditEntriesMax } from '../../../src/kv/commands/audit.ts';
+import {
+  auditRulesVersion,
+  encodeBatch,
+  operatorRulesVersion,
+} from '../../../src/kv/common/batch.ts';
 import {
   addRole,
   addUser,

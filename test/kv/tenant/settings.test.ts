@@ -2,8 +2,12 @@
 import { expect, test } from 'vitest';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { TenantSettings_State as State } from '../../../src/api/gen/tenant_pb.js';
-import { anyUser, needsOfRead, rootOnly } from '../../../src/kv/auth/needs.ts';
-import { deletionRulesVersion, encodeBatch, settingsRulesVersion } from '../../../src/kv/batch.ts';
+import { anyUser, needsOfRead, rootOnly } from '../../../src/kv/access/needs.ts';
+import {
+  deletionRulesVersion,
+  encodeBatch,
+  settingsRulesVersion,
+} from '../../../src/kv/common/batch.ts';
 import { wrapped } from '../auth/support.ts';
 import { raise } from '../maintenance.ts';
 import { bytes, compact, del, expire, grant, Machine, revoke, set, txn } from '../support.ts';

@@ -2,12 +2,16 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
 import { IdentitySchema } from '../../../src/api/gen/tenant_pb.js';
-import { asCaller } from '../../../src/kv/auth/as.ts';
-import { needsOfRead, ofGroup, rootOnly } from '../../../src/kv/auth/needs.ts';
-import type { Caller } from '../../../src/kv/auth/permit.ts';
-import { encodeBatch, identityRulesVersion, tenantRulesVersion } from '../../../src/kv/batch.ts';
-import type { Chunk } from '../../../src/kv/snapshot.ts';
-import { tokensMax } from '../../../src/kv/tenant/tokens.ts';
+import { asCaller } from '../../../src/kv/access/as.ts';
+import { needsOfRead, ofGroup, rootOnly } from '../../../src/kv/access/needs.ts';
+import type { Caller } from '../../../src/kv/access/permit.ts';
+import {
+  encodeBatch,
+  identityRulesVersion,
+  tenantRulesVersion,
+} from '../../../src/kv/common/batch.ts';
+import type { Chunk } from '../../../src/kv/snapshot/source.ts';
+import { tokensMax } from '../../../src/kv/state/api-tokens.ts';
 import { addUser, change, enabled, wrapped } from '../auth/support.ts';
 import { bytes, compact, del, grant, Machine, revoke, set } from '../support.ts';
 import { Transfer } from '../transfer.ts';

@@ -6,7 +6,7 @@ import { AuthBegunSchema } from '../../../src/api/gen/member_pb.js';
 import { AuthenticateResponseSchema } from '../../../src/api/gen/rpc_pb.js';
 import { SealedClaimsSchema } from '../../../src/api/gen/tenant_pb.js';
 import { systemTenant } from '../../../src/api/member.ts';
-import { signToken } from '../../../src/kv/auth/tokens.ts';
+import { signToken } from '../../../src/kv/state/auth/tokens.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { hashPassword } from '../../../src/router/auth/passwords.ts';
 import { asker, type Deployment, deployment } from '../../control/support.ts';

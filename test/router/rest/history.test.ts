@@ -1,6 +1,6 @@
 /** The history on /v1: lists of changes, and reads of the past by time. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { currentRulesVersion, encodeBatch } from '../../../src/kv/batch.ts';
+import { currentRulesVersion, encodeBatch } from '../../../src/kv/common/batch.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { bytes, compact, del, put, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';

@@ -9,7 +9,7 @@ import {
   LeaseTimeToLiveResponseSchema,
   ResponseHeaderSchema,
 } from '../../../src/api/gen/rpc_pb.js';
-import { drain } from '../../../src/kv/range.ts';
+import { drain } from '../../../src/kv/reads/range.ts';
 import type { Lease, StateMachine } from '../../../src/kv/state-machine.ts';
 import { shownBy } from '../../../src/node-do/callers.ts';
 

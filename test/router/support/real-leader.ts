@@ -14,7 +14,7 @@ import {
 } from '../../../src/api/gen/member_pb.js';
 import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { protocolVersion } from '../../../src/api/limits.ts';
-import { drain } from '../../../src/kv/range.ts';
+import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { text } from '../../kv/support.ts';
 import { Cluster, type ClusterOptions } from '../../sim/cluster.ts';

@@ -34,9 +34,9 @@ import {
   AuditPageSchema,
   TenantChangedSchema,
 } from '../../../src/api/gen/tenant_pb.js';
-import { asCaller } from '../../../src/kv/auth/as.ts';
-import { drain } from '../../../src/kv/range.ts';
-import type { SnapshotSource } from '../../../src/kv/snapshot.ts';
+import { asCaller } from '../../../src/kv/access/as.ts';
+import { drain } from '../../../src/kv/reads/range.ts';
+import type { SnapshotSource } from '../../../src/kv/snapshot/source.ts';
 import type { CommandResponse, StateMachine } from '../../../src/kv/state-machine.ts';
 import { shownBy } from '../../../src/node-do/callers.ts';
 import { needsOfRequest } from '../../../src/node-do/service/reads.ts';

@@ -8,7 +8,7 @@
  */
 import { fromBinary } from '@bufbuild/protobuf';
 import { BirthRecordSchema } from '../../../src/api/gen/peer_pb.js';
-import type { Row, Sql, SqlValue } from '../../../src/kv/sql.ts';
+import type { Row, Sql, SqlValue } from '../../../src/kv/common/sql.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { memberId } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';

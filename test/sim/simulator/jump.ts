@@ -1,7 +1,7 @@
 /** The jump of the revision with which a group begins that goes on from a survivor (src/node-do/storage/recovery.ts). */
 import { fromBinary } from '@bufbuild/protobuf';
 import { CommandSchema } from '../../../src/api/gen/command_pb.js';
-import { decodeBatch } from '../../../src/kv/batch.ts';
+import { decodeBatch } from '../../../src/kv/common/batch.ts';
 import type { RaftCore } from '../../../src/raft/core.ts';
 import { stateOf } from '../../raft/support/checks.ts';
 

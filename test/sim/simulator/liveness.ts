@@ -7,7 +7,7 @@
  */
 
 import { range } from '../../../src/cli/linearizability/history.ts';
-import { drain } from '../../../src/kv/range.ts';
+import { drain } from '../../../src/kv/reads/range.ts';
 import { placeOf } from '../../../src/node-do/ids.ts';
 import { allMembers } from '../../../src/raft/configuration.ts';
 import type { MemberId } from '../../../src/raft/types.ts';

@@ -5,7 +5,7 @@
  * when it is durable: a crash before that makes it never have happened. The first violation is kept.
  */
 
-import { rulesVersionOf } from '../../../src/kv/batch.ts';
+import { rulesVersionOf } from '../../../src/kv/common/batch.ts';
 import { memberId, placeOf } from '../../../src/node-do/ids.ts';
 import type { CodeVersion } from '../../../src/node-do/platform.ts';
 import type { Replica } from '../../../src/node-do/replica/replica.ts';

@@ -8,8 +8,8 @@
  */
 
 import { SteadyClock } from '../../../src/api/clock.ts';
-import { defaultPackedLimits, type PackedLimits } from '../../../src/kv/packed/limits.ts';
-import type { Sql } from '../../../src/kv/sql.ts';
+import type { Sql } from '../../../src/kv/common/sql.ts';
+import { defaultPackedLimits, type PackedLimits } from '../../../src/kv/storage/limits.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
 import { Member } from '../../../src/node-do/place/place.ts';
 import type { CodeVersion, Platform } from '../../../src/node-do/platform.ts';

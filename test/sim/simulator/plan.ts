@@ -5,7 +5,7 @@
  * A decision that cannot be carried out when its time comes (no leader to transfer from, a place
  * that must not be lost) is skipped; the run counts what was.
  */
-import { currentRulesVersion } from '../../../src/kv/batch.ts';
+import { currentRulesVersion } from '../../../src/kv/common/batch.ts';
 import type { CodeVersion } from '../../../src/node-do/platform.ts';
 import type { Tuning } from '../../../src/node-do/replica/home.ts';
 import { Random } from '../../support/random.ts';

@@ -1,7 +1,7 @@
-/** Compares the versions that a member remembers (src/kv/recent-reads.ts) with its rows. */
+/** Compares the versions that a member remembers (src/kv/state/recent-reads.ts) with its rows. */
 import { create } from '@bufbuild/protobuf';
 import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
-import { drain } from '../../../src/kv/range.ts';
+import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { keys } from './plan.ts';
 

@@ -1,5 +1,5 @@
 /** The committed log, applied once more: what has happened to the keys, for whoever was told something of it. */
-import { endOf } from '../../../src/kv/position.ts';
+import { endOf } from '../../../src/kv/common/position.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Change } from '../../support/changes.ts';
 import { NodeSql } from '../../support/node-sql.ts';

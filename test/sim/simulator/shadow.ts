@@ -2,7 +2,7 @@
  * What a member must hold durably, as its turns have said it: the oracle's own copy, kept apart from
  * the storage so that the two can be compared. A log compaction forgets nothing here.
  */
-import { rulesVersionOf } from '../../../src/kv/batch.ts';
+import { rulesVersionOf } from '../../../src/kv/common/batch.ts';
 import type { Configuration } from '../../../src/raft/configuration.ts';
 import type { Effects, Entry, LogIndex, MemberId, Term } from '../../../src/raft/types.ts';
 

@@ -3,8 +3,8 @@
  * from its start, in order, each revision as a whole, and progress is never ahead of it.
  */
 import { describe, expect, it } from 'vitest';
-import { watchBounds } from '../../../src/kv/events.ts';
-import { endOf } from '../../../src/kv/position.ts';
+import { endOf } from '../../../src/kv/common/position.ts';
+import { watchBounds } from '../../../src/kv/reads/events.ts';
 import { attachmentBytesMax } from '../../../src/node-do/watch/attachments.ts';
 import { bytes, compact, del, Machine, set, text, txn } from '../../kv/support.ts';
 import { Random } from '../../support/random.ts';

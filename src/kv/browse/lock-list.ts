@@ -1,0 +1,136 @@
+/**
+ * Locks and elections for people, in pages. Each holder and each waiting client has a key
+ * `{name}/{lease in hex}` with that lease (router/locks/keys.ts). So locks are found among the keys that are
+ * attached to leases, and other keys cost nothing.
+ */
+import { create } from '@bufbuild/protobuf';
+import {
+  type ListLocks,
+  type LockPage,
+  LockPageSchema,
+  LockPlaceSchema,
+  type ShownLock,
+  ShownLockSchema,
+} from '../../api/gen/browse_pb.js';
+import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import {
+  RangeRequestSchema,
+  RangeRequest_SortOrder as SortOrder,
+  RangeRequest_SortTarget as SortTarget,
+} from '../../api/gen/rpc_pb.js';
+import { binaryString, bytesOf, type IntervalSet } from '../../api/intervals.ts';
+import type { SqlValue } from '../common/sql.ts';
+import { perSet } from '../common/table-sets.ts';
+import { timeOf } from '../reads/revision-times.ts';
+import { ReplyBudget } from '../state/reply.ts';
+import type { Outcome, Store } from '../state/store.ts';
+import type { Browse } from './browse.ts';
+import type { LeftOf } from './lease-list.ts';
+
+const limitMax = 1_000;
+/** A longer name is not listed, because the next page is asked for by the last name. */
+const nameBytesMax = 1_024;
+/** Clients that are shown of each lock. */
+const placesMax = 100;
+/** Of what a client says of itself. */
+const valueBytesMax = 1_024;
+/** A page ends with the lock that reaches this size, or this work. */
+const pageBytesMax = 4 * 1024 * 1024;
+const pageWorkMax = 200_000;
+/** Rows that one statement looks at. */
+const rowsPerStep = 8_000;
+
+const selectStepEnd = perSet(
+  ({ leaseKey }) => `
+  SELECT lease, key FROM ${leaseKey} WHERE (lease, key) > (?1, ?2)
+  ORDER BY lease, key LIMIT 1 OFFSET ${rowsPerStep - 1}`,
+);
+
+const selectNames = perSet(
+  ({ leaseKey }) => `
+  SELECT DISTINCT name FROM (
+    SELECT substr(key, 1, length(key) - length(ending)) AS name FROM (
+      SELECT key, CAST(iif(lease < '0', printf('/-%x', -CAST(lease AS INTEGER)),
+        printf('/%x', CAST(lease AS INTEGER))) AS BLOB) AS ending
+      FROM ${leaseKey} WHERE (lease, key) > (?1, ?2) ORDER BY lease, key LIMIT ${rowsPerStep}
+    ) WHERE length(key) - length(ending) BETWEEN 1 AND ${nameBytesMax}
+      AND substr(key, length(key) - length(ending) + 1) = ending
+  ) WHERE name > ?3 AND substr(name, 1, length(?4)) = ?4 ORDER BY name`,
+);
+
+/** Shows locks all of whose keys are in `readable`. Yields between steps. */
+export function* lockPage(
+  store: Store,
+  browse: Browse,
+  request: ListLocks,
+  readable: IntervalSet,
+  leftOf: LeftOf,
+): Generator<void, Outcome<LockPage>> {
+  const page = create(LockPageSchema);
+  const limit = Math.min(request.limit || limitMax, limitMax);
+  // One more name shows that something follows.
+  const names = yield* namesOf(store, request, readable, limit + 1);
+  const budget = new ReplyBudget(store.limits.replyBytes);
+  const workBefore = store.sql.work;
+  for (const [at, name] of names.entries()) {
+    const isFull = budget.bytesSpent >= pageBytesMax || store.sql.work - workBefore >= pageWorkMax;
+    if (at === limit || (at > 0 && isFull)) {
+      page.next = bytesOf(names[at - 1] as string);
+      break;
+    }
+    const lock = yield* lockOf(store, browse, name, budget, leftOf);
+    if (!lock.ok) return lock;
+    if (lock.response) page.locks.push(lock.response);
+  }
+  return { ok: true, response: page };
+}
+
+/** The first names after `after` that have the form of a lock's, in order. */
+function* namesOf(
+  { sql }: Store,
+  { prefix, after }: ListLocks,
+  readable: IntervalSet,
+  atMost: number,
+): Generator<void, string[]> {
+  let names: string[] = [];
+  let from: readonly SqlValue[] | undefined = ['', new Uint8Array()];
+  while (from) {
+    const found: string[] = [];
+    for (const [name] of sql.iterate(selectNames, ...from, after, prefix)) {
+      const text = binaryString(name as Uint8Array);
+      if (readable.covers(`${text}/`, `${text}0`)) found.push(text);
+      if (found.length === atMost) break;
+    }
+    names = [...new Set([...names, ...found])].sort().slice(0, atMost);
+    from = sql.first(selectStepEnd, ...from);
+    yield;
+  }
+  return names;
+}
+
+/** Null: nobody holds it. Its rows are left from another time. */
+function* lockOf(
+  store: Store,
+  browse: Browse,
+  text: string,
+  budget: ReplyBudget,
+  leftOf: LeftOf,
+): Generator<void, Outcome<ShownLock | null>> {
+  const request = create(RangeRequestSchema, {
+    ...{ key: bytesOf(`${text}/`), rangeEnd: bytesOf(`${text}0`), limit: BigInt(placesMax) },
+    ...{ sortTarget: SortTarget.CREATE, sortOrder: SortOrder.ASCEND },
+  });
+  const found = yield* browse.list(request, valueBytesMax, true, budget);
+  if (!found.ok) return found;
+  const { kvs, count } = found.response.range;
+  const isPlace = ({ key, lease }: KeyValue) =>
+    lease !== 0n && binaryString(key) === `${text}/${lease.toString(16)}`;
+  if (!kvs.some(isPlace)) return { ok: true, response: null };
+  const places = kvs.map((kv) => {
+    const lease = store.leases.find(kv.lease);
+    const sinceMs = BigInt(timeOf(store, Number(kv.createRevision)) ?? 0);
+    return create(LockPlaceSchema, { kv, sinceMs, ttl: BigInt(lease ? leftOf(lease) : 0) });
+  });
+  const lock = create(ShownLockSchema, { name: bytesOf(text), places, count });
+  return { ok: true, response: lock };
+}

@@ -1,0 +1,443 @@
+/**
+ * Applies the commands of one log entry, in their order, to the state. Never fails: an expected error
+ * is a result, equal on every member.
+ *
+ * An entry with one command can take several turns: applying yields between pages of work, and
+ * nothing of the entry is visible before the end. An entry with several commands is applied in one
+ * turn, so the leader gives a large command an entry of its own (node-do/queues/proposals.ts).
+ */
+import { create, fromBinary } from '@bufbuild/protobuf';
+import { checkDelete, checkPut, checkTxn } from '../../api/checks.ts';
+import type { EtcdErrorName } from '../../api/errors.ts';
+import type { MemberListResponse } from '../../api/gen/cluster_pb.js';
+import { type As, type Command, CommandSchema } from '../../api/gen/command_pb.js';
+import type { Reverted } from '../../api/gen/history_pb.js';
+import type { AlarmResponse, DowngradeResponse } from '../../api/gen/maintenance_pb.js';
+import {
+  type AuthEnableResponse,
+  type CompactionRequest,
+  type CompactionResponse,
+  CompactionResponseSchema,
+  type DeleteRangeRequest,
+  type DeleteRangeResponse,
+  type LeaseGrantResponse,
+  type LeaseRevokeResponse,
+  type PutRequest,
+  type PutResponse,
+  type TxnRequest,
+  type TxnResponse,
+} from '../../api/gen/rpc_pb.js';
+import type { TenantChanged } from '../../api/gen/tenant_pb.js';
+import { maxRequestBytes } from '../../api/limits.ts';
+import { leaseName, operatorName, writerOf } from '../access/author.ts';
+import { needsOfCommand } from '../access/needs.ts';
+import { type Caller, permitInPages } from '../access/permit.ts';
+import {
+  auditRulesVersion,
+  authRulesVersion,
+  clusterRulesVersion,
+  type DecodedBatch,
+  identityRulesVersion,
+  leaseRulesVersion,
+  operatorRulesVersion,
+  recoveryRulesVersion,
+  revertRulesVersion,
+  roomRulesVersion,
+  tenantRulesVersion,
+} from '../common/batch.ts';
+import { boundsOf } from '../common/bounds.ts';
+import { drain, hasMoreThan } from '../reads/range.ts';
+import { applyAlarm, refusedByAlarm } from '../state/alarms.ts';
+import { applyMemberChange } from '../state/members.ts';
+import { header, ReplyBudget } from '../state/reply.ts';
+import { isOfSettings, refusedBySettings, rulesOfSettings } from '../state/settings.ts';
+import { failure, type Outcome, type Store } from '../state/store.ts';
+import { startCompaction } from '../storage/compaction.ts';
+import { auditEntryOf, writeAudit } from './audit.ts';
+import { applyAuthChange } from './auth.ts';
+import { noteCompaction } from './compactions.ts';
+import { applyDowngrade } from './downgrade.ts';
+import { type UsualCommand, usualCommandIn } from './fast-path.ts';
+import { expireLease, grantLease, type LeaseExpired, revokeLease } from './leases.ts';
+import { applyOnce } from './once.ts';
+import { revert } from './revert.ts';
+import { applyRun } from './run.ts';
+import { applyTenantChange } from './tenant.ts';
+import { checkChanges, checkPath, decide, execute } from './txn.ts';
+import { Change, changesFault, type EntryBudget, type PutOutcome, replyFault } from './write.ts';
+
+export type CommandResponse =
+  /** `created`: the key is new. Absent in an answer that was kept (once.ts). */
+  | { readonly case: 'put'; readonly value: PutResponse; readonly created?: boolean }
+  | { readonly case: 'deleteRange'; readonly value: DeleteRangeResponse }
+  | { readonly case: 'txn'; readonly value: TxnResponse }
+  | { readonly case: 'compact'; readonly value: CompactionResponse }
+  | { readonly case: 'leaseGrant'; readonly value: LeaseGrantResponse }
+  | { readonly case: 'leaseRevoke'; readonly value: LeaseRevokeResponse }
+  | { readonly case: 'leaseExpire'; readonly value: LeaseExpired }
+  /** All changes of auth have answers of one shape. */
+  | { readonly case: 'auth'; readonly value: AuthEnableResponse }
+  | { readonly case: 'alarm'; readonly value: AlarmResponse }
+  | { readonly case: 'downgrade'; readonly value: DowngradeResponse }
+  /** The answer is empty; the leader adds what the client is told. */
+  | { readonly case: 'member'; readonly value: MemberListResponse }
+  | { readonly case: 'tenant'; readonly value: TenantChanged }
+  | { readonly case: 'revert'; readonly value: Reverted };
+
+export type CommandResult = Outcome<CommandResponse>;
+/**
+ * The largest encoded Command by rules version: a request of at most maxRequestBytes with a tag and
+ * a length; with Once a little more; with As also a token of at most 2 KiB.
+ */
+const commandBytesMax = [maxRequestBytes + 64, maxRequestBytes + 128, maxRequestBytes + 4_096];
+
+const noHash = new Uint8Array();
+
+export interface Answers {
+  /** One for each command. */
+  readonly results: readonly CommandResult[];
+  /** Size of all results together, as ReplyBudget charges it. */
+  readonly bytes: number;
+}
+
+/** `index`: of the entry in the log. Its commands are Command messages. */
+export function* applyCommands(
+  store: Store,
+  batch: DecodedBatch,
+  index: number,
+): Generator<void, Answers> {
+  const { limits } = store;
+  const { rulesVersion } = batch;
+  const entry: EntryBudget = {
+    changesLeft: limits.changes,
+    replyBytesLeft: limits.entryReplyBytes,
+    visitsLeft: limits.visits,
+    visitsBefore: limits.visits,
+  };
+  const results: CommandResult[] = [];
+  const bytesMax = commandBytesMax[Math.min(rulesVersion, commandBytesMax.length) - 1] ?? 0;
+  const { commands } = batch;
+  for (let at = 0; at < commands.length; ) {
+    store.stamp.who = batch.isByOperator(at) ? operatorName : '';
+    const run = takesRuns(store) ? runAt(batch, at, bytesMax) : [];
+    if (run.length > 0) {
+      for (const result of applyRun(store, run, entry)) results.push(result);
+      at += run.length;
+    } else {
+      const command = decodeCommand(commands[at] as Uint8Array, bytesMax);
+      if (!command.ok) results.push(command);
+      else if (rulesVersion < rulesOf(command.response)) results.push(failure('NotCapable'));
+      else {
+        const steps = applyCommand(store, command.response, entry, index);
+        results.push(commands.length === 1 ? yield* steps : drain(steps));
+      }
+      at += 1;
+    }
+  }
+  return { results, bytes: limits.entryReplyBytes - entry.replyBytesLeft };
+}
+
+/**
+ * Usual commands are applied together only if their callers do not matter and no alarm refuses them.
+ */
+export function takesRuns({ auth, settings, alarms }: Store): boolean {
+  return !auth.enabled && settings.refusal === null && alarms.raised.length === 0;
+}
+
+/**
+ * Applies the command with the permissions of its caller. The expiry of a lease and the first
+ * command after a recovery have no caller.
+ */
+function* applyCommand(
+  store: Store,
+  outer: Command,
+  entry: EntryBudget,
+  index: number,
+): Generator<void, CommandResult> {
+  const { op } = outer;
+  if (op.case === 'leaseExpire') {
+    store.stamp.who = leaseName;
+    return yield* applyOne(store, outer, entry, index);
+  }
+  if (op.case === 'bumpRevision')
+    return tagged('compact', bumpRevision(store, Number(op.value.by), index));
+  const isNamed = op.case === 'as' || op.case === 'byToken';
+  const command = isNamed ? op.value.command : outer;
+  if (!command) return failure('NotCapable');
+  const caller = callerOf(outer, store.progress.rulesVersion);
+  if (caller) store.stamp.who = writerOf(store, caller);
+  const isOld = store.progress.rulesVersion < roomRulesVersion;
+  entry.visitsBefore = entry.visitsLeft;
+  const refused =
+    store.auth.enabled || caller?.kind === 'apiToken'
+      ? yield* permitInPages(store, caller, needsOfCommand(command), entry)
+      : null;
+  if (refused) return failure(isOld ? refused : visitsFault(store, refused, entry));
+  // By older rules, the visits for the permissions count as those of earlier commands.
+  if (isOld) entry.visitsBefore = entry.visitsLeft;
+  const isForOperator = command.op.case === 'tenant' && isOfSettings(command.op.value);
+  if (isForOperator && caller?.kind !== 'operator') return failure('PermissionDenied');
+  const isAudited = store.progress.rulesVersion >= auditRulesVersion;
+  const audit = isAudited ? auditEntryOf(store, outer, command, caller) : null;
+  const result = yield* applyOne(store, command, entry, index);
+  if (audit && result.ok) writeAudit(store, audit, index);
+  return result;
+}
+
+/** In an entry of its own the command might pass, so the client is told to send it again. */
+function visitsFault(store: Store, error: EtcdErrorName, entry: EntryBudget): EtcdErrorName {
+  const isAlone = entry.visitsBefore === store.limits.visits;
+  return error === 'TooManyVisits' && !isAlone ? 'TooManyRequests' : error;
+}
+
+function callerOf({ op }: Command, rulesVersion: number): Caller | null {
+  if (op.case === 'byToken') {
+    const { id = '', hash = noHash, identity } = op.value.token ?? {};
+    return { kind: 'apiToken', id, hash, ...(identity && { identity }) };
+  }
+  return op.case === 'as' ? userOf(op.value, rulesVersion) : null;
+}
+
+function userOf({ operator, token, user }: As, rulesVersion: number): Caller {
+  if (operator) return { kind: 'operator' };
+  // Code of older rules ignores the name.
+  const isNamed = user !== '' && rulesVersion >= clusterRulesVersion;
+  return isNamed ? { kind: 'named', name: user } : { kind: 'token', token };
+}
+
+function* applyOne(
+  store: Store,
+  command: Command,
+  entry: EntryBudget,
+  index: number,
+): Generator<void, CommandResult> {
+  const refused = refusedBySettings(store, command) ?? refusedByAlarm(store, command);
+  if (refused) return failure(refused);
+  const { op } = command;
+  switch (op.case) {
+    case 'put':
+      return taggedPut(yield* put(store, op.value, entry));
+    case 'deleteRange':
+      return tagged('deleteRange', yield* deleteRange(store, op.value, entry));
+    case 'txn':
+      return tagged(
+        'txn',
+        checkedTxn(op.value) ?? (yield* auditedTxn(store, command, op.value, entry, index)),
+      );
+    case 'compact':
+      return tagged('compact', compact(store, op.value, index));
+    case 'leaseGrant':
+      return tagged('leaseGrant', grantLease(store, op.value, index));
+    case 'leaseRevoke':
+      return tagged('leaseRevoke', yield* revokeLease(store, op.value, entry, index));
+    case 'leaseExpire':
+      return tagged('leaseExpire', yield* expireLease(store, op.value, entry, index));
+    case 'once':
+      return yield* applyOnce(store, op.value, entry, (narrowed, within) =>
+        applyOne(narrowed, within, entry, index),
+      );
+    case 'auth':
+      return tagged('auth', yield* applyAuthChange(store, op.value, index));
+    case 'alarm':
+      return tagged('alarm', applyAlarm(store, op.value, index));
+    case 'downgrade':
+      return tagged('downgrade', applyDowngrade(store, op.value, index));
+    case 'member':
+      return tagged('member', applyMemberChange(store, op.value, index));
+    case 'tenant':
+      return tagged('tenant', applyTenantChange(store, op.value, index));
+    case 'revert':
+      return tagged(
+        'revert',
+        yield* runChange(store, entry, (change) => revert(store, op.value, change, entry)),
+      );
+    case 'as':
+    case 'byToken':
+    case 'bumpRevision':
+      // Allowed only as the outermost command.
+      return failure('NotCapable');
+    default:
+      op satisfies { case: undefined };
+      return failure('NotCapable');
+  }
+}
+
+/** The first rules that know the command and what is nested in it. */
+function rulesOf({ op }: Command): number {
+  switch (op.case) {
+    case 'leaseGrant':
+    case 'leaseRevoke':
+    case 'leaseExpire':
+    case 'once':
+      return leaseRulesVersion;
+    case 'auth':
+      return authRulesVersion;
+    case 'as':
+      return Math.max(authRulesVersion, op.value.command ? rulesOf(op.value.command) : 0);
+    case 'alarm':
+    case 'downgrade':
+    case 'member':
+      return clusterRulesVersion;
+    case 'bumpRevision':
+      return recoveryRulesVersion;
+    case 'tenant':
+      if (isOfSettings(op.value)) return rulesOfSettings(op.value);
+      return op.value.change.case === 'note' ? auditRulesVersion : tenantRulesVersion;
+    case 'revert':
+      return revertRulesVersion;
+    case 'byToken': {
+      const { command, token } = op.value;
+      const ofToken = token?.identity ? identityRulesVersion : tenantRulesVersion;
+      return Math.max(ofToken, command ? rulesOf(command) : 0);
+    }
+    default:
+      return 1;
+  }
+}
+
+function* put(store: Store, request: PutRequest, entry: EntryBudget): Generator<void, PutOutcome> {
+  const fault = checkPut(request);
+  if (fault) return failure(fault);
+  return yield* runChange(store, entry, (change) => change.put(request));
+}
+
+function* deleteRange(
+  store: Store,
+  request: DeleteRangeRequest,
+  entry: EntryBudget,
+): Generator<void, Outcome<DeleteRangeResponse>> {
+  const fault = checkDelete(request);
+  if (fault) return failure(fault);
+  const bounds = boundsOf(request.key, request.rangeEnd);
+  const atMost = entry.changesLeft;
+  const isTooMuch = bounds.single ? atMost < 1 : yield* hasMoreThan(store, bounds, atMost);
+  if (isTooMuch) return failure(changesFault(store, entry));
+  return yield* runChange(store, entry, (change) => change.deleteRange(request));
+}
+
+function* txn(
+  store: Store,
+  request: TxnRequest,
+  entry: EntryBudget,
+): Generator<void, Outcome<TxnResponse>> {
+  const outcome = yield* txnWithin(store, request, entry);
+  return outcome.ok ? outcome : failure(visitsFault(store, outcome.error, entry));
+}
+
+/** The log tells of the transaction only if it has taken effect. */
+function* auditedTxn(
+  store: Store,
+  { audit }: Command,
+  request: TxnRequest,
+  entry: EntryBudget,
+  index: number,
+): Generator<void, Outcome<TxnResponse>> {
+  const outcome = yield* txn(store, request, entry);
+  const isTold = audit !== undefined && store.progress.rulesVersion >= operatorRulesVersion;
+  if (isTold && outcome.ok && outcome.response.succeeded) writeAudit(store, audit, index);
+  return outcome;
+}
+
+function* txnWithin(
+  store: Store,
+  request: TxnRequest,
+  entry: EntryBudget,
+): Generator<void, Outcome<TxnResponse>> {
+  const path = yield* decide(store, request, store.progress.revision, entry);
+  if (path === 'TooManyVisits') return failure(path);
+  const fault = checkPath(store, path) ?? (yield* checkChanges(store, path, entry));
+  if (fault) return failure(fault);
+  return yield* runChange(store, entry, function* (change, reply) {
+    const outcome = yield* execute(store, path, change, reply, entry);
+    if (outcome.ok) outcome.response.header = header(change.revision);
+    return outcome;
+  });
+}
+
+function compact(
+  store: Store,
+  { revision }: CompactionRequest,
+  index: number,
+): Outcome<CompactionResponse> {
+  const { progress } = store;
+  if (revision <= progress.compactRevision) return failure('Compacted');
+  if (revision > progress.revision) return failure('FutureRev');
+  return compactTo(store, Number(revision), index);
+}
+
+/** A client that has seen a revision in between is told that it is compacted, and starts over. */
+function bumpRevision(store: Store, by: number, index: number): Outcome<CompactionResponse> {
+  store.progress.revision += by;
+  return compactTo(store, store.progress.revision, index);
+}
+
+function compactTo(store: Store, revision: number, index: number): Outcome<CompactionResponse> {
+  const { progress } = store;
+  if (progress.rulesVersion >= clusterRulesVersion)
+    noteCompaction(store, revision, progress.compactRevision, index);
+  startCompaction(progress, revision);
+  const response = create(CompactionResponseSchema, { header: header(progress.revision) });
+  return { ok: true, response };
+}
+
+/** Runs the change of one command. Either all of it takes effect or nothing. */
+function* runChange<T extends Outcome<unknown>>(
+  store: Store,
+  entry: EntryBudget,
+  run: (change: Change, reply: ReplyBudget) => T | Generator<void, T>,
+): Generator<void, T | ReturnType<typeof failure>> {
+  const allowance = Math.min(store.limits.replyBytes, entry.replyBytesLeft);
+  const reply = new ReplyBudget(allowance);
+  const change = new Change(store, entry, reply);
+  const running = run(change, reply);
+  const outcome = 'ok' in running ? running : yield* running;
+  if (!outcome.ok) {
+    change.undo();
+    return outcome.error === 'ReplyTooLarge' ? failure(replyFault(store, entry)) : outcome;
+  }
+  change.finish();
+  entry.replyBytesLeft -= allowance - reply.bytesLeft;
+  return outcome;
+}
+
+function decodeCommand(data: Uint8Array, bytesMax: number): Outcome<Command> {
+  if (data.length > bytesMax) return failure('RequestTooLarge');
+  try {
+    return { ok: true, response: fromBinary(CommandSchema, data) };
+  } catch {
+    return failure('NotCapable');
+  }
+}
+
+/** The usual commands of one author that follow each other from `from` on. */
+function runAt(batch: DecodedBatch, from: number, bytesMax: number): UsualCommand[] {
+  const { commands } = batch;
+  const byOperator = batch.isByOperator(from);
+  const run: UsualCommand[] = [];
+  for (let at = from; at < commands.length && batch.isByOperator(at) === byOperator; at += 1) {
+    const command = commands[at] as Uint8Array;
+    const usual = command.length <= bytesMax ? usualCommandIn(command) : null;
+    if (!usual) break;
+    run.push(usual);
+  }
+  return run;
+}
+
+function checkedTxn(request: TxnRequest): Outcome<TxnResponse> | null {
+  const fault = checkTxn(request);
+  return fault ? failure(fault) : null;
+}
+
+function taggedPut(outcome: PutOutcome): CommandResult {
+  if (!outcome.ok) return outcome;
+  const { response, created } = outcome;
+  return { ok: true, response: { case: 'put', value: response, created } };
+}
+
+function tagged<Case extends CommandResponse['case']>(
+  name: Case,
+  outcome: Outcome<Extract<CommandResponse, { case: Case }>['value']>,
+): CommandResult {
+  if (!outcome.ok) return outcome;
+  return { ok: true, response: { case: name, value: outcome.response } as CommandResponse };
+}

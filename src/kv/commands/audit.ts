@@ -1,0 +1,176 @@
+/**
+ * The audit log: who has changed users, roles, tokens and members, or put keys back, in the order of the log. It is part
+ * of the state, so each member holds the same one, and no change is missing in it.
+ */
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { Permission_Type } from '../../api/gen/auth_pb.js';
+import type { AuthChange, Command } from '../../api/gen/command_pb.js';
+import {
+  type AuditEntry,
+  AuditEntrySchema,
+  type AuditPage,
+  AuditPageSchema,
+  type ReadAudit,
+  TenantSettings_State as State,
+  type TenantChange,
+  TokenScope,
+} from '../../api/gen/tenant_pb.js';
+import { authorOf } from '../access/author.ts';
+import type { Caller } from '../access/permit.ts';
+import { operatorRulesVersion } from '../common/batch.ts';
+import { kinds, type Records } from '../state/records.ts';
+import type { Store } from '../state/store.ts';
+
+/** The newest entries are kept. */
+export const auditEntriesMax = 1_000;
+const pageMax = 200;
+const textLengthMax = 256;
+const numberDigits = 15;
+const decoder = new TextDecoder();
+
+/** What was done, to what, and more. */
+type Deed = readonly [action: string, subject: string, detail?: object];
+
+/** An entry that is written once the command has taken effect; null: the log does not tell of it. */
+export function auditEntryOf(
+  { auth, settings, progress }: Store,
+  { origin }: Command,
+  command: Command,
+  caller: Caller | null,
+): AuditEntry | null {
+  const deed = deedOf(command);
+  if (deed === null || isOld(command, settings.current?.revision)) return null;
+  const [action, subject, detail = {}] = deed;
+  // Now, because the command may disable auth or delete the user.
+  const who = changerOf(command, progress.rulesVersion) || authorOf(auth, caller, ({ id }) => id);
+  return create(AuditEntrySchema, {
+    timeMs: origin?.timeMs ?? 0n,
+    client: origin?.client.slice(0, textLengthMax) ?? '',
+    who: who.slice(0, textLengthMax),
+    ...{ action, subject: subject.slice(0, textLengthMax), detail: JSON.stringify(detail) },
+  });
+}
+
+/** The operator sends the settings, and may say whose wish they are. */
+function changerOf({ op }: Command, rulesVersion: number): string {
+  const change = op.case === 'tenant' ? op.value.change : null;
+  const isKnown = change?.case === 'applySettings' && rulesVersion >= operatorRulesVersion;
+  return isKnown ? change.value.changedBy : '';
+}
+
+/** Settings that are no newer than those of the group change nothing. */
+function isOld({ op }: Command, revision = 0n): boolean {
+  const change = op.case === 'tenant' ? op.value.change : null;
+  return change?.case === 'applySettings' && change.value.revision <= revision;
+}
+
+/** `index`: of the log entry. */
+export function writeAudit({ records }: Store, entry: AuditEntry, index: number): void {
+  const number = lastNumber(records) + 1;
+  records.put(kinds.audit, keyOf(number), toBinary(AuditEntrySchema, entry), index);
+  records.delete(kinds.audit, keyOf(number - auditEntriesMax), index);
+}
+
+/** The newest entries first. */
+export function auditPage(records: Records, { before, limit }: ReadAudit): AuditPage {
+  const last = lastNumber(records);
+  const from = before === 0n ? last : Math.min(last, Number(before) - 1);
+  const entries: AuditEntry[] = [];
+  let number = from;
+  for (; number > 0 && entries.length < Math.min(limit || pageMax, pageMax); number -= 1) {
+    const data = records.get(kinds.audit, keyOf(number));
+    if (data === null) break;
+    entries.push({ ...fromBinary(AuditEntrySchema, data), number: BigInt(number) });
+  }
+  const isMore = number > 0 && records.get(kinds.audit, keyOf(number)) !== null;
+  return create(AuditPageSchema, { entries, before: isMore ? BigInt(number + 1) : 0n });
+}
+
+function lastNumber(records: Records): number {
+  return Number(records.lastName(kinds.audit) ?? 0);
+}
+
+function keyOf(number: number): string {
+  return String(Math.max(0, number)).padStart(numberDigits, '0');
+}
+
+function deedOf({ op }: Command): Deed | null {
+  switch (op.case) {
+    case 'auth':
+      return ofAuth(op.value);
+    case 'tenant':
+      return ofTenant(op.value);
+    case 'revert': {
+      const { key, rangeEnd, revision } = op.value;
+      return ['revert', '', { ...keysOf(key, rangeEnd), revision: Number(revision) }];
+    }
+    default:
+      return null;
+  }
+}
+
+function ofAuth({ change }: AuthChange): Deed | null {
+  switch (change.case) {
+    case 'enable':
+    case 'disable':
+      return [`auth-${change.case}`, ''];
+    case 'userAdd':
+      return ['user-add', change.value.name];
+    case 'userDelete':
+      return ['user-delete', change.value.name];
+    case 'userChangePassword':
+      return ['user-change-password', change.value.name];
+    case 'userGrantRole':
+      return ['user-grant-role', change.value.user, { role: change.value.role }];
+    case 'userRevokeRole':
+      return ['user-revoke-role', change.value.name, { role: change.value.role }];
+    case 'roleAdd':
+      return ['role-add', change.value.name];
+    case 'roleDelete':
+      return ['role-delete', change.value.role];
+    case 'roleGrantPermission': {
+      const { permType, key, rangeEnd } = change.value.perm ?? {};
+      const permission = Permission_Type[permType ?? 0];
+      return ['role-grant-permission', change.value.name, { permission, ...keysOf(key, rangeEnd) }];
+    }
+    case 'roleRevokePermission': {
+      const { role, key, rangeEnd } = change.value;
+      return ['role-revoke-permission', role, keysOf(key, rangeEnd)];
+    }
+    default:
+      return null;
+  }
+}
+
+function ofTenant({ change }: TenantChange): Deed | null {
+  switch (change.case) {
+    case 'createToken': {
+      const { id = '', name, scope = 0, prefixes = [] } = change.value.token ?? {};
+      const keys = prefixes.map((prefix) => shortText(prefix));
+      return [
+        'token-create',
+        id,
+        { name, scope: TokenScope[scope]?.toLowerCase(), prefixes: keys },
+      ];
+    }
+    case 'applySettings': {
+      const { revision, state, quotaBytes } = change.value;
+      const wanted = { revision: Number(revision), state: State[state]?.toLowerCase() };
+      return ['settings-apply', '', { ...wanted, quota_bytes: Number(quotaBytes) }];
+    }
+    case 'revokeToken':
+      return ['token-revoke', change.value.id];
+    case 'note':
+      return [change.value.action, change.value.subject];
+    default:
+      return null;
+  }
+}
+
+function keysOf(key?: Uint8Array, rangeEnd?: Uint8Array): object {
+  return { key: shortText(key), range_end: shortText(rangeEnd) };
+}
+
+function shortText(bytes: Uint8Array = new Uint8Array()): string {
+  return decoder.decode(bytes.subarray(0, textLengthMax));
+}

@@ -1,0 +1,38 @@
+/**
+ * Reads a command that only puts or deletes a key, or a usual transaction. Nearly all commands of a busy tenant
+ * are like that, and decoding them as protobuf takes longer than applying them.
+ */
+import { fieldAt, tagOf } from '../../api/encoded-fields.ts';
+import { CommandSchema } from '../../api/gen/command_pb.js';
+import { type UsualTxn, usualDelete, usualPut, usualTxn } from '../../api/usual-txn.ts';
+import { decodeBatch } from '../common/batch.ts';
+
+/** A put or a delete is a transaction without conditions, and differs in its answer. */
+export interface UsualCommand extends UsualTxn {
+  readonly kind: 'put' | 'deleteRange' | 'txn';
+}
+
+const { put, deleteRange, txn } = CommandSchema.field;
+const readers = new Map([
+  [tagOf(put), { kind: 'put', read: usualPut }],
+  [tagOf(deleteRange), { kind: 'deleteRange', read: usualDelete }],
+  [tagOf(txn), { kind: 'txn', read: usualTxn }],
+] as const);
+
+/** `data`: an encoded EntryBatch. */
+export function hasOnlyUsual(data: Uint8Array): boolean {
+  const { rulesVersion, commands } = decodeBatch(data);
+  return rulesVersion > 0 && commands.every((command) => usualCommandIn(command) !== null);
+}
+
+/**
+ * `command`: an encoded Command. Null: it is another command, or was encoded in an unusual way.
+ */
+export function usualCommandIn(command: Uint8Array): UsualCommand | null {
+  const tag = command[0] ?? 0;
+  const reader = readers.get(tag);
+  const op = reader ? fieldAt(command, 0, tag) : null;
+  if (!reader || op?.end !== command.length) return null;
+  const usual = reader.read(command.subarray(op.from));
+  return usual && { kind: reader.kind, ...usual };
+}

@@ -1,0 +1,79 @@
+/**
+ * Puts with `ignore_value` write the stored value again, so a few bytes of a command may add
+ * megabytes. The leader counts these bytes before the log has the command.
+ */
+import { fromBinary } from '@bufbuild/protobuf';
+import { numberTagOf, tagOf } from '../../api/encoded-fields.ts';
+import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
+import { PutRequestSchema, type RequestOp } from '../../api/gen/rpc_pb.js';
+import { liveValueBytes } from '../state/lookup.ts';
+import type { Store } from '../state/store.ts';
+
+export interface KeptValues {
+  readonly count: number;
+  /** The present size. Commands that are under way may put larger values first. */
+  readonly bytes: number;
+}
+
+export const noValues: KeptValues = { count: 0, bytes: 0 };
+
+const putTag = tagOf(CommandSchema.field.put);
+const ignoreValueTag = numberTagOf(PutRequestSchema.field.ignoreValue);
+
+/** `data`: an encoded Command. It is decoded only if it seems to contain such a put. */
+export function keptValues(store: Store, data: Uint8Array): KeptValues {
+  return mayKeep(data) ? ofCommand(store, decode(data)) : noValues;
+}
+
+function mayKeep(data: Uint8Array): boolean {
+  // Fields are encoded in their order, and at most one other flag follows this one.
+  const from = data[0] === putTag ? Math.max(0, data.length - 5) : 0;
+  for (
+    let at = data.indexOf(ignoreValueTag, from);
+    at >= 0;
+    at = data.indexOf(ignoreValueTag, at + 1)
+  )
+    if (data[at + 1] === 1) return true;
+  return false;
+}
+
+function ofCommand(store: Store, command: Command | undefined): KeptValues {
+  switch (command?.op.case) {
+    case 'put':
+      return ofOps(store, [{ request: { case: 'requestPut', value: command.op.value } }]);
+    case 'txn':
+      return ofOps(store, [{ request: { case: 'requestTxn', value: command.op.value } }]);
+    case 'once':
+    case 'as':
+    case 'byToken':
+      return ofCommand(store, command.op.value.command);
+    default:
+      return noValues;
+  }
+}
+
+/** Counts the branch that keeps more, because it is not known which one will run. */
+function ofOps(store: Store, ops: readonly Pick<RequestOp, 'request'>[]): KeptValues {
+  let { count, bytes } = noValues;
+  for (const { request } of ops) {
+    if (request.case === 'requestPut' && request.value.ignoreValue) {
+      count += 1;
+      bytes += liveValueBytes(store, request.value.key, store.progress.revision);
+    } else if (request.case === 'requestTxn') {
+      const branches = [request.value.success, request.value.failure].map((one) =>
+        ofOps(store, one),
+      );
+      count += Math.max(...branches.map((one) => one.count));
+      bytes += Math.max(...branches.map((one) => one.bytes));
+    }
+  }
+  return { count, bytes };
+}
+
+function decode(data: Uint8Array): Command | undefined {
+  try {
+    return fromBinary(CommandSchema, data);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,327 @@
+/**
+ * Runs of usual commands, applied together. Versions, revisions and responses are the same as one by one. Most of
+ * a busy leader's log entries are such runs.
+ *
+ * The newest version of each key is read first. Then the commands are evaluated in memory, each against what
+ * those before it have written, and all versions are added at the end.
+ */
+import type { EtcdErrorName } from '../../api/errors.ts';
+import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import {
+  type DeleteRangeResponse,
+  type PutResponse,
+  type RangeResponse,
+  type ResponseOp,
+  Compare_CompareTarget as Target,
+  type TxnResponse,
+} from '../../api/gen/rpc_pb.js';
+import { binaryString } from '../../api/intervals.ts';
+import { isWrite, type UsualCompare, type UsualOp } from '../../api/usual-txn.ts';
+import type { Position } from '../common/position.ts';
+import { isMet } from '../reads/compare.ts';
+import { eachNewest } from '../reads/newest.ts';
+import { attach } from '../state/attachments.ts';
+import { readLive } from '../state/lookup.ts';
+import { type Newest, noVersion } from '../state/recent-versions.ts';
+import { header, keyValue, putResponse, ReplyBudget } from '../state/reply.ts';
+import { failure, type Store } from '../state/store.ts';
+import type { Attachment } from '../storage/version.ts';
+import { workOfChange } from '../storage/version-store.ts';
+import type { CommandResult } from './apply.ts';
+import type { UsualCommand } from './fast-path.ts';
+import { changesFault, checkLease, type EntryBudget, replyFault } from './write.ts';
+
+/** A key, and what the run knows of it. */
+interface Slot {
+  readonly name: string;
+  readonly key: Uint8Array;
+  newest: Newest;
+  /** What the run has put last; null: it has deleted the key. Undefined: it has written nothing. */
+  value: Uint8Array | null | undefined;
+}
+
+/** A version that the run has made. */
+interface Added extends Position {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | null;
+  readonly next: Newest;
+  readonly before: Newest;
+}
+
+export function applyRun(
+  store: Store,
+  commands: readonly UsualCommand[],
+  entry: EntryBudget,
+): CommandResult[] {
+  const run = new Run(store, entry);
+  const slots = commands.map(({ keys }) => keys.map((key) => run.slotOf(key)));
+  run.readNewest();
+  const results = commands.map((command, at) => run.apply(command, slots[at] as Slot[]));
+  run.write();
+  return results;
+}
+
+/** Reads the keys of commands that are applied next, in fewer steps than one by one. */
+export function readAhead(store: Store, commands: readonly UsualCommand[]): void {
+  const slots = new Map<string, Slot>();
+  for (const key of commands.flatMap(({ keys }) => keys)) {
+    const name = binaryString(key);
+    if (!store.recent.find(name))
+      slots.set(name, { name, key, newest: noVersion, value: undefined });
+  }
+  readNewest(store, [...slots.values()]);
+}
+
+function readNewest(store: Store, slots: readonly Slot[]): void {
+  const keys = slots.map(({ key }) => key);
+  eachNewest(store, keys, (at, { rev, sub, created, version, lease }) => {
+    (slots[at] as Slot).newest = { rev, sub, created, version, lease, valueBytes: null };
+  });
+  for (const { name, newest } of slots) store.recent.set(name, newest);
+}
+
+class Run {
+  private readonly store: Store;
+  private readonly entry: EntryBudget;
+  private readonly slots = new Map<string, Slot>();
+  private readonly unread: Slot[] = [];
+  private readonly added: Added[] = [];
+  private addedBytes = 0;
+  private readonly attached: Attachment[] = [];
+  /** As text. Null: clients see no such lease. */
+  private readonly leases = new Map<bigint, string | null>([[0n, '']]);
+  /** The revision that the present command makes, and how many rows it has written. */
+  private rev = 0;
+  private written = 0;
+
+  constructor(store: Store, entry: EntryBudget) {
+    this.store = store;
+    this.entry = entry;
+  }
+
+  slotOf(key: Uint8Array): Slot {
+    const name = binaryString(key);
+    const known = this.slots.get(name);
+    if (known) return known;
+    const newest = this.store.recent.find(name);
+    const slot = { name, key, newest: newest ?? noVersion, value: undefined };
+    this.slots.set(name, slot);
+    if (!newest) this.unread.push(slot);
+    return slot;
+  }
+
+  /** Before the first command is applied. */
+  readNewest(): void {
+    readNewest(this.store, this.unread);
+  }
+
+  apply(command: UsualCommand, slots: readonly Slot[]): CommandResult {
+    const { progress } = this.store;
+    const succeeded = command.compare.every((compare) => holds(compare, slots));
+    const ops = succeeded ? command.success : command.failure;
+    const refused = this.refusal(ops);
+    if (refused) return failure(refused);
+    this.rev = progress.revision + 1;
+    this.written = 0;
+    const result =
+      command.kind === 'txn'
+        ? this.execute(ops, slots, succeeded)
+        : this.executeAlone(ops[0] as UsualOp, slots[0] as Slot);
+    progress.revision = this.revision;
+    this.entry.changesLeft -= this.written;
+    return result;
+  }
+
+  /** Adds all versions to the store. */
+  write(): void {
+    const { sql, versions, stamp } = this.store;
+    const { time, who } = stamp;
+    // A view would keep the whole log entry in memory.
+    const copy = copier(this.addedBytes);
+    sql.work += this.added.length * workOfChange;
+    for (const { rev, sub, key, value, next, before } of this.added) {
+      const { created, version, lease } = next;
+      versions.add(
+        {
+          key: copy(key),
+          value: value && copy(value),
+          rev,
+          sub,
+          created,
+          version,
+          lease,
+          time,
+          who,
+        },
+        before,
+      );
+    }
+    for (const attachment of this.attached) attach(sql, attachment);
+    for (const slot of this.slots.values()) this.remember(slot);
+  }
+
+  private remember({ name, newest, value }: Slot): void {
+    const { recent } = this.store;
+    if (value === undefined) return;
+    recent.set(name, newest);
+    if (!recent.reads.find(name)) return;
+    recent.reads.forget(name);
+    const { rev, created, version, lease } = newest;
+    // A copy, because the log's entry would stay in memory with a part of it.
+    if (value) recent.reads.keep(name, { rev, created, version, lease, value: value.slice() });
+  }
+
+  /** The newest revision that the present command sees and reports. */
+  private get revision(): number {
+    return this.written > 0 ? this.rev : this.rev - 1;
+  }
+
+  /** In the order of the general way: leases first (txn.ts). */
+  private refusal(ops: readonly UsualOp[]): EtcdErrorName | null {
+    let changes = 0;
+    for (const op of ops) {
+      if (!isWrite(op)) continue;
+      changes += 1;
+      if (this.leaseOf(op.lease) === null) return 'LeaseNotFound';
+    }
+    return changes > this.entry.changesLeft ? changesFault(this.store, this.entry) : null;
+  }
+
+  private leaseOf(id: bigint): string | null {
+    const known = this.leases.get(id);
+    if (known !== undefined) return known;
+    const lease = checkLease(this.store, { lease: id }) === null ? id.toString() : null;
+    this.leases.set(id, lease);
+    return lease;
+  }
+
+  private executeAlone(op: UsualOp, slot: Slot): CommandResult {
+    if (op.kind === 'delete')
+      return { ok: true, response: { case: 'deleteRange', value: this.delete(slot) } };
+    const value = this.put(slot, op);
+    return { ok: true, response: { case: 'put', value, created: slot.newest.version === 1 } };
+  }
+
+  private execute(
+    ops: readonly UsualOp[],
+    slots: readonly Slot[],
+    succeeded: boolean,
+  ): CommandResult {
+    const responses: ResponseOp[] = [];
+    for (const op of ops) {
+      const response = this.respond(op, slots[op.at] as Slot);
+      // Nothing was written, because the operation is the only one (usual-txn.ts).
+      if (response === null) return failure(replyFault(this.store, this.entry));
+      responses.push({ $typeName: 'etcdserverpb.ResponseOp', response });
+    }
+    const value: TxnResponse = {
+      $typeName: 'etcdserverpb.TxnResponse',
+      header: header(this.revision),
+      succeeded,
+      responses,
+    };
+    return { ok: true, response: { case: 'txn', value } };
+  }
+
+  /** Null: the answer is too large. */
+  private respond(op: UsualOp, slot: Slot): ResponseOp['response'] | null {
+    switch (op.kind) {
+      case 'put':
+        return { case: 'responsePut', value: this.put(slot, op) };
+      case 'delete':
+        return { case: 'responseDeleteRange', value: this.delete(slot) };
+      case 'count':
+        return { case: 'responseRange', value: this.found(slot, null) };
+      default: {
+        const kv = this.recordOf(slot, op.kind === 'read');
+        return kv && !this.fits(kv) ? null : { case: 'responseRange', value: this.found(slot, kv) };
+      }
+    }
+  }
+
+  private fits({ key, value }: KeyValue): boolean {
+    const { store, entry } = this;
+    const reply = new ReplyBudget(Math.min(store.limits.replyBytes, entry.replyBytesLeft));
+    if (!reply.takeRecord(key.length, value.length)) return false;
+    entry.replyBytesLeft -= reply.bytesSpent;
+    return true;
+  }
+
+  private put(slot: Slot, { value, lease }: UsualOp): PutResponse {
+    const { created, version } = slot.newest;
+    this.change(slot, value, {
+      ...{ rev: this.rev, sub: this.written },
+      created: version > 0 ? created : this.rev,
+      version: version + 1,
+      lease: this.leaseOf(lease) ?? '',
+      valueBytes: value.length,
+    });
+    return putResponse(this.rev);
+  }
+
+  private delete(slot: Slot): DeleteRangeResponse {
+    const isThere = slot.newest.version > 0;
+    if (isThere) this.change(slot, null, noVersion);
+    return {
+      $typeName: 'etcdserverpb.DeleteRangeResponse',
+      header: header(this.revision),
+      deleted: isThere ? 1n : 0n,
+      prevKvs: [],
+    };
+  }
+
+  private change(slot: Slot, value: Uint8Array | null, next: Newest): void {
+    const { key, newest } = slot;
+    const { lease } = next;
+    this.added.push({ rev: this.rev, sub: this.written, key, value, next, before: newest });
+    this.addedBytes += key.length + (value?.length ?? 0);
+    this.written += 1;
+    if (newest.lease !== lease) {
+      if (newest.lease !== '') this.store.detached.push({ lease: newest.lease, key });
+      if (lease !== '') this.attached.push({ lease, key });
+    }
+    slot.newest = next;
+    slot.value = value;
+  }
+
+  /** Null: there is none. */
+  private recordOf(slot: Slot, withValue: boolean): KeyValue | null {
+    const { key, newest } = slot;
+    if (newest.version === 0) return null;
+    return keyValue({ ...newest, key }, withValue ? this.valueOf(slot) : undefined);
+  }
+
+  private valueOf({ name, key, value }: Slot): Uint8Array | undefined {
+    const { recent, progress } = this.store;
+    const known = value ?? recent.reads.find(name)?.value;
+    return known ?? readLive(this.store, key, progress.revision, true)?.value ?? undefined;
+  }
+
+  private found({ newest }: Slot, kv: KeyValue | null): RangeResponse {
+    return {
+      $typeName: 'etcdserverpb.RangeResponse',
+      header: header(this.revision),
+      kvs: kv ? [kv] : [],
+      more: false,
+      count: newest.version > 0 ? 1n : 0n,
+    };
+  }
+}
+
+/** Its copies share one buffer of so many bytes, because V8 is slow to allocate and free a buffer. */
+function copier(bytes: number): (data: Uint8Array) => Uint8Array {
+  const buffer = new Uint8Array(bytes);
+  let end = 0;
+  return (data) => {
+    buffer.set(data, end);
+    end += data.length;
+    return buffer.subarray(end - data.length, end);
+  };
+}
+
+/** The numbers of a missing key are 0. */
+function holds({ at, target, result, operand }: UsualCompare, slots: readonly Slot[]): boolean {
+  const { rev, created, version } = (slots[at] as Slot).newest;
+  const number = target === Target.MOD ? rev : target === Target.CREATE ? created : version;
+  return isMet(result, number - operand);
+}

@@ -1,0 +1,53 @@
+/** Applies changes of what the group keeps for the service (tenant.proto). */
+import { create } from '@bufbuild/protobuf';
+import {
+  type TenantChange,
+  type TenantChanged,
+  TenantChangedSchema,
+} from '../../api/gen/tenant_pb.js';
+import { createToken, revokeToken } from '../state/api-tokens.ts';
+import { header } from '../state/reply.ts';
+import { applySettings } from '../state/settings.ts';
+import { failure, type Outcome, type Store } from '../state/store.ts';
+
+/** `index`: of the log entry. */
+export function applyTenantChange(
+  store: Store,
+  { change }: TenantChange,
+  index: number,
+): Outcome<TenantChanged> {
+  const changed = resultOf(store, change, index);
+  if (!changed.ok) return changed;
+  const result = changed.response;
+  const response = create(TenantChangedSchema, {
+    header: header(store.progress.revision),
+    result,
+  });
+  return { ok: true, response };
+}
+
+function resultOf(
+  store: Store,
+  change: TenantChange['change'],
+  index: number,
+): Outcome<TenantChanged['result']> {
+  switch (change.case) {
+    case 'createToken':
+      return ofToken(createToken(store, change.value, index));
+    case 'revokeToken':
+      return ofToken(revokeToken(store, change.value.id, index));
+    case 'applySettings': {
+      const applied = applySettings(store, change.value, index);
+      if (!applied.ok) return applied;
+      return { ok: true, response: { case: 'settings', value: applied.response } };
+    }
+    case 'note':
+      return { ok: true, response: { case: undefined } };
+    default:
+      return failure('NotCapable');
+  }
+}
+
+function ofToken(outcome: ReturnType<typeof createToken>): Outcome<TenantChanged['result']> {
+  return outcome.ok ? { ok: true, response: { case: 'token', value: outcome.response } } : outcome;
+}

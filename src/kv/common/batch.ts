@@ -1,0 +1,169 @@
+/**
+ * The data of one log entry: rules version, time and commands (quorate.v1.EntryBatch). Encoded by hand,
+ * since a leader does it for every write. Any decoder of protobuf reads the bytes.
+ */
+import { fromBinary } from '@bufbuild/protobuf';
+import {
+  fieldAt,
+  fieldBytes,
+  readVarint,
+  varintBytes,
+  writeField,
+  writeVarint,
+} from '../../api/encoded-fields.ts';
+import { EntryBatchSchema } from '../../api/gen/command_pb.js';
+
+/**
+ * Version of everything that decides what an entry does to the state: semantics, limits, order.
+ * Raise it when the same entry would have another effect or result. Released stores hold entries of
+ * every version from 1 on, so each one stays.
+ */
+export const currentRulesVersion = 14; // below 128: one byte of a batch
+
+/** The first rules with leases, and with commands that take effect once. */
+export const leaseRulesVersion = 2;
+
+/** The first rules with users, and with commands of users. */
+export const authRulesVersion = 3;
+
+/** The first rules with alarms, and with names of members. */
+export const clusterRulesVersion = 4;
+
+/**
+ * The first rules that limit users and roles, that count the keys of a lease one by one, and that
+ * count large values which are read but not returned.
+ */
+export const roomRulesVersion = 5;
+
+/**
+ * The first rules that can raise the revision, and that revoke a lease completely or not at all.
+ */
+export const recoveryRulesVersion = 6;
+
+/** The first rules with API tokens. */
+export const tenantRulesVersion = 7;
+
+/** The first rules with an audit log. */
+export const auditRulesVersion = 8;
+
+/** The first rules with settings of the tenant. */
+export const settingsRulesVersion = 9;
+
+/**
+ * The first rules with settings that close a deleted tenant, and with a new quota that opens a full
+ * one.
+ */
+export const deletionRulesVersion = 10;
+
+/** The first rules with transactions, and with changes of settings, that name who made them. */
+export const operatorRulesVersion = 11;
+
+/** The first rules that keep the time and the author of each change. */
+export const historyRulesVersion = 12;
+
+/** The first rules that can put keys back as they were. */
+export const revertRulesVersion = 13;
+
+/** The first rules with callers whom the platform's identity provider has named. */
+export const identityRulesVersion = 14;
+
+const rulesVersionTag = 0x08;
+const commandTag = 0x12;
+const timeTag = 0x18;
+const byOperatorTag = 0x22;
+
+/** When the leader has proposed an entry, and which commands are the operator's. */
+export interface BatchOrigin {
+  /** Since the epoch; 0: the entry has no time. */
+  readonly timeMs: number;
+  /** Whether the operator has sent the command at this place, which does not say so itself. */
+  isByOperator(at: number): boolean;
+}
+
+const noOrigin: BatchOrigin = { timeMs: 0, isByOperator: () => false };
+
+/** Each command is an encoded quorate.v1.Command. Older rules keep no origin. */
+export function encodeBatch(
+  commands: readonly Uint8Array[],
+  rulesVersion = currentRulesVersion,
+  origin = noOrigin,
+): Uint8Array {
+  const { timeMs, isByOperator } = rulesVersion < historyRulesVersion ? noOrigin : origin;
+  const byOperator = bitsOf(commands.length, isByOperator);
+  let size = 2;
+  if (timeMs > 0) size += 1 + varintBytes(timeMs);
+  for (const { length } of commands) size += fieldBytes(length);
+  if (byOperator) size += fieldBytes(byOperator.length);
+  const bytes = new Uint8Array(size);
+  bytes[0] = rulesVersionTag;
+  bytes[1] = rulesVersion;
+  let at = 2;
+  if (timeMs > 0) {
+    bytes[at] = timeTag;
+    at = writeVarint(bytes, at + 1, timeMs);
+  }
+  for (const command of commands) at = writeField(bytes, at, commandTag, command);
+  if (byOperator) writeField(bytes, at, byOperatorTag, byOperator);
+  return bytes;
+}
+
+/** The lowest bit of the first byte comes first. Null: none is set. */
+function bitsOf(count: number, isSet: (at: number) => boolean): Uint8Array | null {
+  let bits: Uint8Array | null = null;
+  for (let at = 0; at < count; at += 1) {
+    if (!isSet(at)) continue;
+    bits ??= new Uint8Array(Math.ceil(count / 8));
+    bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
+  }
+  return bits;
+}
+
+/**
+ * The rules version of an entry's data, without decoding the rest; 0: `encodeBatch` has not made
+ * the data.
+ */
+export function rulesVersionOf(data: Uint8Array): number {
+  const version = data[1] ?? 0;
+  return data[0] === rulesVersionTag && version < 0x80 ? version : 0;
+}
+
+export interface DecodedBatch extends BatchOrigin {
+  readonly rulesVersion: number;
+  readonly commands: readonly Uint8Array[];
+}
+
+/** Data that are no batch count as one of the unknown version 0. */
+export function decodeBatch(data: Uint8Array): DecodedBatch {
+  const rulesVersion = rulesVersionOf(data);
+  return (rulesVersion > 0 ? usualBatch(data, rulesVersion) : null) ?? decodeOther(data);
+}
+
+/** Null: `encodeBatch` has not made the data. */
+function usualBatch(data: Uint8Array, rulesVersion: number): DecodedBatch | null {
+  const time = data[2] === timeTag ? readVarint(data, 3) : { value: 0, end: 2 };
+  const commands: Uint8Array[] = [];
+  let at = time.end;
+  for (let field = fieldAt(data, at, commandTag); field; field = fieldAt(data, at, commandTag)) {
+    commands.push(data.subarray(field.from, field.end));
+    at = field.end;
+  }
+  const marked = fieldAt(data, at, byOperatorTag);
+  if ((marked?.end ?? at) !== data.length) return null;
+  const byOperator = marked ? data.subarray(marked.from, marked.end) : noBits;
+  return { rulesVersion, commands, ...originOf(time.value, byOperator) };
+}
+
+const noBits = new Uint8Array();
+
+function originOf(timeMs: number, byOperator: Uint8Array): BatchOrigin {
+  return { timeMs, isByOperator: (at) => (((byOperator[at >> 3] ?? 0) >> (at & 7)) & 1) === 1 };
+}
+
+function decodeOther(data: Uint8Array): DecodedBatch {
+  try {
+    const { rulesVersion, commands, timeMs, byOperator } = fromBinary(EntryBatchSchema, data);
+    return { rulesVersion, commands, ...originOf(Number(timeMs), byOperator) };
+  } catch {
+    return { rulesVersion: 0, commands: [], ...noOrigin };
+  }
+}

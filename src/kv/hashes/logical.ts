@@ -1,0 +1,137 @@
+/**
+ * A hash of the logical state: equal on members that hold the same state at the same revision,
+ * however far each has compacted.
+ *
+ * It covers the revision, the compact revision, and everything that a read or watch from the
+ * compact revision on can see. That is every write above it; per key the version that is current
+ * there; and deletes exactly at it, because earlier ones leave nothing behind. It also covers every
+ * lease, the kept results of commands that take effect once, and the records. The versions show
+ * which keys are attached to a lease. A tenant that never had auth adds nothing for it.
+ */
+
+import { oncePage } from '../commands/once.ts';
+import type { Lease } from '../state/leases.ts';
+import type { RecordPosition } from '../state/records.ts';
+import type { Store } from '../state/store.ts';
+import { addKeys } from './history.ts';
+
+/**
+ * 16 hex digits, of the revision at which the leases were read; most often that is the one at which
+ * it begins. Entries may be applied meanwhile. It begins again if a compaction comes between two
+ * pages, which may delete what it has not read yet, or if a lease changes between two pages of
+ * leases.
+ */
+export function* logicalHash(store: Store): Generator<void, string> {
+  for (;;) {
+    const hash = yield* hashNow(store);
+    if (hash !== null) return hash;
+  }
+}
+
+function* hashNow(store: Store): Generator<void, string | null> {
+  const { progress } = store;
+  const hash = new Fnv64();
+  if (!(yield* addLeases(hash, store))) return null;
+  const { revision, compactRevision, onceFirst, onceLast } = progress;
+  hash.addText(`${revision} ${compactRevision}`);
+  if ((yield* addKeys(hash, store, revision, compactRevision)) === 'compacted') return null;
+  if (!(yield* addOnces(hash, store, onceFirst, onceLast))) return null;
+  return (yield* addRecords(hash, store)) ? hash.digest() : null;
+}
+
+/** False: a lease has changed between two pages. */
+function* addLeases(hash: Fnv64, { leases, limits }: Store): Generator<void, boolean> {
+  const { changeCount } = leases;
+  for (let after: bigint | null = null; ; ) {
+    const page: Lease[] = leases.page(after, limits.pages.rowsMax);
+    for (const { id, grant, ttl } of page) hash.addText(`|lease ${id} ${grant} ${ttl} `);
+    if (page.length < limits.pages.rowsMax) return true;
+    after = (page[page.length - 1] as Lease).id;
+    yield;
+    if (leases.changeCount !== changeCount) return false;
+  }
+}
+
+/** False: one of them was removed meanwhile. Their order counts, but not their numbers. */
+function* addOnces(
+  hash: Fnv64,
+  { sql, progress, limits }: Store,
+  first: number,
+  last: number,
+): Generator<void, boolean> {
+  for (let seq = first; seq <= last; ) {
+    if (progress.onceFirst > seq) return false;
+    const page = oncePage(sql, seq, last, limits.pages.rowsMax);
+    if (page[0]?.seq !== seq) throw new Error(`kv: answer ${seq} is missing`);
+    for (const { key, request, time, result } of page) {
+      hash.addText(`|once ${time} ${result.length} `);
+      for (const bytes of [key, request, result]) hash.addBytes(bytes);
+    }
+    seq += page.length;
+    yield;
+  }
+  return true;
+}
+
+/** False: one of them has changed between two pages. */
+function* addRecords(hash: Fnv64, { auth, records, limits }: Store): Generator<void, boolean> {
+  const { revision, enabled } = auth;
+  const { changeCount } = records;
+  if (revision > 1) hash.addText(`|auth ${revision} ${enabled} `);
+  for (let after: RecordPosition = { kind: -1, name: '', since: 0 }; ; ) {
+    const page = records.page(after, limits.pages.rowsMax);
+    for (const { kind, name, since, data } of page) {
+      const bytes = new TextEncoder().encode(name);
+      hash.addText(`|record ${kind} ${since} ${bytes.length} ${data.length} `);
+      for (const part of [bytes, data]) hash.addBytes(part);
+    }
+    const last = page[limits.pages.rowsMax - 1];
+    if (!last) return true;
+    after = last;
+    yield;
+    if (records.changeCount !== changeCount) return false;
+  }
+}
+
+/** The digest in 32 bits. Never 0, because etcd's JSON leaves out a 0. */
+export function folded(digest: string): number {
+  const half = (from: number) => Number.parseInt(digest.slice(from, from + 8), 16);
+  return (half(0) ^ half(8)) >>> 0 || 1;
+}
+
+/** A new array for each text would take longer than its hash. */
+const textBytes = new Uint8Array(256);
+
+/**
+ * FNV-1a, 64 bits, in two halves of 32. Its prime is 2^40 + 0x1b3. The product with the lower half is
+ * made of two parts of 16 bits, because V8 is twice as fast with 32-bit integers.
+ */
+export class Fnv64 {
+  private high = 0xcbf29ce4 | 0;
+  private low = 0x84222325 | 0;
+
+  addBytes(data: Uint8Array, length = data.length): void {
+    let { high, low } = this;
+    for (let at = 0; at < length; at += 1) {
+      low ^= data[at] as number;
+      const lower = (low & 0xffff) * 0x1b3;
+      const upper = (low >>> 16) * 0x1b3 + (lower >>> 16);
+      high = (Math.imul(high, 0x1b3) + (upper >>> 16) + (low << 8)) | 0;
+      low = (upper << 16) | (lower & 0xffff);
+    }
+    this.high = high;
+    this.low = low;
+  }
+
+  /** ASCII only. */
+  addText(text: string): void {
+    const bytes = text.length <= textBytes.length ? textBytes : new Uint8Array(text.length);
+    for (let at = 0; at < text.length; at += 1) bytes[at] = text.charCodeAt(at);
+    this.addBytes(bytes, text.length);
+  }
+
+  digest(): string {
+    const hex = (half: number) => (half >>> 0).toString(16).padStart(8, '0');
+    return hex(this.high) + hex(this.low);
+  }
+}

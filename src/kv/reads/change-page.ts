@@ -1,0 +1,59 @@
+/**
+ * Reads the changes that watches are told of: rows of the history in its order, in bounded pages.
+ *
+ * A change belongs to one key and one revision. Where one transaction has written a key twice, only
+ * the last write counts, as in every read. Nothing here knows who watches.
+ */
+import { type Bounds, isIn } from '../common/bounds.ts';
+import { endOf, type Position } from '../common/position.ts';
+import type { Store } from '../state/store.ts';
+
+export interface Change extends Position {
+  readonly key: Uint8Array;
+  /** null: the key was deleted. */
+  readonly value: Uint8Array | null;
+  readonly created: number;
+  readonly version: number;
+  readonly lease: string;
+}
+
+export interface ChangePage {
+  readonly changes: readonly Change[];
+  /** Everything up to here has been read; the next page begins here. */
+  readonly end: Position;
+}
+
+/** Versions that one page reads, including those outside its interval. */
+const rowsMax = 2_000;
+/** Versions are read with their values, also those outside of the interval. */
+const passedBytesMax = 8 * 1_024 * 1_024;
+
+/**
+ * Changes after `after` up to revision `to`, all of them or those within `bounds`, of about
+ * `bytesMax` bytes at most (one change may be larger).
+ */
+export function changePage(
+  { versions }: Store,
+  after: Position,
+  to: number,
+  bytesMax: number,
+  bounds: Bounds | null = null,
+): ChangePage {
+  const changes: Change[] = [];
+  const ofKey = bounds?.single ? versions.changesOf(bounds.start, after) : null;
+  let bytes = 0;
+  let count = 0;
+  let passedBytes = 0;
+  for (const version of ofKey ?? versions.after(after, to)) {
+    const { rev, sub, key, value } = version;
+    if (rev > to) break;
+    count += 1;
+    if (!version.isReplaced && (!bounds || isIn(bounds, key))) {
+      changes.push(version);
+      bytes += key.length + (value?.length ?? 0);
+    } else passedBytes += value?.length ?? 0;
+    const isFull = bytes >= bytesMax || count === rowsMax || passedBytes >= passedBytesMax;
+    if (isFull) return { changes, end: { rev, sub } };
+  }
+  return { changes, end: endOf(to) };
+}

@@ -1,0 +1,36 @@
+/** Changes as watches tell them: etcd's events. */
+import { create, toBinary } from '@bufbuild/protobuf';
+import { Event_EventType, EventSchema, type KeyValue } from '../../api/gen/mvcc_pb.js';
+import { type Bounds, keyAfter } from '../common/bounds.ts';
+import { readLive } from '../state/lookup.ts';
+import { keyValue } from '../state/reply.ts';
+import type { Store } from '../state/store.ts';
+import type { Change } from './change-page.ts';
+
+/** The encoded mvccpb.Event. `previous` is what etcd calls prev_kv. */
+export function encodeEvent(change: Change, previous?: KeyValue): Uint8Array {
+  const { rev, key, value, version } = change;
+  const deleted = version === 0;
+  const event = create(EventSchema, {
+    type: deleted ? Event_EventType.DELETE : Event_EventType.PUT,
+    // For a tombstone etcd sends only the key and the revision.
+    kv: deleted ? { key, modRevision: BigInt(rev) } : keyValue(change, value ?? undefined),
+  });
+  if (previous) event.prevKv = previous;
+  return toBinary(EventSchema, event);
+}
+
+/** The key as it was before the change; undefined when it did not exist or that is compacted. */
+export function previousOf(store: Store, { key, rev }: Change): KeyValue | undefined {
+  if (rev - 1 < store.progress.compactRevision) return undefined;
+  const version = readLive(store, key, rev - 1, true);
+  return version && keyValue(version, version.value ?? undefined);
+}
+
+/** The interval that a watch names. An empty key means "\0" there, the first key. */
+export function watchBounds(key: Uint8Array, rangeEnd: Uint8Array): Bounds {
+  const start = key.length === 0 ? new Uint8Array(1) : key;
+  if (rangeEnd.length === 0) return { start, end: keyAfter(start), single: true };
+  const unbounded = rangeEnd.length === 1 && rangeEnd[0] === 0;
+  return { start, end: unbounded ? null : rangeEnd, single: false };
+}

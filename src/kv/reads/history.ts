@@ -1,0 +1,65 @@
+/** Reads a part of the history in either direction, for the change log. */
+import { type Bounds, isIn } from '../common/bounds.ts';
+import type { Position } from '../common/position.ts';
+import { comparePositions, type Version } from '../storage/version.ts';
+import type { PackedVersions } from '../storage/version-store.ts';
+
+/** A part of the history. Both ends are included. */
+export interface Stretch {
+  readonly first: Position;
+  readonly last: Position;
+}
+
+export type Order = 'ascending' | 'descending';
+
+/** A version with its time and author, but without its value. */
+export type DatedVersion = Omit<Version, 'value' | 'before' | 'isReplaced'>;
+
+export function within(
+  versions: PackedVersions,
+  { first, last }: Stretch,
+  order: Order,
+): Generator<Version, void> {
+  return order === 'ascending' ? versions.between(first, last) : versions.betweenDown(first, last);
+}
+
+/** The versions of one key, or undefined if finding them needs a walk through the whole stretch. */
+export function ofOneKey(
+  versions: PackedVersions,
+  key: Uint8Array,
+  stretch: Stretch,
+  order: Order,
+): Iterable<Version> | undefined {
+  if (order === 'descending') return backwards(versions, key, stretch);
+  const { first, last } = stretch;
+  const found = versions.changesOf(key, { rev: first.rev, sub: first.sub - 1 });
+  return found ? upTo(found, last) : undefined;
+}
+
+/** Returns undefined for a version that no read of the interval sees. */
+export function datedIn(bounds: Bounds, found: Version): DatedVersion | undefined {
+  const { rev, sub, key, created, version, lease, time, who, isReplaced } = found;
+  if (isReplaced || !isIn(bounds, key)) return undefined;
+  // The key is a view of its row, which may have a large value.
+  return { rev, sub, key: key.slice(), created, version, lease, time, who };
+}
+
+function* backwards(
+  versions: PackedVersions,
+  key: Uint8Array,
+  { first, last }: Stretch,
+): Generator<Version, void> {
+  const latest = versions.at(key, last.rev);
+  let version = latest && versions.find(latest);
+  while (version && comparePositions(version, first) >= 0) {
+    if (comparePositions(version, last) <= 0) yield version;
+    version = version.before && versions.find(version.before);
+  }
+}
+
+function* upTo(versions: Iterable<Version>, last: Position): Generator<Version, void> {
+  for (const version of versions) {
+    if (comparePositions(version, last) > 0) return;
+    yield version;
+  }
+}

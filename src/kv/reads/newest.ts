@@ -1,0 +1,46 @@
+/** Reads many single keys as they are now. */
+import { binaryString } from '../../api/intervals.ts';
+import { compareBytes } from '../common/bounds.ts';
+import type { NewestVersion } from '../state/recent-reads.ts';
+import { rememberedKeyBytesMax } from '../state/recent-versions.ts';
+import type { Store } from '../state/store.ts';
+import type { Latest } from '../storage/pages.ts';
+
+/** Calls `visit` for each key that exists, with its index in `keys`. */
+export function eachNewest(
+  { versions, progress }: Pick<Store, 'versions' | 'progress'>,
+  keys: readonly Uint8Array[],
+  visit: (at: number, latest: Latest) => void,
+): void {
+  // Keys in their order share pages.
+  const inOrder = [...keys.entries()].sort(([, a], [, b]) => compareBytes(a, b));
+  for (const [at, key] of inOrder) {
+    const latest = versions.at(key, progress.revision);
+    if (latest && latest.version > 0) visit(at, latest);
+  }
+}
+
+/**
+ * Returns the keys with their values, in the order of `keys`, and null for a key that does not exist. `mayCache`
+ * is false while an entry is applied in parts, because its changes are not visible but `recent` already has them.
+ */
+export function newestOf(
+  store: Pick<Store, 'versions' | 'progress' | 'recent'>,
+  keys: readonly Uint8Array[],
+  mayCache: boolean,
+): (NewestVersion | null)[] {
+  const { reads } = store.recent;
+  const names = keys.map((key) => (key.length > rememberedKeyBytesMax ? null : binaryString(key)));
+  const found = names.map((name) => (name === null ? null : (reads.find(name) ?? null)));
+  const unknown = [...found.keys()].filter((at) => found[at] === null);
+  const missing = unknown.map((at) => keys[at] as Uint8Array);
+  eachNewest(store, missing, (index, latest) => {
+    const at = unknown[index] as number;
+    const { rev, created, version, lease } = latest;
+    const newest = { rev, created, version, lease, value: store.versions.copyOf(latest) };
+    found[at] = newest;
+    const name = names[at] ?? null;
+    if (mayCache && name !== null) reads.keep(name, newest);
+  });
+  return found;
+}

@@ -1,0 +1,375 @@
+/**
+ * Range: the keys of an interval at one revision, counted, filtered, sorted and cut as etcd does.
+ *
+ * It runs as a generator that yields after each page of bounded work. The revision is fixed when it
+ * starts; what is written meanwhile is not seen, and a compaction beyond that revision ends it with
+ * Compacted, since its versions may be gone. Memory: the reply, or `limit` records while sorting.
+ */
+import { create } from '@bufbuild/protobuf';
+import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import {
+  type RangeRequest,
+  type RangeResponse,
+  RangeResponseSchema,
+  RangeRequest_SortOrder as SortOrder,
+  RangeRequest_SortTarget as SortTarget,
+} from '../../api/gen/rpc_pb.js';
+import { valueBytesPerVersion } from '../../api/limits.ts';
+import { roomRulesVersion } from '../common/batch.ts';
+import { type Bounds, boundsOf, keyAfter } from '../common/bounds.ts';
+import type { Position } from '../common/position.ts';
+import { Top } from '../common/top.ts';
+import { readLive, readValue } from '../state/lookup.ts';
+import { header, keyValue, ReplyBudget } from '../state/reply.ts';
+import { failure, type Outcome, type Store } from '../state/store.ts';
+import { FallingKeyScan, KeyScan, type LiveVersion } from '../storage/scan.ts';
+import { orderOf, type Placed, valuePrefixBytes, wholeBytesMax } from './order.ts';
+
+/** Values loaded one by one between two yields, at most. */
+const loadsPerPage = 256;
+/** Work between two yields while keys are compared: that of a page. */
+const sortWorkPerPage = 1_000;
+/** Work of `comparisonsPerStep` comparisons in memory. */
+const workPerSortStep = 10;
+
+type RangeOutcome = Outcome<RangeResponse>;
+
+/** Where a value is, and its length. */
+export interface ValuePlace extends Position {
+  readonly valueBytes: number;
+}
+
+interface Read {
+  readonly store: Store;
+  readonly request: RangeRequest;
+  readonly bounds: Bounds;
+  /** The revision read at. */
+  readonly rev: number;
+  /** Infinity when there is none. */
+  readonly limit: number;
+  readonly budget: ReplyBudget;
+  readonly visits: Visits;
+  /** False: nobody asks how many keys follow the page. */
+  readonly withCount: boolean;
+  /** Gets the position of each version that is returned; null: nobody asks. */
+  readonly places: ValuePlace[] | null;
+}
+
+interface Found {
+  readonly kvs: KeyValue[];
+  readonly more: boolean;
+  readonly count: number;
+}
+
+type Refusal = 'Compacted' | 'ReplyTooLarge' | 'TooManyVisits';
+
+/** Counts down keys looked at, exactly and in key order: members must refuse the same commands. */
+export interface Visits {
+  visitsLeft: number;
+}
+
+/**
+ * Counts a value that is read but not returned as one key for each KiB, because the size of the
+ * reply does not bound it. The leader counts such values before the log has the write (work.ts),
+ * but larger ones may be put in the meantime. False: too much.
+ */
+export function chargeValue(
+  { progress }: Store,
+  visits: Visits,
+  value: Uint8Array | null,
+): boolean {
+  const cost = Math.floor((value?.length ?? 0) / valueBytesPerVersion);
+  if (cost === 0 || progress.rulesVersion < roomRulesVersion) return true;
+  visits.visitsLeft -= cost;
+  return visits.visitsLeft >= 0;
+}
+
+/** A read outside of apply may read any number of keys, because it yields between pages. */
+export const unboundedVisits = (): Visits => ({ visitsLeft: Number.POSITIVE_INFINITY });
+
+/**
+ * `current` is the newest revision that the reader may see: the store's, or inside a transaction
+ * that has written, the one that it is creating.
+ */
+export function* rangeAt(
+  store: Store,
+  request: RangeRequest,
+  current: number,
+  budget: ReplyBudget,
+  visits: Visits,
+  withCount = true,
+  places: ValuePlace[] | null = null,
+): Generator<void, RangeOutcome> {
+  if (request.revision > current) return failure('FutureRev');
+  const rev = request.revision <= 0n ? current : Number(request.revision);
+  if (rev < store.progress.compactRevision) return failure('Compacted');
+  const bounds = boundsOf(request.key, request.rangeEnd);
+  const limit = request.limit <= 0n ? Number.POSITIVE_INFINITY : Number(request.limit);
+  const read: Read = { store, request, bounds, rev, limit, budget, visits, withCount, places };
+  const found = bounds.single ? findOne(read) : yield* find(read);
+  if (typeof found === 'string') return failure(found);
+  const { kvs, more, count } = found;
+  const response = create(RangeResponseSchema, {
+    header: header(current),
+    kvs,
+    more,
+    count: BigInt(count),
+  });
+  return { ok: true, response };
+}
+
+/** Runs a range, or any other paged read, to its end at once. */
+export function drain<T>(pages: Generator<void, T>): T {
+  for (;;) {
+    const step = pages.next();
+    if (step.done) return step.value;
+  }
+}
+
+/**
+ * Live keys in the interval. With `atMost` it stops once the count is above that; the result is
+ * then only known to be larger.
+ */
+export function* countKeys(
+  store: Store,
+  bounds: Bounds,
+  rev: number,
+  atMost = Number.POSITIVE_INFINITY,
+): Generator<void, number> {
+  return yield* countRest(new KeyScan(store, bounds, rev), atMost);
+}
+
+/** Whether more than `atMost` keys of the interval are live now. */
+export function* hasMoreThan(
+  store: Store,
+  bounds: Bounds,
+  atMost: number,
+): Generator<void, boolean> {
+  if (!store.versions.mayHaveMoreKeys(bounds, atMost)) return false;
+  return (yield* countKeys(store, bounds, store.progress.revision, atMost)) > atMost;
+}
+
+function* countRest(
+  scan: Pick<KeyScan, 'done' | 'countPage'>,
+  atMost = Number.POSITIVE_INFINITY,
+): Generator<void, number> {
+  let count = 0;
+  while (!scan.done && count <= atMost) {
+    count += scan.countPage();
+    if (!scan.done) yield;
+  }
+  return count;
+}
+
+function findOne(read: Read): Found | Refusal {
+  const { store, request, bounds, rev, budget } = read;
+  const withValue = !request.countOnly && !request.keysOnly;
+  const version = readLive(store, bounds.start, rev, withValue);
+  if (!version) return { kvs: [], more: false, count: 0 };
+  if (request.countOnly || !passes(request, version)) return { kvs: [], more: false, count: 1 };
+  const value = version.value ?? undefined;
+  read.places?.push(placeOf(version));
+  if (!budget.takeRecord(version.key.length, value?.length ?? 0)) return 'ReplyTooLarge';
+  return { kvs: [keyValue(version, value)], more: false, count: 1 };
+}
+
+function* find(read: Read): Generator<void, Found | Refusal> {
+  const { store, request, bounds, rev } = read;
+  if (request.countOnly) {
+    const count = yield* countAll(read);
+    if (overtaken(read)) return 'Compacted';
+    return charge(read, { kvs: [], more: false, count });
+  }
+  const order = orderOf(store, request);
+  const scan = isFalling(read)
+    ? new FallingKeyScan(store, bounds, rev)
+    : new KeyScan(store, bounds, rev);
+  const isScanned = order === null || scan instanceof FallingKeyScan;
+  return yield* isScanned ? findInOrder(read, scan) : findSorted(read, order);
+}
+
+function* countAll({ store, bounds, rev, visits }: Read): Generator<void, number> {
+  const known = isApplied(visits) ? undefined : store.counts.find(rev, bounds);
+  if (known !== undefined) return known;
+  const scan = new KeyScan(store, bounds, rev);
+  const count = yield* countRest(scan, visits.visitsLeft);
+  if (!isApplied(visits)) store.counts.remember(rev, bounds, count);
+  return count;
+}
+
+/**
+ * Whether to read from the last key down, so that keys beyond the limit are not read. Not while an
+ * entry is applied: there all versions of the code must charge and refuse the same, which is what a
+ * sorted range costs.
+ */
+function isFalling({ request, visits }: Read): boolean {
+  const { sortTarget, sortOrder } = request;
+  return !isApplied(visits) && sortTarget === SortTarget.KEY && sortOrder === SortOrder.DESCEND;
+}
+
+/** While an entry is applied, its own changes belong to the revision that it reads. */
+function isApplied({ visitsLeft }: Visits): boolean {
+  return visitsLeft !== Number.POSITIVE_INFINITY;
+}
+
+/** Collects keys up to the limit, looks for one more match, and counts the rest. */
+function* findInOrder(
+  read: Read,
+  scan: KeyScan | FallingKeyScan,
+): Generator<void, Found | Refusal> {
+  const { store, request, limit, budget } = read;
+  const filtered = hasFilters(request);
+  // With filters most keys may not match, so only the values of matches are read.
+  const isRising = scan instanceof KeyScan;
+  const paged = isRising && !request.keysOnly && !filtered;
+  const kvs: KeyValue[] = [];
+  let count = 0;
+  let seen = 0;
+  let seenAtLast = 0;
+  let more = false;
+  while (!scan.done && !more) {
+    if (overtaken(read)) return 'Compacted';
+    const page = paged ? scan.joinedPage(limit - kvs.length + 1) : scan.indexPage();
+    count += page.length;
+    for (const version of page) {
+      if (++seen > read.visits.visitsLeft) return 'TooManyVisits';
+      if (filtered && !passes(request, version)) continue;
+      if (kvs.length === limit) {
+        if (!chargeValue(store, read.visits, version.value)) return 'TooManyVisits';
+        more = true;
+        break;
+      }
+      const kv = take(read, version, budget);
+      if (!kv) return 'ReplyTooLarge';
+      kvs.push(kv);
+      seenAtLast = seen;
+    }
+    if (!scan.done) yield;
+  }
+  const isPage = more && read.withCount && isRising && !isApplied(read.visits);
+  const known = isPage ? store.counts.find(read.rev, read.bounds) : undefined;
+  if (known !== undefined) count = known;
+  else if (read.withCount) count += yield* countRest(scan, read.visits.visitsLeft);
+  if (overtaken(read)) return 'Compacted';
+  const last = kvs.at(-1);
+  if (isPage && last) {
+    const rest = { ...read.bounds, start: keyAfter(last.key) };
+    store.counts.remember(read.rev, read.bounds, count);
+    store.counts.remember(read.rev, rest, count - seenAtLast);
+  }
+  return charge(read, { kvs, more, count });
+}
+
+function* findSorted(
+  read: Read,
+  order: (a: Placed, b: Placed) => number,
+): Generator<void, Found | Refusal> {
+  const { store, request, limit } = read;
+  const byValue = request.sortTarget === SortTarget.VALUE;
+  const filtered = hasFilters(request);
+  // Values that the reply has anyway are read with their keys: one by one takes many times as long.
+  const isAnswered = limit === Number.POSITIVE_INFINITY && !request.keysOnly && !filtered;
+  const withValues = byValue || isAnswered;
+  const scan = new KeyScan(store, read.bounds, read.rev);
+  const top = new Top<Placed>(limit, order);
+  // Bounds what is kept while sorting; the reply itself is measured below.
+  const kept = new ReplyBudget(2 * store.limits.replyBytes);
+  let wholeBytes = 0;
+  let count = 0;
+  let matches = 0;
+  while (!scan.done) {
+    if (overtaken(read)) return 'Compacted';
+    const page = withValues ? scan.valuePage(Number.POSITIVE_INFINITY) : scan.indexPage();
+    let workBefore = store.sql.work;
+    for (const found of page) {
+      if (store.sql.work - workBefore >= sortWorkPerPage) {
+        yield;
+        if (overtaken(read)) return 'Compacted';
+        workBefore = store.sql.work;
+      }
+      const position = count++;
+      if (count > read.visits.visitsLeft) return 'TooManyVisits';
+      // Members of all versions charge the same, whichever values they read.
+      if (byValue && !chargeValue(store, read.visits, found.value)) return 'TooManyVisits';
+      if (filtered && !passes(request, found)) continue;
+      matches += 1;
+      const prefix = byValue ? valuePrefix(found) : null;
+      kept.takeRecord(found.key.length, prefix?.length ?? 0);
+      const hasRoom = wholeBytes + (found.value?.length ?? 0) <= wholeBytesMax;
+      const whole = hasRoom ? found.value : null;
+      wholeBytes += whole?.length ?? 0;
+      const evicted = top.offer({ version: { ...found, value: null }, position, prefix, whole });
+      if (evicted) {
+        kept.giveBack(evicted.version.key.length, evicted.prefix?.length ?? 0);
+        wholeBytes -= evicted.whole?.length ?? 0;
+      }
+      if (kept.spent) return 'ReplyTooLarge';
+    }
+    if (!scan.done) yield;
+  }
+  const sorting = top.sorted();
+  let sorted = sorting.next();
+  for (let workBefore = store.sql.work; !sorted.done; sorted = sorting.next()) {
+    store.sql.work += workPerSortStep;
+    if (store.sql.work - workBefore < sortWorkPerPage) continue;
+    yield;
+    if (overtaken(read)) return 'Compacted';
+    workBefore = store.sql.work;
+  }
+  const kvs: KeyValue[] = [];
+  for (const { version, whole } of sorted.value) {
+    if (kvs.length % loadsPerPage === loadsPerPage - 1) yield;
+    if (overtaken(read)) return 'Compacted';
+    const kv = take(read, { ...version, value: whole }, read.budget);
+    if (!kv) return 'ReplyTooLarge';
+    kvs.push(kv);
+  }
+  return charge(read, { kvs, more: matches > limit, count });
+}
+
+/** A range is charged for all its keys whatever its limit, because all are counted. */
+function charge({ visits }: Read, found: Found): Found | Refusal {
+  visits.visitsLeft -= found.count;
+  return visits.visitsLeft < 0 ? 'TooManyVisits' : found;
+}
+
+/** Copied, so that the sort does not hold the whole value. */
+function valuePrefix({ value }: LiveVersion): Uint8Array {
+  return (value as Uint8Array).slice(0, valuePrefixBytes);
+}
+
+/** The record as the reply shows it, or null when the reply would become too large. */
+function take(read: Read, version: LiveVersion, budget: ReplyBudget): KeyValue | null {
+  const { store, request } = read;
+  const value = request.keysOnly ? undefined : (version.value ?? readValue(store, version));
+  if (!budget.takeRecord(version.key.length, value?.length ?? 0)) return null;
+  read.places?.push(placeOf(version));
+  return keyValue(version, value);
+}
+
+function placeOf({ rev, sub, valueBytes }: LiveVersion): ValuePlace {
+  return { rev, sub, valueBytes };
+}
+
+/** True once versions at the revision of this read may have been deleted. */
+function overtaken({ store, rev }: Read): boolean {
+  return rev < store.progress.compactRevision;
+}
+
+function hasFilters(request: RangeRequest): boolean {
+  return (
+    request.minModRevision !== 0n ||
+    request.maxModRevision !== 0n ||
+    request.minCreateRevision !== 0n ||
+    request.maxCreateRevision !== 0n
+  );
+}
+
+/** A bound of 0 is none. */
+function passes(request: RangeRequest, { rev, created }: LiveVersion): boolean {
+  const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
+  if (maxModRevision !== 0n && rev > maxModRevision) return false;
+  if (minModRevision !== 0n && rev < minModRevision) return false;
+  if (maxCreateRevision !== 0n && created > maxCreateRevision) return false;
+  return minCreateRevision === 0n || created >= minCreateRevision;
+}

@@ -1,0 +1,183 @@
+/**
+ * The receiver's side of a snapshot. Chunks fill the staging tables and the inactive set of the other tables,
+ * and `install` puts both into service. One row records which snapshot is being received and where the next
+ * chunk begins, so the transfer continues after a restart.
+ */
+import type {
+  SnapshotLease,
+  SnapshotOnce,
+  SnapshotRecord,
+  SnapshotVersion,
+} from '../../api/gen/snapshot_pb.js';
+import { list, perChunk, runInChunks } from '../common/bulk.ts';
+import type { SetSql, SetTables } from '../common/table-sets.ts';
+import type { Store } from '../state/store.ts';
+import { startCompaction } from '../storage/compaction.ts';
+import { VersionLoader } from '../storage/loader.ts';
+import { createReception, type Progress, storePacked, storeSwitch } from '../storage/schema.ts';
+import { createPackedTables, stagingSql, swapStaging } from '../storage/staging.ts';
+import { packedTables } from '../storage/tables.ts';
+import {
+  decodeChunk,
+  decodeHeader,
+  encodeHeader,
+  fromSnapshotVersion,
+  progressOf,
+} from './format.ts';
+
+export interface Receiving {
+  readonly id: string;
+  /**
+   * Cursor of the chunk that is expected next; null: all chunks are here and the snapshot can be
+   * installed.
+   */
+  readonly cursor: string | null;
+}
+
+/**
+ * notNext: the chunk belongs to another snapshot, or is not the expected one. unreadable: this code
+ * does not know its format. In both cases nothing was written.
+ */
+export type Receipt = 'received' | 'notNext' | 'unreadable';
+
+/**
+ * Marks the ID in kv_reception. Version 0.1.0 receives into other tables, so after an upgrade or a rollback
+ * neither version may continue a transfer that the other one began.
+ */
+const idPrefix = 'packed:';
+
+const selectReception = 'SELECT id, cursor, header FROM kv_reception';
+const insertReception = "REPLACE INTO kv_reception VALUES (1, ?, '', NULL)";
+const updateReception = 'UPDATE kv_reception SET cursor = ?, header = ?';
+const deleteReception = 'DELETE FROM kv_reception';
+
+type OtherTable = Exclude<keyof SetTables, 'index' | 'data'>;
+
+const insertInto = (table: OtherTable, values: string) =>
+  perChunk((rows, tables) => `INSERT INTO ${tables[table]} VALUES ${list(rows, () => values)}`);
+const insertLeases = insertInto('lease', '(?, ?, ?, NULL, NULL)');
+const insertKeys = insertInto('leaseKey', '(?, ?)');
+const insertOnces = insertInto('once', '(?, ?, ?, ?, ?)');
+const insertRecords = insertInto('record', "(?, ?, ?, coalesce(?, x''), NULL)");
+
+export class Reception {
+  private readonly store: Store;
+  private receiving: Receiving | null = null;
+  private header: Uint8Array | null = null;
+  private loader: VersionLoader | null = null;
+
+  /** Only reads. `tables`: the names of all tables. */
+  constructor(store: Store, tables: ReadonlySet<string>) {
+    this.store = store;
+    const row = tables.has('kv_reception') ? store.sql.common.first(selectReception) : undefined;
+    const [id = '', cursor = null, header = null] = (row ?? []) as [string?, string?, Uint8Array?];
+    if (!id.startsWith(idPrefix)) return;
+    this.receiving = { id: id.slice(idPrefix.length), cursor };
+    this.header = header;
+  }
+
+  get current(): Receiving | null {
+    return this.receiving;
+  }
+
+  /** The staging tables and the inactive set must be empty. */
+  begin(id: string): void {
+    const { common } = this.store.sql;
+    createReception(common);
+    createPackedTables(stagingSql(common));
+    common.run(insertReception, idPrefix + id);
+    this.receiving = { id, cursor: '' };
+  }
+
+  end(): void {
+    this.store.sql.common.run(deleteReception);
+    this.receiving = null;
+    this.header = null;
+    this.loader = null;
+  }
+
+  receive(id: string, cursor: string, data: Uint8Array, next: string | null): Receipt {
+    const { receiving } = this;
+    if (receiving?.id !== id || receiving.cursor !== cursor) return 'notNext';
+    const chunk = decodeChunk(data);
+    if (!chunk || (cursor === '') !== (chunk.header !== undefined)) return 'unreadable';
+    if (chunk.header) this.header = encodeHeader(chunk.header);
+    const { sql } = this.store;
+    const { versions, leases, onces, records } = chunk;
+    if (versions.length > 0) this.openLoader().add(versions.map(fromSnapshotVersion));
+    writeAttachments(sql.other(), versions);
+    writeLeases(sql.other(), leases);
+    writeOnces(sql.other(), onces);
+    writeRecords(sql.other(), records);
+    sql.common.run(updateReception, next, this.header);
+    this.receiving = { id, cursor: next };
+    return 'received';
+  }
+
+  /** Marks the reception as complete. */
+  complete(): void {
+    const { receiving } = this;
+    if (!receiving || receiving.cursor === '') throw new Error('kv: no chunk has come yet');
+    this.store.sql.common.run(updateReception, null, this.header);
+    this.receiving = { id: receiving.id, cursor: null };
+  }
+
+  /**
+   * Switches to the received state and returns its progress, which the caller takes over. `bump`
+   * raises the revision by so much, and nothing below it can be read.
+   */
+  install(bump: number): Progress {
+    const { receiving, header } = this;
+    const { sql, versions, limits, progress: before } = this.store;
+    if (!header || receiving?.cursor !== null) throw new Error('kv: the snapshot is not complete');
+    const progress = progressOf(decodeHeader(header));
+    if (progress.appliedIndex <= before.appliedIndex)
+      throw new Error(
+        `kv: snapshot at ${progress.appliedIndex}, but ${before.appliedIndex} is applied`,
+      );
+    const loader = this.openLoader();
+    if ((loader.last?.rev ?? 0) > progress.revision)
+      throw new Error(`kv: the snapshot has versions above its revision ${progress.revision}`);
+    if (bump > 0) {
+      progress.revision += bump;
+      startCompaction(progress, progress.revision);
+    }
+    loader.flush(progress.revision);
+    swapStaging(sql.common);
+    storePacked(sql.common);
+    storeSwitch(sql.common, sql.other().set, progress);
+    this.end();
+    sql.switchSet();
+    versions.open(packedTables(sql.common, limits.packed), progress.revision);
+    return progress;
+  }
+
+  private openLoader(): VersionLoader {
+    const { sql, limits } = this.store;
+    const purged = () => Number(decodeHeader(this.header as Uint8Array).purgedRevision);
+    this.loader ??= new VersionLoader(sql.common, limits.packed, purged());
+    return this.loader;
+  }
+}
+
+function writeAttachments(sql: SetSql, versions: readonly SnapshotVersion[]): void {
+  const rows = versions.filter(({ attached }) => attached).map(({ lease, key }) => [lease, key]);
+  runInChunks(sql, insertKeys, rows);
+}
+
+function writeLeases(sql: SetSql, leases: readonly SnapshotLease[]): void {
+  const rows = leases.map(({ id, grant, ttl }) => [id.toString(), Number(grant), Number(ttl)]);
+  runInChunks(sql, insertLeases, rows);
+}
+
+function writeOnces(sql: SetSql, onces: readonly SnapshotOnce[]): void {
+  const rows = onces.map(({ seq, key, request, time, result }) => {
+    return [Number(seq), key, request, Number(time), result];
+  });
+  runInChunks(sql, insertOnces, rows);
+}
+
+function writeRecords(sql: SetSql, records: readonly SnapshotRecord[]): void {
+  const rows = records.map(({ kind, name, since, data }) => [kind, name, Number(since), data]);
+  runInChunks(sql, insertRecords, rows);
+}

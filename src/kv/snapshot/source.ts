@@ -1,0 +1,271 @@
+/**
+ * The sender's side of a snapshot: a view of the state machine as it was when the snapshot was
+ * opened, read in chunks.
+ *
+ * Opening a snapshot writes one row and copies nothing. The versions up to its revision never
+ * change, and none is deleted while it is open. Leases that end, records that change and results
+ * that are removed keep their rows. So any life can make each chunk again at any time.
+ *
+ * Several snapshots may be open, each in its own slot: one for another member, the others for
+ * clients. A snapshot for a client may show the keys as they were at an earlier revision. Leases,
+ * users and other records are those of today even then. A key whose lease has ended since looks deleted,
+ * because nobody would ever delete it, and there are no results of commands that take effect once.
+ */
+import { create } from '@bufbuild/protobuf';
+import {
+  type SnapshotHeader,
+  type SnapshotVersion,
+  SnapshotVersionSchema,
+} from '../../api/gen/snapshot_pb.js';
+import { type OnceRecord, oncePage } from '../commands/once.ts';
+import { beginning, type Position } from '../common/position.ts';
+import type { LeasePosition } from '../state/leases.ts';
+import type { RecordPosition, StateRecord } from '../state/records.ts';
+import type { Store } from '../state/store.ts';
+import {
+  decodeHeader,
+  encodeChunk,
+  encodeHeader,
+  encodeRecordChunk,
+  formats,
+  headerBytesMax,
+  headerOf,
+  leaseBytesMax,
+  onceOverheadBytes,
+  recordOverheadBytes,
+  toSnapshotVersion,
+  versionOverheadBytes,
+} from './format.ts';
+
+/** The state after the entry at `appliedIndex`. */
+export interface SnapshotMeta {
+  readonly id: string;
+  readonly appliedIndex: number;
+  readonly revision: number;
+}
+
+export interface Chunk {
+  readonly data: Uint8Array;
+  /** The cursor of the chunk that follows; null: this is the last one. */
+  readonly next: string | null;
+}
+
+/**
+ * Versions and leases in a chunk. Each costs a seek here, and rows at the receiver, however small
+ * it is.
+ */
+export const recordsPerChunkMax = 200;
+
+const selectSnapshot = 'SELECT id, header FROM kv_snapshot WHERE one = ?';
+const insertSnapshot = 'INSERT INTO kv_snapshot VALUES (?, ?, ?)';
+const deleteSnapshot = 'DELETE FROM kv_snapshot WHERE one = ?';
+/** Few, because each may have a result of some kilobytes, and the page is read whole. */
+const oncesPerChunkMax = 250;
+const recordsPerPageMax = 250;
+
+const firstLease: LeasePosition = { id: '', grant: 0 };
+const firstRecord: RecordPosition = { kind: -1, name: '', since: 0 };
+
+export class SnapshotSource {
+  private readonly store: Store;
+  private readonly slot: number;
+  /** Kinds of records that the snapshot does not show. */
+  private readonly hidden: ReadonlySet<number>;
+  private readonly saveProgress: () => void;
+  private header: SnapshotHeader | null = null;
+  private meta: SnapshotMeta | null = null;
+
+  constructor(
+    store: Store,
+    slot: number,
+    saveProgress: () => void,
+    hidden: ReadonlySet<number> = new Set(),
+  ) {
+    this.store = store;
+    this.slot = slot;
+    this.saveProgress = saveProgress;
+    this.hidden = hidden;
+    const row = store.sql.common.first(selectSnapshot, slot);
+    if (row) this.remember(row[0] as string, decodeHeader(row[1] as Uint8Array));
+  }
+
+  get open(): SnapshotMeta | null {
+    return this.meta;
+  }
+
+  /**
+   * Opens a view of the applied state. A slot holds one snapshot; the caller closes the one before.
+   * `revision`: that the keys are shown at; 0: the present one.
+   */
+  begin(id: string, revision = 0): SnapshotMeta {
+    if (this.meta) throw new Error(`kv: snapshot ${this.meta.id} is still open`);
+    // No life may take back versions that the snapshot shows.
+    this.saveProgress();
+    const header = headerOf(this.store.progress, revision);
+    this.store.sql.common.run(insertSnapshot, this.slot, id, encodeHeader(header));
+    return this.remember(id, header);
+  }
+
+  end(): void {
+    if (!this.meta) return;
+    this.store.sql.common.run(deleteSnapshot, this.slot);
+    this.meta = null;
+    this.header = null;
+    this.store.snapshots.set(this.slot, null);
+  }
+
+  read(id: string, cursor: string, maxBytes: number): Chunk | null {
+    const { meta, header } = this;
+    const after = cursor === '' ? beginning : parseCursor(cursor);
+    if (!meta || !header || meta.id !== id || !after) return null;
+    const first = cursor === '' ? header : null;
+    if ('kind' in after) return this.recordChunk(after, maxBytes - headerBytesMax);
+    if ('once' in after) return this.onceChunk(after.once, maxBytes - headerBytesMax);
+    if ('grant' in after) return this.leaseChunk(first, [], after, maxBytes - headerBytesMax);
+    return this.versionChunk(first, after, maxBytes - headerBytesMax);
+  }
+
+  /**
+   * Leases follow after all versions, so the chunk with the last versions may hold some leases,
+   * too.
+   */
+  private versionChunk(first: SnapshotHeader | null, after: Position, maxBytes: number): Chunk {
+    const versions: SnapshotVersion[] = [];
+    let bytesLeft = maxBytes;
+    let last = after;
+    const lastRev = (this.meta as SnapshotMeta).revision;
+    for (const found of this.store.versions.after(after, lastRev)) {
+      const { rev, sub, key, lease } = found;
+      const isAttached = lease !== '' && this.store.versions.at(key, lastRev)?.rev === rev;
+      const version = this.asSeen(toSnapshotVersion(found, isAttached));
+      bytesLeft -= version.key.length + (version.value?.length ?? 0) + versionOverheadBytes;
+      bytesLeft -= 3 * version.who.length;
+      if (bytesLeft < 0 && versions.length > 0)
+        return { data: encodeChunk(first, versions, []), next: versionCursor(last) };
+      versions.push(version);
+      last = { rev, sub };
+      if (versions.length === recordsPerChunkMax)
+        return { data: encodeChunk(first, versions, []), next: versionCursor(last) };
+    }
+    return this.leaseChunk(first, versions, firstLease, bytesLeft);
+  }
+
+  private asSeen(found: SnapshotVersion): SnapshotVersion {
+    const { rev, sub, key, timeMs, who, lease } = found;
+    const isKept = !found.attached || !this.header?.isPast;
+    if (isKept || this.store.leases.isSeen(lease, this.index)) return found;
+    return create(SnapshotVersionSchema, { rev, sub, key, timeMs, who });
+  }
+
+  private leaseChunk(
+    first: SnapshotHeader | null,
+    versions: SnapshotVersion[],
+    after: LeasePosition,
+    maxBytes: number,
+  ): Chunk {
+    const room = Math.floor(Math.max(0, maxBytes) / leaseBytesMax);
+    const rowsMax = Math.min(room, recordsPerChunkMax - versions.length);
+    const { leases, next } = this.store.leases.seenPage(this.index, after, Math.max(1, rowsMax));
+    // No lease fits beside the versions. If there are any, the next chunk begins with them.
+    const isFull = rowsMax === 0 && versions.length > 0;
+    if (isFull && (leases.length > 0 || next))
+      return { data: encodeChunk(first, versions, []), next: leaseCursor(after) };
+    const data = encodeChunk(first, versions, leases);
+    return { data, next: next ? leaseCursor(next) : this.firstOnce() };
+  }
+
+  /** Results of commands that take effect once follow, in chunks of their own. */
+  private firstOnce(): string | null {
+    const { onceFirst, onceLast } = this.header as SnapshotHeader;
+    return onceFirst <= onceLast ? onceCursor(Number(onceFirst)) : this.firstRecord();
+  }
+
+  /** The small records come last, in chunks of their own. */
+  private firstRecord(): string | null {
+    if ((this.header as SnapshotHeader).format < formats.records) return null;
+    const { rows, next } = this.store.records.seenPage(this.index, firstRecord, 1);
+    return rows.length === 0 && next === null ? null : recordCursor(firstRecord);
+  }
+
+  private recordChunk(after: RecordPosition, maxBytes: number): Chunk {
+    const { rows, next } = this.store.records.seenPage(this.index, after, recordsPerPageMax);
+    const fitting: StateRecord[] = [];
+    let bytesLeft = maxBytes;
+    for (const row of rows) {
+      if (this.hidden.has(row.kind)) continue;
+      bytesLeft -= row.data.length + 3 * row.name.length + recordOverheadBytes;
+      const last = fitting.at(-1);
+      if (bytesLeft < 0 && last)
+        return { data: encodeRecordChunk(fitting), next: recordCursor(last) };
+      fitting.push(row);
+    }
+    return { data: encodeRecordChunk(fitting), next: next && recordCursor(next) };
+  }
+
+  private get index(): number {
+    return (this.meta as SnapshotMeta).appliedIndex;
+  }
+
+  private onceChunk(from: number, maxBytes: number): Chunk {
+    const last = Number((this.header as SnapshotHeader).onceLast);
+    const onces: OnceRecord[] = [];
+    let bytesLeft = maxBytes;
+    for (const record of oncePage(this.store.sql, from, last, oncesPerChunkMax)) {
+      bytesLeft -= record.result.length + onceOverheadBytes;
+      if (bytesLeft < 0 && onces.length > 0) break;
+      onces.push(record);
+    }
+    const next = (onces.at(-1)?.seq ?? last) + 1;
+    return {
+      data: encodeChunk(null, [], [], onces),
+      next: next <= last ? onceCursor(next) : this.firstRecord(),
+    };
+  }
+
+  private remember(id: string, header: SnapshotHeader): SnapshotMeta {
+    this.header = header;
+    this.meta = {
+      id,
+      appliedIndex: Number(header.appliedIndex),
+      revision: Number(header.revision),
+    };
+    this.store.snapshots.set(this.slot, this.meta.appliedIndex);
+    return this.meta;
+  }
+}
+
+function versionCursor({ rev, sub }: Position): string {
+  return `${rev}.${sub}`;
+}
+
+function leaseCursor({ id, grant }: LeasePosition): string {
+  return `${id}/${grant}`;
+}
+
+function onceCursor(seq: number): string {
+  return `#${seq}`;
+}
+
+interface OncePosition {
+  /** Number of the next answer. */
+  readonly once: number;
+}
+
+function recordCursor({ kind, name, since }: RecordPosition): string {
+  return `@${kind}.${since}.${name}`;
+}
+
+/** A cursor comes back from the receiver, and other code may have made it. */
+function parseCursor(
+  cursor: string,
+): Position | LeasePosition | OncePosition | RecordPosition | null {
+  const [, kind, since, name] = /^@(-?\d)\.(\d{1,15})\.(.*)$/s.exec(cursor) ?? [];
+  if (kind !== undefined && name !== undefined)
+    return { kind: Number(kind), name, since: Number(since) };
+  const [, seq] = /^#(\d{1,15})$/.exec(cursor) ?? [];
+  if (seq !== undefined) return { once: Number(seq) };
+  const [, rev, sub] = /^(\d{1,15})\.(\d{1,15})$/.exec(cursor) ?? [];
+  if (rev !== undefined && sub !== undefined) return { rev: Number(rev), sub: Number(sub) };
+  const [, id, grant] = /^(-?\d{0,19})\/(\d{1,15})$/.exec(cursor) ?? [];
+  return id === undefined || grant === undefined ? null : { id, grant: Number(grant) };
+}

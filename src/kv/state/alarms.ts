@@ -1,0 +1,192 @@
+/**
+ * Alarms: a member has no space left (NOSPACE), or its data differ from the others' (CORRUPT).
+ * Alarms are records of the replicated state, raised and cleared by log entries, so all members
+ * refuse the same commands (semantics of etcd 3.5's server/etcdserver/apply.go and corrupt.go).
+ */
+import { create } from '@bufbuild/protobuf';
+import type { EtcdErrorName } from '../../api/errors.ts';
+import type { Command } from '../../api/gen/command_pb.js';
+import {
+  AlarmRequest_AlarmAction as Action,
+  type AlarmMember,
+  AlarmMemberSchema,
+  type AlarmRequest,
+  type AlarmResponse,
+  AlarmResponseSchema,
+  AlarmType,
+} from '../../api/gen/maintenance_pb.js';
+import type { RequestOp, TxnRequest } from '../../api/gen/rpc_pb.js';
+import { kinds, type Records } from './records.ts';
+import { header } from './reply.ts';
+import { failure, type Outcome, type Store } from './store.ts';
+
+/** A bound that etcd does not have: an alarm may name a member that does not exist. */
+export const alarmsMax = 256;
+
+const raisable: ReadonlySet<number> = new Set([AlarmType.NOSPACE, AlarmType.CORRUPT]);
+const noData = new Uint8Array();
+const idDigits = 16;
+
+export class Alarms {
+  private readonly records: Records;
+  private cached: readonly AlarmMember[];
+  private cachedAt: number;
+
+  /** Reads the alarms at once, so that no command has to. */
+  constructor(records: Records) {
+    this.records = records;
+    this.cachedAt = records.changeCount;
+    this.cached = this.read();
+  }
+
+  /** Sorted by type, then by member. Cached until any record changes. */
+  get raised(): readonly AlarmMember[] {
+    const { changeCount } = this.records;
+    if (this.cachedAt !== changeCount) {
+      this.cached = this.read();
+      this.cachedAt = changeCount;
+    }
+    return this.cached;
+  }
+
+  private read(): AlarmMember[] {
+    return this.records.names(kinds.alarm).map(alarmOf);
+  }
+
+  isRaised(type: AlarmType): boolean {
+    return this.raised.some(({ alarm }) => alarm === type);
+  }
+
+  find(type: AlarmType, memberId: bigint): AlarmMember | undefined {
+    return this.raised.find(({ alarm, memberID }) => alarm === type && memberID === memberId);
+  }
+
+  /** All of them, or those of one type. */
+  list(type: AlarmType): AlarmMember[] {
+    return this.raised.filter(({ alarm }) => type === AlarmType.NONE || alarm === type);
+  }
+
+  raise(alarm: AlarmMember, index: number): void {
+    this.records.put(kinds.alarm, nameOf(alarm), noData, index);
+  }
+
+  clear(alarm: AlarmMember, index: number): void {
+    this.records.delete(kinds.alarm, nameOf(alarm), index);
+  }
+}
+
+/** The type, then the member in hexadecimal digits, so that names sort as the numbers do. */
+function nameOf({ alarm, memberID }: AlarmMember): string {
+  return `${alarm}/${memberID.toString(16).padStart(idDigits, '0')}`;
+}
+
+function alarmOf(name: string): AlarmMember {
+  const [alarm, memberID] = name.split('/');
+  return create(AlarmMemberSchema, { alarm: Number(alarm), memberID: BigInt(`0x${memberID}`) });
+}
+
+/** `index`: of the log entry. For an alarm or a type that does not exist, the answer is empty. */
+export function applyAlarm(
+  { alarms, progress }: Store,
+  { action, memberID, alarm: type }: AlarmRequest,
+  index: number,
+): Outcome<AlarmResponse> {
+  const response = create(AlarmResponseSchema, { header: header(progress.revision) });
+  const known = alarms.find(type, memberID);
+  switch (action) {
+    case Action.GET:
+      response.alarms = alarms.list(type);
+      break;
+    case Action.ACTIVATE: {
+      if (!raisable.has(type)) break;
+      if (!known && alarms.raised.length >= alarmsMax) return failure('TooManyRequests');
+      const alarm = known ?? create(AlarmMemberSchema, { alarm: type, memberID });
+      if (!known) alarms.raise(alarm, index);
+      response.alarms = [alarm];
+      break;
+    }
+    case Action.DEACTIVATE:
+      if (!known) break;
+      alarms.clear(known, index);
+      response.alarms = [known];
+      break;
+    default:
+      // etcd crashes on an action that it does not know.
+      action satisfies never;
+  }
+  return { ok: true, response };
+}
+
+/**
+ * Which alarm refuses the command; null: none.
+ *
+ * A command that takes effect once may have its answer already, so the command within it is checked
+ * where it is applied. An expiry is never refused: a lease ends when it was said to, and a lock
+ * that it holds is released, also while clients are refused.
+ */
+export function refusedByAlarm(
+  { alarms }: Pick<Store, 'alarms'>,
+  command: Command,
+): EtcdErrorName | null {
+  if (alarms.raised.length === 0 || command.op.case === 'once') return null;
+  if (alarms.isRaised(AlarmType.CORRUPT) && changesKeys(command)) return 'Corrupt';
+  return alarms.isRaised(AlarmType.NOSPACE) && bytesAdded(command) > 0 ? 'NoSpace' : null;
+}
+
+function changesKeys({ op }: Command): boolean {
+  switch (op.case) {
+    case 'put':
+    case 'deleteRange':
+    case 'txn':
+    case 'compact':
+    case 'revert':
+    case 'leaseGrant':
+    case 'leaseRevoke':
+      return true;
+    default:
+      return false;
+  }
+}
+
+/** What etcd's quota counts for a put beside key and value, and for a lease. */
+const putOverheadBytes = 256;
+const leaseOverheadBytes = 64;
+
+/**
+ * How many bytes the command can add to the database, as etcd's quota counts them. Looks into `as`
+ * and `once`.
+ */
+export function bytesAdded({ op }: Command): number {
+  switch (op.case) {
+    case 'put':
+      return putOverheadBytes + op.value.key.length + op.value.value.length;
+    case 'txn':
+      return ofTxn(op.value);
+    case 'leaseGrant':
+      return leaseOverheadBytes;
+    // How much it puts back is counted where it is looked at (revert.ts).
+    case 'revert':
+      return putOverheadBytes;
+    case 'once':
+    case 'as':
+    case 'byToken':
+      return op.value.command ? bytesAdded(op.value.command) : 0;
+    default:
+      return 0;
+  }
+}
+
+/** Counts the branch that can add more, because it is not known which one will run. */
+function ofTxn({ success, failure: otherwise }: TxnRequest): number {
+  return Math.max(ofOps(success), ofOps(otherwise));
+}
+
+function ofOps(ops: readonly RequestOp[]): number {
+  let bytes = 0;
+  for (const { request } of ops) {
+    if (request.case === 'requestPut')
+      bytes += putOverheadBytes + request.value.key.length + request.value.value.length;
+    else if (request.case === 'requestTxn') bytes += ofTxn(request.value);
+  }
+  return bytes;
+}

@@ -1,0 +1,138 @@
+/**
+ * The API tokens of the tenant. A record holds what a token allows and a hash of its text, so nobody
+ * who reads the state can use a token. The router checks the MAC and the expiry before it asks.
+ */
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { equalBytes } from '../../api/constant-time.ts';
+import {
+  type ApiToken,
+  type CreateToken,
+  CreateTokenSchema,
+  type ShownToken,
+  TokenScope,
+} from '../../api/gen/tenant_pb.js';
+import { binaryString, endOfKeys, IntervalSet } from '../../api/intervals.ts';
+import type { Grants } from './auth/grants.ts';
+import { kinds, type Records } from './records.ts';
+import { failure, type Outcome, type Store } from './store.ts';
+
+/** Tokens of a tenant. Expired ones are deleted when there is no room left. */
+export const tokensMax = 1_000;
+export const nameBytesMax = 256;
+export const prefixesMax = 64;
+const prefixBytesMax = 1_024;
+const hashBytes = 32;
+const idForm = /^[0-9a-f]{16}$/;
+
+/** What a token allows. */
+export interface TokenRights {
+  readonly name: string;
+  readonly scope: TokenScope;
+  readonly grants: Grants;
+}
+
+interface Known extends TokenRights {
+  readonly hash: Uint8Array;
+}
+
+/** A full cache is emptied. */
+const cachedMax = 1_000;
+
+export class Tokens {
+  private readonly records: Records;
+  private readonly known = new Map<string, Known | null>();
+  private knownAt = -1;
+
+  constructor(records: Records) {
+    this.records = records;
+  }
+
+  /** Null: there is no such token, or it was revoked. */
+  rightsOf({
+    id,
+    hash,
+    identity,
+  }: Pick<ShownToken, 'id' | 'hash' | 'identity'>): TokenRights | null {
+    if (identity) return { name: identity.who, scope: identity.scope, grants: grantsOf(identity) };
+    const changeCount = this.records.changeCountOf(kinds.token);
+    if (this.knownAt !== changeCount || this.known.size >= cachedMax) this.known.clear();
+    this.knownAt = changeCount;
+    let known = this.known.get(id);
+    if (known === undefined) {
+      known = this.read(id);
+      this.known.set(id, known);
+    }
+    return known && equalBytes(known.hash, hash) ? known : null;
+  }
+
+  list(): ApiToken[] {
+    return this.records.names(kinds.token).flatMap((id) => this.find(id)?.token ?? []);
+  }
+
+  find(id: string): CreateToken | null {
+    const data = this.records.get(kinds.token, id);
+    return data && fromBinary(CreateTokenSchema, data);
+  }
+
+  private read(id: string): Known | null {
+    const { token, hash } = this.find(id) ?? {};
+    if (!token || !hash) return null;
+    const { name, scope } = token;
+    return { name, scope, hash, grants: grantsOf(token) };
+  }
+}
+
+function grantsOf({ scope, prefixes }: Pick<ApiToken, 'scope' | 'prefixes'>): Grants {
+  const begins = prefixes.length === 0 ? [''] : prefixes.map(binaryString);
+  const keys = IntervalSet.of(begins.map((begin) => [begin, endOfPrefix(begin)] as const));
+  return { read: keys, write: scope >= TokenScope.WRITE ? keys : new IntervalSet() };
+}
+
+/** The first binary string after all that begin with the prefix. */
+function endOfPrefix(prefix: string): string {
+  const rest = prefix.replace(/\xff+$/, '');
+  if (rest === '') return endOfKeys;
+  const last = rest.length - 1;
+  return rest.slice(0, last) + String.fromCharCode(rest.charCodeAt(last) + 1);
+}
+
+/** `index`: of the log entry. */
+export function createToken(
+  { records, tokens }: Store,
+  { token, hash }: CreateToken,
+  index: number,
+): Outcome<ApiToken> {
+  if (!token || !isSound(token) || hash.length !== hashBytes) return failure('NotCapable');
+  if (records.size(kinds.token).count >= tokensMax) {
+    // A router's clock made the time, so members agree on which tokens have expired.
+    const expired = tokens.list().filter(({ expiresMs }) => expiresMs <= token.createdMs);
+    if (expired.length === 0) return failure('TooManyTokens');
+    for (const { id } of expired) records.delete(kinds.token, id, index);
+  }
+  const data = toBinary(CreateTokenSchema, create(CreateTokenSchema, { token, hash }));
+  records.put(kinds.token, token.id, data, index);
+  return { ok: true, response: token };
+}
+
+export function revokeToken(
+  { records, tokens }: Store,
+  id: string,
+  index: number,
+): Outcome<ApiToken> {
+  const token = tokens.find(id)?.token;
+  if (!token) return failure('TokenNotFound');
+  records.delete(kinds.token, id, index);
+  return { ok: true, response: token };
+}
+
+/** Whether a router of this project made it. */
+function isSound({ id, name, scope, prefixes }: ApiToken): boolean {
+  return (
+    idForm.test(id) &&
+    scope >= TokenScope.READ &&
+    scope <= TokenScope.ADMIN &&
+    name.length <= nameBytesMax &&
+    prefixes.length <= prefixesMax &&
+    prefixes.every(({ length }) => length <= prefixBytesMax)
+  );
+}

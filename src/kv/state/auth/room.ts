@@ -1,0 +1,124 @@
+/**
+ * Limits on the size of users and roles; etcd has none. Each user or role is one row, rewritten
+ * with every change. A row that is larger than the platform allows would end every life that
+ * applies the entry. All users or roles are listed in one reply, and read in one turn when a role
+ * is deleted. Because of these limits, the quota does not have to count them.
+ */
+import type { AuthChange } from '../../../api/gen/command_pb.js';
+import { roomRulesVersion } from '../../common/batch.ts';
+import type { Progress } from '../../storage/schema.ts';
+import { kinds, type Records } from '../records.ts';
+
+export type AuthKind = typeof kinds.user | typeof kinds.role;
+
+/** Bytes of a name in UTF-8. A token has to hold the name (tokens.ts). */
+const nameBytesMax = 1_024;
+/** Bytes of one user or role. */
+const recordBytesMax = 256 * 1_024;
+/** Bytes of all users and roles together. */
+const totalBytesMax = 8 * 1_024 * 1_024;
+/** Counted for each record beside its name and data, which also limits the number of small ones. */
+const overheadBytes = 256;
+/**
+ * For entries under older rules. Cloudflare's rows hold 8 MB, so members with older code keep what
+ * is refused here, if they apply such an entry while others are updated.
+ */
+const rowBytesMax = 2_000_000;
+
+const encoder = new TextEncoder();
+
+export class Room {
+  private readonly records: Records;
+  private readonly progress: Pick<Progress, 'rulesVersion'>;
+  private totalBytes = 0;
+  /** `changeCount` for which the total is right; other code writes users and roles, too. */
+  private countedAt = -1;
+
+  constructor(records: Records, progress: Pick<Progress, 'rulesVersion'>) {
+    this.records = records;
+    this.progress = progress;
+  }
+
+  /** False: nothing was written. A change that does not make the record larger always fits. */
+  put(kind: AuthKind, name: string, data: Uint8Array, index: number): boolean {
+    const addedBytes = bytesOf(name, data) - this.bytesNow(kind, name);
+    if (addedBytes > 0 && !this.has(kind, name, addedBytes, this.progress.rulesVersion))
+      return false;
+    const totalBytes = this.total() + addedBytes;
+    this.records.put(kind, name, data, index);
+    this.counted(totalBytes);
+    return true;
+  }
+
+  delete(kind: AuthKind, name: string, index: number): void {
+    const totalBytes = this.total() - this.bytesNow(kind, name);
+    this.records.delete(kind, name, index);
+    this.counted(totalBytes);
+  }
+
+  /** Whether these rules allow this user or role to grow by so many bytes. */
+  has(kind: AuthKind, name: string, addedBytes: number, rules: number): boolean {
+    const bytesNow = this.bytesNow(kind, name);
+    const bytes = bytesNow + addedBytes;
+    if (rules < roomRulesVersion) return bytes <= rowBytesMax;
+    // A record that older rules have accepted may keep its long name.
+    const isNamed = bytesNow > 0 || encoder.encode(name).length <= nameBytesMax;
+    return isNamed && bytes <= recordBytesMax && this.total() + addedBytes <= totalBytesMax;
+  }
+
+  private bytesNow(kind: AuthKind, name: string): number {
+    const data = this.records.get(kind, name);
+    return data ? bytesOf(name, data) : 0;
+  }
+
+  private total(): number {
+    if (this.countedAt !== this.changeCount) {
+      const sizes = [kinds.user, kinds.role].map((kind) => this.records.size(kind));
+      this.counted(sizes.reduce((sum, { count, bytes }) => sum + count * overheadBytes + bytes, 0));
+    }
+    return this.totalBytes;
+  }
+
+  private counted(totalBytes: number): void {
+    this.totalBytes = totalBytes;
+    this.countedAt = this.changeCount;
+  }
+
+  /** Counts changes of users and roles alone, because each of them also writes to the audit log. */
+  private get changeCount(): number {
+    return this.records.changeCountOf(kinds.user) + this.records.changeCountOf(kinds.role);
+  }
+}
+
+function bytesOf(name: string, data: Uint8Array): number {
+  return overheadBytes + encoder.encode(name).length + data.length;
+}
+
+/** The user or role that the change rewrites; null: none, or several. */
+export function changedBy(command: AuthChange): { kind: AuthKind; name: string } | null {
+  const { change } = command;
+  switch (change.case) {
+    case 'userRevokeRole':
+      return { kind: kinds.user, name: change.value.name };
+    case 'roleRevokePermission':
+      return { kind: kinds.role, name: change.value.role };
+    default:
+      return grownBy(command);
+  }
+}
+
+/** The user or role that the change may make larger; null: none. */
+export function grownBy({ change }: AuthChange): { kind: AuthKind; name: string } | null {
+  switch (change.case) {
+    case 'userAdd':
+    case 'userChangePassword':
+      return { kind: kinds.user, name: change.value.name };
+    case 'userGrantRole':
+      return { kind: kinds.user, name: change.value.user };
+    case 'roleAdd':
+    case 'roleGrantPermission':
+      return { kind: kinds.role, name: change.value.name };
+    default:
+      return null;
+  }
+}

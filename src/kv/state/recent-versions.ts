@@ -1,0 +1,80 @@
+/**
+ * The newest versions of keys that were written lately, without their values, so that the next write
+ * of such a key reads nothing.
+ *
+ * Each write of a key is told here, and drops the version that recent-reads.ts keeps for gets.
+ *
+ * There are two generations of bounded size: a key that is used moves into the younger one, and the
+ * older one goes as a whole.
+ */
+import { binaryString } from '../../api/intervals.ts';
+import type { Position } from '../common/position.ts';
+import { RecentReads } from './recent-reads.ts';
+
+/** What the next version of a key follows from, and what conditions look at. */
+export interface Newest extends Position {
+  readonly created: number;
+  readonly version: number;
+  /** As text; empty: none. */
+  readonly lease: string;
+  /** Null: it has not been measured. */
+  readonly valueBytes: number | null;
+}
+
+/** Of a key that does not exist. */
+export const noVersion: Newest = {
+  rev: 0,
+  sub: 0,
+  created: 0,
+  version: 0,
+  lease: '',
+  valueBytes: 0,
+};
+
+/** Of one generation. Both take some 4 MB with keys of the usual length. */
+const namesMax = 16_384;
+/** Longer keys are read each time. */
+export const rememberedKeyBytesMax = 256;
+/** More keys than this are not looked up one by one. */
+export const forgottenMax = 64;
+
+export class RecentVersions {
+  readonly reads = new RecentReads();
+  private young = new Map<string, Newest>();
+  private old = new Map<string, Newest>();
+
+  /** Undefined: it has to be read. `name`: the key as a binary string. */
+  find(name: string): Newest | undefined {
+    return this.young.get(name) ?? this.old.get(name);
+  }
+
+  set(name: string, newest: Newest): void {
+    if (name.length > rememberedKeyBytesMax) return;
+    this.young.set(name, newest);
+    if (this.young.size < namesMax) return;
+    this.old = this.young;
+    this.young = new Map();
+  }
+
+  /** Something other than a run is about to write these keys (run.ts). */
+  forget(keys: readonly Uint8Array[]): void {
+    if (keys.length > forgottenMax) {
+      this.clear();
+      return;
+    }
+    for (const key of keys) {
+      if (key.length > rememberedKeyBytesMax) continue;
+      const name = binaryString(key);
+      this.young.delete(name);
+      this.old.delete(name);
+      this.reads.forget(name);
+    }
+  }
+
+  /** Another state has taken the place of this one. */
+  clear(): void {
+    this.young.clear();
+    this.old.clear();
+    this.reads.clear();
+  }
+}

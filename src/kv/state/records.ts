@@ -1,0 +1,280 @@
+/**
+ * The small records of the state, by kind and name: users, roles, alarms, named members, API
+ * tokens, and the secret that signs the tokens of users. Each row has the log index of the entry that wrote it (`since`).
+ *
+ * While a snapshot is open, a replaced or deleted row that the snapshot sees stays, with the index
+ * at which it went (`gone`). Such rows are deleted in bounded steps afterwards.
+ */
+
+import { joined } from '../common/bulk.ts';
+import type { Row, SqlValue } from '../common/sql.ts';
+import { perSet, type SetSql } from '../common/table-sets.ts';
+import { GoneRows } from './gone-rows.ts';
+import type { OpenSnapshots } from './open-snapshots.ts';
+
+/** A number is never given to another kind, because stores may hold rows of it. */
+export const kinds = {
+  ...{ secret: 0, user: 1, role: 2, alarm: 3, member: 4 },
+  /** The version to which an operator has announced a downgrade; no name. */
+  downgrade: 5,
+  /** The last compactions (compactions.ts); no name. */
+  compactions: 6,
+  /** API tokens, by id (tenant/tokens.ts). */
+  token: 7,
+  /** The audit log, by number (tenant/audit.ts). */
+  audit: 8,
+  /** What the operator wants of the tenant (tenant/settings.ts); no name. */
+  settings: 9,
+} as const;
+export type Kind = (typeof kinds)[keyof typeof kinds];
+
+/**
+ * Records that belong to the service or open the tenant, so a client's backup has none of them. Files
+ * of older releases have the secret, and a restore leaves it out.
+ */
+export const notInBackups: ReadonlySet<number> = new Set([
+  kinds.secret,
+  kinds.token,
+  kinds.audit,
+  kinds.settings,
+]);
+
+export interface StateRecord {
+  readonly kind: number;
+  readonly name: string;
+  readonly since: number;
+  readonly data: Uint8Array;
+}
+
+/** Where a page begins: after the row of this kind, name and index. */
+export interface RecordPosition {
+  readonly kind: number;
+  readonly name: string;
+  readonly since: number;
+}
+
+const select = perSet(
+  ({ record }) => `SELECT since, data FROM ${record} WHERE kind = ? AND name = ? AND gone IS NULL`,
+);
+const selectNames = perSet(
+  ({ record }) => `SELECT name FROM ${record} WHERE kind = ? AND gone IS NULL ORDER BY name`,
+);
+const selectLastName = perSet(
+  ({ record }) => `
+  SELECT name FROM ${record} WHERE kind = ? AND gone IS NULL ORDER BY name DESC LIMIT 1`,
+);
+const selectHolding = perSet(
+  ({ record }) => `
+  SELECT name, since, iif(instr(data, ?2), data, NULL) FROM ${record}
+  WHERE kind = ?1 AND gone IS NULL AND name > ?3 ORDER BY name LIMIT ?4`,
+);
+const selectSize = perSet(
+  ({ record }) => `
+  SELECT count(*), coalesce(sum(length(CAST(name AS BLOB)) + length(data)), 0) FROM ${record}
+  WHERE kind = ? AND gone IS NULL`,
+);
+const selectPage = perSet(
+  ({ record }) => `
+  SELECT kind, name, since, data FROM ${record}
+  WHERE (kind, name, since) > (?, ?, ?) AND gone IS NULL ORDER BY kind, name, since LIMIT ?`,
+);
+const selectSeen = perSet(
+  ({ record }) => `
+  SELECT kind, name, since, data, since <= ?4 AND (gone IS NULL OR gone > ?4) FROM ${record}
+  WHERE (kind, name, since) > (?1, ?2, ?3) ORDER BY kind, name, since LIMIT ?5`,
+);
+// An empty blob may be bound as NULL.
+const insert = perSet(
+  ({ record }) => `INSERT INTO ${record} VALUES (?, ?, ?, coalesce(?, x''), NULL)`,
+);
+const setGone = perSet(
+  ({ record }) => `UPDATE ${record} SET gone = ? WHERE kind = ? AND name = ? AND since = ?`,
+);
+const remove = perSet(
+  ({ record }) => `DELETE FROM ${record} WHERE kind = ? AND name = ? AND since = ?`,
+);
+// These take JSON of [name, since] for each record, and the last one also the place and length of its
+// data in a blob.
+const listed = 'SELECT ?1, (value ->> 0), (value ->> 1) FROM json_each(?2)';
+const setAllGone = perSet(
+  ({ record }) => `UPDATE ${record} SET gone = ?3 WHERE (kind, name, since) IN (${listed})`,
+);
+const removeAll = perSet(
+  ({ record }) => `DELETE FROM ${record} WHERE (kind, name, since) IN (${listed})`,
+);
+const insertAll = perSet(
+  ({ record }) => `
+  INSERT INTO ${record} SELECT ?1, (value ->> 0), ?3, substr(?4, (value ->> 2), (value ->> 3)), NULL
+  FROM json_each(?2)`,
+);
+
+/**
+ * Reading, changing and writing a record takes about as long as reading this many versions, and so
+ * does each KiB of it.
+ */
+const workOfRecord = 32;
+/** Records that one statement reads or writes. */
+const pageRows = 1_000;
+const bytesPerVersion = 1_024 / workOfRecord;
+
+/** The work of writing a record, in the unit of Answers.work (apply.ts). */
+export function workOf(data: Uint8Array): number {
+  return workOfRecord + Math.ceil(data.length / bytesPerVersion);
+}
+
+export class Records {
+  private readonly sql: SetSql;
+  private readonly snapshots: OpenSnapshots;
+  /** Ended, and kept for open snapshots. */
+  readonly gone: GoneRows;
+  private changes = 0;
+  private readonly changesOfKinds = new Map<Kind, number>();
+  private installations = 0;
+
+  constructor(sql: SetSql, snapshots: OpenSnapshots) {
+    this.sql = sql;
+    this.snapshots = snapshots;
+    this.gone = new GoneRows(sql, snapshots, 'record', 'kind, name, since');
+  }
+
+  /** Rises with every change, so that a reader in pages can tell that it has seen two states. */
+  get changeCount(): number {
+    return this.changes;
+  }
+
+  /** The same for the records of one kind. */
+  changeCountOf(kind: Kind): number {
+    return this.installations + (this.changesOfKinds.get(kind) ?? 0);
+  }
+
+  /** Counts work of the caller on records: as long as reading this many versions. */
+  worked(versions: number): void {
+    this.sql.work += versions;
+  }
+
+  get(kind: Kind, name: string): Uint8Array | null {
+    return (this.sql.first(select, kind, name)?.[1] as Uint8Array | undefined) ?? null;
+  }
+
+  /** Names of this kind, in the order of their UTF-8 bytes. */
+  names(kind: Kind): string[] {
+    return this.sql.all(selectNames, kind).map(([name]) => name as string);
+  }
+
+  /** Null: there is none of this kind. */
+  lastName(kind: Kind): string | null {
+    return (this.sql.first(selectLastName, kind)?.[0] as string | undefined) ?? null;
+  }
+
+  /**
+   * Records whose data contain these bytes, in the order of their names and in pages. Reads every
+   * row of the kind.
+   */
+  *holding(kind: Kind, part: Uint8Array): Generator<StateRecord[], void> {
+    for (let after = ''; ; ) {
+      const rows = this.sql.all(selectHolding, kind, part, after, pageRows);
+      this.sql.work += rows.length;
+      yield rows
+        .filter(([, , data]) => data !== null)
+        .map(([name, since, data]) =>
+          rowOf([kind, name as string, since as number, data as Uint8Array]),
+        );
+      if (rows.length < pageRows) return;
+      after = rows.at(-1)?.[0] as string;
+    }
+  }
+
+  /**
+   * How many records there are, and the bytes of their names and data. Reads every row of the kind.
+   */
+  size(kind: Kind): { readonly count: number; readonly bytes: number } {
+    const [count, bytes] = this.sql.first(selectSize, kind) as number[];
+    return { count: count as number, bytes: bytes as number };
+  }
+
+  /** `index`: of the entry that writes it. */
+  put(kind: Kind, name: string, data: Uint8Array, index: number): void {
+    this.delete(kind, name, index);
+    this.sql.run(insert, kind, name, index, data);
+    this.sql.work += workOf(data);
+    this.changed(kind);
+  }
+
+  /** Writes records of one kind anew, which are as `holding` gave them but for their data. */
+  replaceAll(kind: Kind, records: readonly StateRecord[], index: number): void {
+    for (let from = 0; from < records.length; from += pageRows)
+      this.replacePage(kind, records.slice(from, from + pageRows), index);
+    for (const { data } of records) this.sql.work += workOf(data);
+    this.changed(kind);
+  }
+
+  private replacePage(kind: Kind, records: readonly StateRecord[], index: number): void {
+    const seen = records.filter(({ since }) => this.snapshots.sees(since));
+    const others = records.filter(({ since }) => !this.snapshots.sees(since));
+    if (seen.length > 0) {
+      this.sql.run(setAllGone, kind, listOf(seen), index);
+      this.gone.noteOne();
+    }
+    if (others.length > 0) this.sql.run(removeAll, kind, listOf(others));
+    const { bytes, places } = joined(records.map(({ data }) => data));
+    const list = records.map(({ name, since }, at) => [name, since, ...(places[at] as number[])]);
+    this.sql.run(insertAll, kind, JSON.stringify(list), index, bytes);
+  }
+
+  delete(kind: Kind, name: string, index: number): void {
+    const since = this.sql.first(select, kind, name)?.[0] as number | undefined;
+    if (since === undefined) return;
+    if (this.snapshots.sees(since)) {
+      this.sql.run(setGone, index, kind, name, since);
+      this.gone.noteOne();
+    } else this.sql.run(remove, kind, name, since);
+    this.changed(kind);
+  }
+
+  private changed(kind: Kind): void {
+    this.changes += 1;
+    this.changesOfKinds.set(kind, (this.changesOfKinds.get(kind) ?? 0) + 1);
+  }
+
+  page({ kind, name, since }: RecordPosition, limit: number): StateRecord[] {
+    return this.sql.all(selectPage, kind, name, since, limit).map(rowOf);
+  }
+
+  /**
+   * The records that the snapshot opened at `index` sees among the `rowsMax` rows after `after`;
+   * perhaps none. `next`: where the next page begins; null: there are no more rows.
+   */
+  seenPage(
+    index: number,
+    after: RecordPosition,
+    rowsMax: number,
+  ): { rows: StateRecord[]; next: RecordPosition | null } {
+    const bindings: SqlValue[] = [after.kind, after.name, after.since, index, rowsMax];
+    const found = this.sql.all(selectSeen, ...bindings);
+    const last = found[rowsMax - 1];
+    return {
+      rows: found.filter((row) => row[4] === 1).map(rowOf),
+      next: last ? rowOf(last) : null,
+    };
+  }
+
+  /** A snapshot was installed, so every record may be another. */
+  installed(): void {
+    this.gone.installed();
+    this.changes += 1;
+    this.installations += 1;
+  }
+}
+
+function listOf(records: readonly StateRecord[]): string {
+  return JSON.stringify(records.map(({ name, since }) => [name, since]));
+}
+
+function rowOf([kind, name, since, data]: Row): StateRecord {
+  return {
+    kind: kind as number,
+    name: name as string,
+    since: since as number,
+    data: data as Uint8Array,
+  };
+}

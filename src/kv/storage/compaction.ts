@@ -1,0 +1,109 @@
+/**
+ * Physical compaction: deletes the versions that no read at or above the compact revision can see. The compact
+ * command only raises that revision. The deletion follows in bounded steps, and no response depends on how far
+ * it has come.
+ *
+ * It walks the history from the last compact revision to the new one. Each version there supersedes the previous
+ * version of its key. Every superseded version has such a successor, and earlier compactions left at most one
+ * version per key below the start, so the walk finds all of them.
+ *
+ * A tombstone below the compact revision is deleted, too. One exactly at that revision stays, so that a watch
+ * from there can report the delete. The next compaction therefore starts at that revision and not after it.
+ *
+ * Some thousand versions are found first and then removed row by row, so that a row that loses several versions
+ * is written once. After a restart, the rest of them are found again.
+ */
+import { compareBytes } from '../common/bounds.ts';
+import { endOf, type Position, startOf } from '../common/position.ts';
+import type { Gone } from './pages.ts';
+import type { Progress } from './schema.ts';
+import { type Attachment, comparePositions } from './version.ts';
+import type { PackedVersions } from './version-store.ts';
+
+/** Versions and bytes that are looked at before any version is deleted. */
+const lookedMax = 8_192;
+const lookedBytesMax = 8 * 1_024 * 1_024;
+/** Compacted keys that one step takes out of their pages. */
+const goneAtOnce = 1_024;
+
+export function compactionPending({ compactRevision, purgedRevision }: Progress): boolean {
+  return compactRevision > purgedRevision;
+}
+
+/** Called when the compact revision rises. A compaction that is still running continues to the new one. */
+export function startCompaction(progress: Progress, revision: number): void {
+  progress.compactRevision = revision;
+  // The walk may have kept the tombstones of its last revision, because that was the old target.
+  progress.scanSub = 0;
+}
+
+export class PackedCompaction {
+  private readonly packed: PackedVersions;
+  /** Versions to delete, in their order. Null: they have to be found. */
+  private places: Position[] | null = null;
+  /** Keys of which nothing is left, in their order. */
+  private gone: Gone[] = [];
+  /** Up to here everything was found; null: up to the compact revision. */
+  private end: Position | null = null;
+  private target = 0;
+
+  constructor(packed: PackedVersions) {
+    this.packed = packed;
+  }
+
+  /**
+   * Writes at most `rowsMax` rows of the history. Returns the attachments of the versions that it has
+   * deleted, and how many these were.
+   */
+  step(progress: Progress, rowsMax: number): { attachments: Attachment[]; count: number } {
+    this.places ??= this.find(progress);
+    // The pages first: the next life finds these keys by their tombstones.
+    if (this.gone.length > 0) {
+      this.packed.forget(this.gone.splice(0, goneAtOnce));
+      return { attachments: [], count: 0 };
+    }
+    const { attachments, done } = this.packed.history.remove(this.places, rowsMax);
+    this.places = this.places.slice(done);
+    if (this.places.length === 0) this.finish(progress);
+    return { attachments, count: done };
+  }
+
+  private find(progress: Progress): Position[] {
+    const { packed } = this;
+    // Only rows of the tables are deleted.
+    packed.save(progress);
+    packed.completePages(progress);
+    this.target = progress.compactRevision;
+    this.end = null;
+    const places: Position[] = [];
+    let [looked, bytes] = [0, 0];
+    const first = { rev: progress.scanRevision, sub: progress.scanSub };
+    for (const version of packed.history.between(first, endOf(this.target))) {
+      const { rev, sub, key, before } = version;
+      const isDeleted = version.version === 0 && rev < this.target;
+      if (version.isReplaced || isDeleted) places.push({ rev, sub });
+      if (isDeleted && !version.isReplaced)
+        this.gone.push({ rev, sub, key: key.slice(), isGone: true });
+      if (before) places.push(before);
+      looked += 1;
+      bytes += key.length + (version.value?.length ?? 0);
+      if (looked < lookedMax && bytes < lookedBytesMax) continue;
+      this.end = { rev, sub: sub + 1 };
+      break;
+    }
+    this.gone.sort((a, b) => compareBytes(a.key, b.key));
+    places.sort(comparePositions);
+    return places;
+  }
+
+  private finish(progress: Progress): void {
+    this.places = null;
+    const { rev, sub } = this.end ?? startOf(this.target);
+    progress.scanRevision = rev;
+    // The tombstones of the target were kept. If the target has been raised since, they may go.
+    progress.scanSub = rev === this.target && this.target < progress.compactRevision ? 0 : sub;
+    if (this.end) return;
+    progress.purgedRevision = this.target;
+    this.packed.pages.purge(this.target);
+  }
+}

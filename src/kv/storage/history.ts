@@ -1,0 +1,271 @@
+/**
+ * All versions in the order in which they were written (kv_history), several in each row.
+ *
+ * The position of a row is at or before that of its first version, and the row ends where the next one
+ * begins. Only the last row gets further versions. Compaction takes versions out of any row.
+ */
+import { endOf, maxRevision, type Position, partsOf, positionOf } from '../common/position.ts';
+import type { Row, Sql } from '../common/sql.ts';
+import type { PackedLimits } from './limits.ts';
+import type { Latest } from './pages.ts';
+import { cutAtOnce, cutVersions, indexOfRow } from './row-index.ts';
+import type { HistoryTable, Removed } from './tables.ts';
+import {
+  type Attachment,
+  comparePositions,
+  RowReader,
+  RowWriter,
+  type Version,
+  versionsIn,
+} from './version.ts';
+
+export const historyTable = `CREATE TABLE IF NOT EXISTS kv_history (
+    position INTEGER PRIMARY KEY, turns INTEGER NOT NULL, places TEXT, data BLOB NOT NULL
+  )`;
+
+const at = positionOf('?1', '?2');
+const parts = partsOf('position');
+const holder = `coalesce((SELECT max(position) FROM kv_history WHERE position <= ${at}), 0)`;
+const selectHolder = `SELECT data, ${parts} FROM kv_history
+  WHERE position <= ${at} ORDER BY position DESC LIMIT 1`;
+/** The first row of a stretch, and the one after a row. ?5 is 1 if only rows with turns count. */
+const [selectFirstRow, selectNextRow] = [`>= ${holder}`, `> ${at}`].map(
+  (from) => `SELECT data, ${parts} FROM kv_history
+    WHERE position ${from} AND position <= ${positionOf('?3', '?4')} AND turns >= ?5
+    ORDER BY position LIMIT 1`,
+) as [string, string];
+const next = '(SELECT min(position) FROM kv_history n WHERE n.position > h.position)';
+// Versions before the first row are compacted.
+const selectPlace = `SELECT ${parts}, data, ${partsOf(next)} FROM kv_history h
+  WHERE position = max(${holder}, (SELECT min(position) FROM kv_history))`;
+// The data of a long row are not read.
+const selectLast = `SELECT ${parts}, iif(length(data) < ?, data, NULL), turns FROM kv_history
+  ORDER BY position DESC LIMIT 1`;
+/** To pass over a row takes as long as to read so many bytes. */
+const passedBytes = 100;
+const lengthsAtOnce = 256;
+// The length is known without the data.
+const selectLengths = `SELECT ${parts}, iif(turns, length(data), ${passedBytes}) FROM kv_history
+  WHERE position >= ${holder} ORDER BY position LIMIT ${lengthsAtOnce}`;
+const selectLastRow = 'SELECT data FROM kv_history ORDER BY position DESC LIMIT 1';
+const insertRow = `INSERT INTO kv_history VALUES (${at}, ?4, ?5, ?3)`;
+const updateRow = `UPDATE kv_history SET data = ?3, turns = coalesce(?4, turns), places = ?5
+  WHERE position = ${at}`;
+const deleteRow = `DELETE FROM kv_history WHERE position = ${at}`;
+
+/** One call of `remove` ends after rows of this size together. */
+const removedBytesMax = 8 * 1_024 * 1_024;
+/** Longer rows are read each time. */
+const keptBytesMax = 64 * 1_024;
+
+export class History implements HistoryTable {
+  private readonly sql: Sql;
+  private readonly rowBytesMax: number;
+  /** At the version that was found last. The next one to find is often in the same row. */
+  private found: RowReader | null = null;
+
+  constructor(sql: Sql, { historyRowBytesMax }: PackedLimits) {
+    this.sql = sql;
+    this.rowBytesMax = historyRowBytesMax;
+  }
+
+  /** Where the last version lies; null: there is none. */
+  get last(): Position | null {
+    const [data] = this.sql.first(selectLastRow) ?? [];
+    if (!data) return null;
+    const reader = new RowReader(data as Uint8Array);
+    while (reader.next());
+    return { rev: reader.rev, sub: reader.sub };
+  }
+
+  /** Undefined: it is compacted. */
+  find(place: Position): Version | undefined {
+    const { found } = this;
+    const inRow = found && comparePositions(found, place) >= 0 ? new RowReader(found.row) : found;
+    this.found = inRow && isAt(inRow, place) ? inRow : this.readerAt(place);
+    const version = this.found?.read();
+    if (this.found && this.found.row.length > keptBytesMax) this.found = null;
+    return version;
+  }
+
+  /** The same for many. It reads ahead only in short rows, so the caller decides how much is in memory. */
+  *findEach(places: readonly Position[]): Generator<Latest | undefined, void> {
+    for (let from = 0; from < places.length; from += cutAtOnce) {
+      const some = places.slice(from, from + cutAtOnce);
+      for (const [at, version] of cutVersions(this.sql, some).entries())
+        yield version ?? this.find(some[at] as Position);
+    }
+  }
+
+  private readerAt(place: Position): RowReader | null {
+    const data = this.sql.first(selectHolder, place.rev, place.sub)?.[0];
+    const reader = data ? new RowReader(data as Uint8Array) : null;
+    return reader && isAt(reader, place) ? reader : null;
+  }
+
+  /** The versions from `first` to `last`, both included. */
+  between(first: Position, last: Position): Generator<Version, void> {
+    return this.read(first, last, 0);
+  }
+
+  /** Among them all that a count of keys depends on. */
+  turnsBetween(first: Position, last: Position): Generator<Version, void> {
+    return this.read(first, last, 1);
+  }
+
+  /**
+   * Each row has a statement of its own. Callers stop early, and the platform cannot close a statement: until it is
+   * garbage, SQLite's write-ahead log would only grow.
+   */
+  private *read(first: Position, last: Position, turns: 0 | 1): Generator<Version, void> {
+    const rest = [last.rev, last.sub, turns];
+    let row = this.sql.first(selectFirstRow, first.rev, first.sub, ...rest);
+    while (row) {
+      const [data, rev, sub] = row as [Uint8Array, number, number];
+      for (const reader = new RowReader(data); reader.next(); ) {
+        if (comparePositions(reader, last) > 0) return;
+        if (comparePositions(reader, first) >= 0) yield reader.read();
+      }
+      row = this.sql.first(selectNextRow, rev, sub, ...rest);
+    }
+  }
+
+  /** The same from the last one on. */
+  *betweenDown(first: Position, last: Position): Generator<Version, void> {
+    let row = this.sql.first(selectHolder, last.rev, last.sub);
+    while (row) {
+      const [data, rev, sub] = row as [Uint8Array, number, number];
+      for (const version of [...versionsIn(data)].reverse()) {
+        if (comparePositions(version, first) < 0) return;
+        if (comparePositions(version, last) <= 0) yield version;
+      }
+      row = this.sql.first(selectHolder, rev, sub - 1);
+    }
+  }
+
+  /** Up to this revision `turnsBetween` reads at most so many bytes after `rev`. */
+  reach(rev: number, bytesMax: number): number {
+    let bytes = 0;
+    for (let from: Row = [rev + 1, 0]; ; ) {
+      const rows = this.sql.all(selectLengths, ...from.slice(0, 2));
+      // The next statement begins with the last row of a full one.
+      const next = rows.length === lengthsAtOnce ? rows.pop() : undefined;
+      for (const [first, , length] of rows) {
+        bytes += length as number;
+        if (bytes > bytesMax) return Math.max(rev, (first as number) - 1);
+      }
+      if (!next) return maxRevision;
+      from = next;
+    }
+  }
+
+  /** Writes versions that follow all others. */
+  append(versions: readonly Version[]): void {
+    if (versions.length === 0) return;
+    this.found = null;
+    const writer = new RowWriter();
+    let place: Position | null = null;
+    let isNew = true;
+    let turns = 0;
+    const [rev, sub, data, lastTurns] = this.sql.first(selectLast, this.rowBytesMax / 2) ?? [];
+    if (data) {
+      writer.resume(data as Uint8Array);
+      place = { rev: rev as number, sub: sub as number };
+      isNew = false;
+      turns = lastTurns as number;
+    }
+    const flush = () => {
+      if (place) this.write(isNew ? insertRow : updateRow, place, writer.view(), turns);
+      place = null;
+      isNew = true;
+      turns = 0;
+    };
+    for (const version of versions) {
+      const { key, value } = version;
+      const bytes = key.length + (value?.length ?? 0);
+      if (place && (writer.length + bytes > this.rowBytesMax || !writer.accepts(version))) flush();
+      place ??= version;
+      if (isTurn(version)) turns = 1;
+      writer.add(version);
+    }
+    flush();
+  }
+
+  private write(query: string, first: Position, row: Uint8Array, turns: number | null): void {
+    this.sql.run(query, first.rev, first.sub, row, turns, indexOfRow(row, first));
+  }
+
+  /**
+   * Takes versions out of at most `rowsMax` rows. `places` are in order. Returns how many of them it
+   * has dealt with, and the attachments of those that had a lease.
+   */
+  remove(places: readonly Position[], rowsMax: number): Removed {
+    this.found = null;
+    const attachments: Attachment[] = [];
+    let done = 0;
+    let bytes = 0;
+    for (
+      let rows = 0;
+      rows < rowsMax && bytes < removedBytesMax && done < places.length;
+      rows += 1
+    ) {
+      const from = places[done] as Position;
+      const row = this.sql.first(selectPlace, from.rev, from.sub);
+      const [rev, sub, data, endRev, endSub] = (row ?? []) as [
+        number?,
+        number?,
+        Uint8Array?,
+        number?,
+        number?,
+      ];
+      const end = endRev ? { rev: endRev, sub: endSub as number } : endOf(maxRevision);
+      const first = done;
+      while (done < places.length && comparePositions(places[done] as Position, end) < 0) done += 1;
+      if (!data) continue;
+      bytes += data.length;
+      const removed = this.rewrite({ rev, sub } as Position, data, places.slice(first, done));
+      for (const { lease, key } of removed)
+        if (lease !== '') attachments.push({ lease, key: key.slice() });
+    }
+    return { attachments, done };
+  }
+
+  /** Returns the versions that were there. */
+  private rewrite(
+    { rev, sub }: Position,
+    data: Uint8Array,
+    places: readonly Position[],
+  ): Version[] {
+    const writer = new RowWriter();
+    const reader = new RowReader(data);
+    writer.begin(reader);
+    const emptyLength = writer.length;
+    const removed: Version[] = [];
+    let next = 0;
+    while (reader.next()) {
+      while (next < places.length && comparePositions(places[next] as Position, reader) < 0)
+        next += 1;
+      const place = places[next];
+      if (place && comparePositions(place, reader) === 0) removed.push(reader.read());
+      else writer.copy(reader.stored);
+    }
+    if (removed.length === 0) return removed;
+    if (writer.length === emptyLength) this.sql.run(deleteRow, rev, sub);
+    else this.write(updateRow, { rev, sub }, writer.view(), null);
+    return removed;
+  }
+}
+
+/** Whether its revision may have created or deleted the key. */
+function isTurn({ rev, created, version, isReplaced }: Version): boolean {
+  return version <= 1 || created === rev || isReplaced;
+}
+
+/** Goes on to the place. False: the rest of the row has no such version. */
+function isAt(reader: RowReader, place: Position): boolean {
+  while (reader.next()) {
+    const order = comparePositions(reader, place);
+    if (order >= 0) return order === 0;
+  }
+  return false;
+}

@@ -1,0 +1,72 @@
+/**
+ * Builds packed rows in the staging tables from versions that arrive in the order of the history.
+ *
+ * Each batch goes into the history at once. The pages are written after some thousand versions, as they are for
+ * a live tenant. After a restart, the loader reads from the history what the pages lack.
+ */
+import { binaryString } from '../../api/intervals.ts';
+import { endOf, maxRevision, type Position, startOf } from '../common/position.ts';
+import type { Sql } from '../common/sql.ts';
+import type { PackedLimits } from './limits.ts';
+import { addToPages, FreshVersions } from './memtable.ts';
+import { stagingSql } from './staging.ts';
+import { type PackedTables, packedTables } from './tables.ts';
+import { comparePositions, type Version } from './version.ts';
+
+export type LoadedVersion = Omit<Version, 'before'>;
+
+export class VersionLoader {
+  readonly tables: PackedTables;
+  /** The position of the last version that was added. */
+  last: Position | null;
+  private readonly limits: PackedLimits;
+  private readonly purgedRevision: number;
+  private readonly unpaged = new FreshVersions();
+
+  /** Continues with what the staging tables have. Only reads. */
+  constructor(sql: Sql, limits: PackedLimits, purgedRevision: number) {
+    this.limits = limits;
+    this.purgedRevision = purgedRevision;
+    this.tables = packedTables(stagingSql(sql), limits);
+    const { history, pages, backlog } = this.tables;
+    this.last = history.last;
+    // The pages may have a part of the first revision.
+    const partial = backlog.pagedTo + 1;
+    for (const version of history.between(startOf(partial), endOf(maxRevision))) {
+      const isPaged = version.rev === partial && pages.find(version.key)?.rev === partial;
+      if (!isPaged && !version.isReplaced) this.unpaged.add(version);
+    }
+  }
+
+  /** Throws if a version does not follow the one before it. */
+  add(versions: readonly LoadedVersion[]): void {
+    const { unpaged, limits, tables } = this;
+    tables.history.append(versions.map((version) => this.link(version)));
+    const isFull =
+      unpaged.count >= limits.freshVersionsMax || unpaged.bytes >= limits.freshBytesMax;
+    // The next batch may continue the last revision.
+    if (this.last && (isFull || unpaged.isCrowding)) this.flush(this.last.rev - 1);
+  }
+
+  /** Writes the pages. All versions up to `revision` have been added. */
+  flush(revision: number): void {
+    addToPages(this.tables.pages, this.unpaged.take(maxRevision - 1), this.purgedRevision);
+    this.tables.backlog.clear(revision);
+  }
+
+  /** Adds the position of the key's previous version. */
+  private link(loaded: LoadedVersion): Version {
+    const { rev, sub, key, value, created, version, lease, time, who, isReplaced } = loaded;
+    if (this.last && comparePositions(loaded, this.last) <= 0)
+      throw new Error(`kv: version ${rev}.${sub} is out of order`);
+    this.last = { rev, sub };
+    const previous = isReplaced
+      ? null
+      : (this.unpaged.ofKey(binaryString(key)).at(-1) ?? this.tables.pages.find(key));
+    if (previous?.rev === rev) throw new Error(`kv: revision ${rev} has two versions of one key`);
+    const before = previous && { rev: previous.rev, sub: previous.sub };
+    const linked = { rev, sub, key, value, created, version, lease, time, who, before, isReplaced };
+    if (!isReplaced) this.unpaged.add(linked);
+    return linked;
+  }
+}

@@ -1,0 +1,54 @@
+/**
+ * Where the older versions of a key lie, the last one first. A page has this for each key, so that a read at an
+ * old revision finds its version without a search.
+ */
+import type { Position } from '../common/position.ts';
+import { ByteReader, type ByteWriter } from './bytes.ts';
+
+export interface Older {
+  readonly places: Uint8Array;
+  /** The key has even older versions. */
+  readonly isCut: boolean;
+}
+
+/** Goes from one version of a key to the one before it. */
+export class OlderReader implements Position {
+  private readonly reader: ByteReader;
+  rev: number;
+  sub: number;
+
+  /** Begins at the last version of the key. */
+  constructor({ places, rev, sub }: Older & Position) {
+    this.reader = new ByteReader(places);
+    this.rev = rev;
+    this.sub = sub;
+  }
+
+  /** False: no further version is known. */
+  next(): boolean {
+    const { reader } = this;
+    if (reader.isAtEnd) return false;
+    const step = reader.number();
+    const hasSub = step % 2;
+    this.rev -= (step - hasSub) / 2;
+    this.sub = hasSub === 0 ? 0 : reader.number();
+    return true;
+  }
+}
+
+/** The opposite. */
+export class OlderWriter {
+  private readonly writer: ByteWriter;
+  private rev: number;
+
+  constructor(writer: ByteWriter, rev: number) {
+    this.writer = writer;
+    this.rev = rev;
+  }
+
+  add({ rev, sub }: Position): void {
+    this.writer.number(2 * (this.rev - rev) + (sub === 0 ? 0 : 1));
+    if (sub > 0) this.writer.number(sub);
+    this.rev = rev;
+  }
+}

@@ -1,0 +1,480 @@
+/**
+ * The newest version of each key, in pages in the order of keys (kv_page).
+ *
+ * A page holds the keys from its `first` one up to that of the next page. It is written again when one
+ * of its keys has changed. It is split when it has grown too long, and joined with its neighbour when both
+ * have shrunk. Short values are in the page, too, as long as the tenant is small, so that a list reads few rows.
+ */
+import { joinBytes } from '../../api/join-bytes.ts';
+import { compareBytes } from '../common/bounds.ts';
+import type { Position } from '../common/position.ts';
+import type { Row, Sql } from '../common/sql.ts';
+import { parsedOnce } from '../common/table-sets.ts';
+import { ByteReader, ByteWriter } from './bytes.ts';
+import type { PackedLimits } from './limits.ts';
+import { type Older, OlderReader, OlderWriter } from './older.ts';
+import { Overflow } from './overflow.ts';
+import { PageCache } from './page-cache.ts';
+import { KeyReader, KeySeeker, sharedLength, writeKey } from './page-keys.ts';
+import type { KeyIndex, Located } from './tables.ts';
+
+/** The newest version of a key that a page or the memory knows. */
+export interface Latest extends Position {
+  readonly key: Uint8Array;
+  readonly created: number;
+  /** 0: a tombstone. */
+  readonly version: number;
+  readonly lease: string;
+  /** A number: so long is the value, which only the history has. Null: a tombstone. */
+  readonly value: Uint8Array | number | null;
+}
+
+/** As a page has it. */
+export interface Entry extends Latest, Older {}
+
+/** New versions of a key. */
+export interface Written {
+  readonly key: Uint8Array;
+  readonly latest: Latest;
+  /** Those before it that the page does not know, the last one first. */
+  readonly older: readonly Position[];
+}
+
+/** The key is compacted: nothing is left of it. */
+export interface Gone extends Position {
+  readonly key: Uint8Array;
+  readonly isGone: true;
+}
+
+/** A page without its keys. */
+export interface PageHead {
+  readonly id: number;
+  readonly first: Uint8Array;
+  /** Keys that exist. */
+  readonly live: number;
+  /** The newest revision in the page. */
+  readonly newest: number;
+}
+
+export interface Page extends PageHead {
+  readonly data: Uint8Array;
+  /** Where the next page begins; null: this is the last one. */
+  readonly end: Uint8Array | null;
+}
+
+/** A page as it is stored, and what it holds from now on. Undefined: there is no page yet. */
+interface Changed {
+  readonly page: Page | undefined;
+  readonly data: Uint8Array;
+}
+
+export const pageTable = `CREATE TABLE IF NOT EXISTS kv_page (
+    id INTEGER PRIMARY KEY, first BLOB NOT NULL UNIQUE, live INTEGER NOT NULL, newest INTEGER NOT NULL,
+    data BLOB NOT NULL
+  )`;
+
+// An empty blob may be bound as NULL. Without `+`, SQLite compiles the statement again at each call.
+const bound = "coalesce(+?1, x'')";
+const holding = `(SELECT max(first) FROM kv_page WHERE first <= ${bound})`;
+const selectHolding = `SELECT id, first, live, newest, data,
+  (SELECT min(first) FROM kv_page WHERE first > p.first) FROM kv_page p WHERE first = ${holding}`;
+const selectBefore = `SELECT id, first, live, newest, data,
+  (SELECT min(first) FROM kv_page WHERE first > p.first)
+  FROM kv_page p WHERE first = (SELECT max(first) FROM kv_page WHERE ?1 IS NULL OR first < ?1)`;
+const selectHeads =
+  parsedOnce(`SELECT id, iif(length(first) <= ?4, first, NULL), live, newest FROM kv_page
+  WHERE first >= ${bound} AND (?2 IS NULL OR first < ?2) ORDER BY first LIMIT ?3`);
+const selectLive = `SELECT coalesce(sum(live), 0) FROM kv_page
+  WHERE first >= ${holding} AND (?2 IS NULL OR first < ?2)`;
+const selectLastId = 'SELECT max(id) FROM kv_page';
+const insertPage = `INSERT INTO kv_page (first, live, newest, data)
+  VALUES (coalesce(?, x''), ?, ?, coalesce(?, x''))`;
+const updatePage = "UPDATE kv_page SET live = ?, newest = ?, data = coalesce(?, x'') WHERE id = ?";
+const deletePage = 'DELETE FROM kv_page WHERE id = ?';
+
+/** The first keys of the heads that are read at once may have this size together. */
+const headBytesMax = 256 * 1_024;
+const nothing: Uint8Array = new Uint8Array();
+
+const flags = { value: 1, lease: 2, older: 4, cut: 8 } as const;
+
+/** The length of its value, which need not be read for this. */
+export function valueBytesOf(latest: Pick<Latest, 'value'> | null): number {
+  const value = latest?.value ?? null;
+  return typeof value === 'number' ? value : (value?.length ?? 0);
+}
+
+export class KeyPages implements KeyIndex {
+  private readonly sql: Sql;
+  private readonly limits: PackedLimits;
+  private readonly overflow: Overflow;
+  private readonly cache = new PageCache();
+  /** Null: the pages have changed since it was read. */
+  private knownLastId: number | null = null;
+
+  constructor(sql: Sql, limits: PackedLimits) {
+    this.sql = sql;
+    this.limits = limits;
+    this.overflow = new Overflow(sql);
+  }
+
+  /** Its value and places are views of the page. */
+  find(key: Uint8Array): Entry | null {
+    const page = this.holding(key);
+    const seeker = page && new KeySeeker(page.data);
+    return seeker?.find(key) ? entryAt(seeker.rest, key) : null;
+  }
+
+  locate(entry: Entry, rev: number): Located {
+    let list: Older & Position = entry;
+    let position = olderAt(list, rev);
+    if (position.rev > rev && entry.isCut) {
+      list = this.overflow.after(entry.key, rev) ?? entry;
+      position = olderAt(list, rev);
+    }
+    if (position.rev <= rev) return { kind: 'found', position };
+    return list.isCut ? { kind: 'unlisted', oldest: position } : { kind: 'absent' };
+  }
+
+  purge(revision: number): void {
+    this.overflow.purge(revision);
+  }
+
+  holding(key: Uint8Array): Page | undefined {
+    const known = this.cache.holding(key);
+    if (known) return known;
+    const page = pageOf(this.sql.first(selectHolding, key));
+    if (page) this.cache.keep(page);
+    return page;
+  }
+
+  /** The last page that begins before this key; null: the last one of all. */
+  before(key: Uint8Array | null): Page | undefined {
+    return pageOf(this.sql.first(selectBefore, key));
+  }
+
+  /** The pages that begin within the interval, without their keys. */
+  heads(start: Uint8Array, end: Uint8Array | null, atMost: number): PageHead[] {
+    // The keys are probably about as long as `start`. The list ends before one that is much longer.
+    const lengthMax = Math.max(headBytesMax / atMost, 2 * start.length);
+    const count = Math.max(2, Math.floor(headBytesMax / lengthMax));
+    const rows = this.sql.all(selectHeads, start, end, count, Math.floor(lengthMax));
+    const tooLong = rows.findIndex(([, first]) => first === null);
+    return rows.slice(0, tooLong < 0 ? undefined : tooLong).map(headOf);
+  }
+
+  /** About as many pages as there are. */
+  get lastId(): number {
+    this.knownLastId ??= (this.sql.first(selectLastId)?.[0] ?? 0) as number;
+    return this.knownLastId;
+  }
+
+  /** The live keys of all pages that have a part of the interval. */
+  liveAround(start: Uint8Array, end: Uint8Array | null): number {
+    return this.sql.first(selectLive, start, end)?.[0] as number;
+  }
+
+  /**
+   * Writes each page that one of the changes belongs to. They are in the order of their keys.
+   * `purgedRevision`: versions that were replaced up to there are gone.
+   */
+  update(changes: readonly (Written | Gone)[], purgedRevision = 0): void {
+    if (changes.length === 0) return;
+    const { lastId } = this;
+    this.knownLastId = null;
+    const { pageBytesMax, pagesWithValues, valueBytesMax, olderMax } = this.limits;
+    const hasValues = lastId <= pagesWithValues;
+    const bytesMax = hasValues ? pageBytesMax : pageBytesMax / 2;
+    const writer = new PageWriter(
+      hasValues ? valueBytesMax : -1,
+      olderMax,
+      purgedRevision,
+      this.overflow,
+    );
+    let held: Changed | null = null;
+    for (let from = 0; from < changes.length; ) {
+      const page = this.holding((changes[from] as Written).key);
+      let to = from + 1;
+      while (to < changes.length && isBefore((changes[to] as Written).key, page?.end)) to += 1;
+      writer.merge(page?.data ?? new Uint8Array(), changes.slice(from, to));
+      const next = { page, data: writer.take() };
+      const both: Changed | null = held && this.join(held, next, bytesMax / 2);
+      if (held && !both) this.write(held, bytesMax);
+      held = both ?? next;
+      from = to;
+    }
+    if (held) this.write(held, bytesMax);
+  }
+
+  /** Makes one page of neighbours that have lost keys or values. Null: they are no neighbours, or too long. */
+  private join(one: Changed, next: Changed, bytesMax: number): Changed | null {
+    if (!one.page?.end || !next.page || one.data.length + next.data.length > bytesMax) return null;
+    if (compareBytes(one.page.end, next.page.first) !== 0) return null;
+    this.sql.run(deletePage, next.page.id);
+    this.cache.forget(next.page);
+    // The first key of a page is stored whole.
+    return { page: { ...one.page, end: next.page.end }, data: joinBytes([one.data, next.data]) };
+  }
+
+  private write({ page, data }: Changed, bytesMax: number): void {
+    if (data.length === 0 && page && page.first.length > 0) {
+      this.sql.run(deletePage, page.id);
+      // The page before it ends later now.
+      this.cache.clear();
+      return;
+    }
+    if (page && data.length <= bytesMax) {
+      const { id, first, end } = page;
+      const { live, newest } = summaryOf(data);
+      this.sql.run(updatePage, live, newest, data, id);
+      this.cache.keep({ id, first, live, newest, data, end });
+      return;
+    }
+    if (page) this.cache.forget(page);
+    let isFirst = true;
+    for (const piece of data.length > bytesMax ? halvesOf(data, bytesMax / 2) : [data]) {
+      const { first, live, newest } = summaryOf(piece);
+      if (isFirst && page) this.sql.run(updatePage, live, newest, piece, page.id);
+      else this.sql.run(insertPage, isFirst ? null : first, live, newest, piece);
+      isFirst = false;
+    }
+  }
+}
+
+/** Stops at the last version up to the revision, or else at the oldest one in the list. */
+function olderAt(list: Older & Position, rev: number): OlderReader {
+  const older = new OlderReader(list);
+  while (older.rev > rev && older.next());
+  return older;
+}
+
+/** Builds a page that is not stored. The entries are sorted by key. */
+export function pageWith(
+  first: Uint8Array,
+  end: Uint8Array | null,
+  entries: readonly Entry[],
+): Page {
+  const [page, rest] = [new ByteWriter(), new ByteWriter()];
+  for (const entry of entries) {
+    writeKey(page, entry.key, 0);
+    writeEntry(rest, entry, entry, Number.POSITIVE_INFINITY);
+    page.blob(rest.view());
+  }
+  const data = page.view();
+  return { ...summaryOf(data), id: 0, first, end, data };
+}
+
+/** Writes what follows the key. */
+function writeEntry(writer: ByteWriter, latest: Latest, older: Older, valueBytesMax: number): void {
+  const { rev, sub, created, version, lease, value } = latest;
+  const { places, isCut } = older;
+  const isShort = value instanceof Uint8Array && value.length <= valueBytesMax;
+  writer.number(
+    (isShort ? flags.value : 0) |
+      (lease === '' ? 0 : flags.lease) |
+      (places.length === 0 ? 0 : flags.older) |
+      (isCut ? flags.cut : 0),
+  );
+  writer.number(rev);
+  writer.number(sub);
+  writer.number(version);
+  if (version > 0) writer.number(rev - created);
+  if (lease !== '') writer.text(lease);
+  if (places.length > 0) writer.blob(places);
+  if (isShort) writer.blob(value);
+  else if (version > 0) writer.number(valueBytesOf(latest));
+}
+
+/** Cuts a page, so that each part can grow. */
+function* halvesOf(data: Uint8Array, target: number): Generator<Uint8Array, void> {
+  const reader = new KeyReader(data);
+  const piece = new ByteWriter();
+  let from = 0;
+  while (reader.next()) {
+    if (piece.length === 0) {
+      writeKey(piece, reader.key, 0);
+      from = reader.rest.at;
+    }
+    const isFull = piece.length + reader.end - from >= target;
+    if (!isFull && !reader.isAtEnd) continue;
+    piece.raw(data.subarray(from, reader.end));
+    yield piece.take();
+  }
+}
+
+function summaryOf(data: Uint8Array): Pick<PageHead, 'first' | 'live' | 'newest'> {
+  const reader = new ByteReader(data);
+  let [first, live, newest] = [nothing, 0, 0];
+  while (!reader.isAtEnd) {
+    const isFirst = reader.at === 0;
+    reader.number();
+    const own = reader.number();
+    if (isFirst) first = data.subarray(reader.at, reader.at + own);
+    reader.at += own;
+    const end = reader.number() + reader.at;
+    reader.number();
+    newest = Math.max(newest, reader.number());
+    reader.number();
+    live += reader.number() > 0 ? 1 : 0;
+    reader.at = end;
+  }
+  return { first, live, newest };
+}
+
+function isBefore(key: Uint8Array, end: Uint8Array | null | undefined): boolean {
+  return !end || compareBytes(key, end) < 0;
+}
+
+interface Lost {
+  readonly key: Uint8Array;
+  readonly shared: number;
+}
+
+class PageWriter {
+  private readonly page = new ByteWriter();
+  private readonly rest = new ByteWriter();
+  private readonly places = new ByteWriter();
+  private readonly valueBytesMax: number;
+  private readonly olderMax: number;
+  private readonly purgedRevision: number;
+  private readonly overflow: Overflow;
+
+  /** `valueBytesMax`: longer values are left to the history; -1: all of them. */
+  constructor(valueBytesMax: number, olderMax: number, purgedRevision: number, overflow: Overflow) {
+    this.overflow = overflow;
+    this.valueBytesMax = valueBytesMax;
+    this.olderMax = olderMax;
+    this.purgedRevision = purgedRevision;
+  }
+
+  /** Copies a page with these changes. */
+  merge(data: Uint8Array, changes: readonly (Written | Gone)[]): void {
+    const seeker = new KeySeeker(data);
+    /** Up to here the old page is dealt with. */
+    let done = 0;
+    /** A key that is left out, after which nothing was written yet. `shared`: with the key before it. */
+    let lost: Lost | null = null;
+    let last: Uint8Array = nothing;
+    const copyTo = (end: number) => {
+      if (end <= done) return;
+      if (lost) done = this.rejoin(data, done, lost);
+      lost = null;
+      this.page.raw(data.subarray(done, end));
+      done = end;
+    };
+    for (const change of changes) {
+      const { key } = change;
+      const isFound = seeker.find(key);
+      copyTo(seeker.start);
+      const shared = Math.min(seeker.shared, (lost as Lost | null)?.shared ?? seeker.shared);
+      const past = isFound ? entryAt(seeker.rest, key) : null;
+      if (!('isGone' in change)) {
+        writeKey(this.page, key, Math.max(shared, sharedLength(last, key)));
+        this.add(change, past);
+        last = key;
+        lost = null;
+      } else if (past?.rev !== change.rev) {
+        // The key may have been written again since it was gone.
+        continue;
+      } else lost = { key, shared };
+      if (isFound) done = seeker.end;
+    }
+    copyTo(data.length);
+  }
+
+  /** Writes the key after a lost one. Returns how far it has read. */
+  private rejoin(data: Uint8Array, from: number, lost: Lost): number {
+    const reader = new ByteReader(data, from);
+    const shared = reader.number();
+    if (shared <= lost.shared) return from;
+    const own = reader.blob();
+    const key = new Uint8Array(shared + own.length);
+    key.set(lost.key.subarray(0, shared));
+    key.set(own, shared);
+    writeKey(this.page, key, lost.shared);
+    return reader.at;
+  }
+
+  private add(change: Written, past: Entry | null): void {
+    writeEntry(this.rest, change.latest, this.olderOf(change, past), this.valueBytesMax);
+    this.page.blob(this.rest.view());
+  }
+
+  /** The versions before the last one, unless they are compacted. A list that is too long overflows. */
+  private olderOf({ key, latest, older }: Written, past: Entry | null): Older {
+    if (!past && older.length === 0) return { places: nothing, isCut: false };
+    let isMore = past?.isCut ?? false;
+    const all: Position[] = [];
+    for (const { rev, sub } of allOlder(older, past)) {
+      all.push({ rev, sub });
+      if (rev > this.purgedRevision) continue;
+      isMore = false;
+      break;
+    }
+    if (all.length <= this.olderMax) return { places: this.listOf(latest, all), isCut: isMore };
+    // Half of the list moves, so that not every update of the page writes a row there.
+    const moved = all.splice(Math.floor(this.olderMax / 2));
+    const { rev, sub } = all.at(-1) ?? latest;
+    this.overflow.add(key, { rev, sub, places: this.listOf({ rev, sub }, moved), isCut: isMore });
+    return { places: this.listOf(latest, all), isCut: true };
+  }
+
+  /** Returns a view, which the next call overwrites. */
+  private listOf({ rev }: Position, older: readonly Position[]): Uint8Array {
+    const writer = new OlderWriter(this.places, rev);
+    for (const place of older) writer.add(place);
+    return this.places.view();
+  }
+
+  take(): Uint8Array {
+    return this.page.take();
+  }
+}
+
+function* allOlder(older: readonly Position[], past: Entry | null): Generator<Position, void> {
+  yield* older;
+  if (!past) return;
+  yield past;
+  for (const reader = new OlderReader(past); reader.next(); ) yield reader;
+}
+
+/** The keys of a page from `start` on, in their order. Values are views. */
+export function* entriesFrom({ data }: Page, start: Uint8Array): Generator<Entry, void> {
+  const reader = new KeyReader(data);
+  let isAsked = false;
+  while (reader.next()) {
+    const { key } = reader;
+    isAsked ||= compareBytes(key, start) >= 0;
+    if (isAsked) yield entryAt(reader.rest, key);
+  }
+}
+
+function entryAt(reader: ByteReader, key: Uint8Array): Entry {
+  // Its length.
+  reader.number();
+  const marks = reader.number();
+  const rev = reader.number();
+  const sub = reader.number();
+  const version = reader.number();
+  const created = version > 0 ? rev - reader.number() : 0;
+  const lease = marks & flags.lease ? reader.text() : '';
+  const places = marks & flags.older ? reader.blob() : nothing;
+  const isCut = (marks & flags.cut) !== 0;
+  const value = marks & flags.value ? reader.blob() : version === 0 ? null : reader.number();
+  return { key, rev, sub, created, version, lease, value, places, isCut };
+}
+
+function headOf([id, first, live, newest]: Row): PageHead {
+  return {
+    id: id as number,
+    first: first as Uint8Array,
+    live: live as number,
+    newest: newest as number,
+  };
+}
+
+function pageOf(row: Row | undefined): Page | undefined {
+  if (!row) return undefined;
+  const { id, first, live, newest } = headOf(row);
+  return { id, first, live, newest, data: row[4] as Uint8Array, end: row[5] as Uint8Array | null };
+}

@@ -1,0 +1,283 @@
+/**
+ * The tables of the state machine, and its one row of progress (kv_meta), which also names the
+ * active set (table-sets.ts). The versions of keys are in packed rows (tables.ts).
+ *
+ * kv_index and kv_data are empty unless the store is still to be converted (row-tables.ts). Version
+ * 0.1.0 needs them to open the store after a rollback. A lease is its int64 as decimal text, '' for none,
+ * because a JS number could not hold it.
+ *
+ * kv_lease holds one row per lease: `granted` is the log index of its grant, `ttl` is in seconds.
+ * From log index `ended` on, clients do not see the lease, but some of its keys are left; a lease
+ * that came with a snapshot has a TTL of 0 instead. From log index `gone` on, the lease does not
+ * exist; its row stays only for an open snapshot.
+ *
+ * kv_lease_key has a row for each key that is attached to a lease, and may have others: the newest
+ * version of each key shows which ones count.
+ *
+ * kv_once holds the results of commands that take effect once, numbered without gaps. Those from
+ * once_first to once_last of kv_meta count (once.ts).
+ *
+ * kv_record holds small records of many kinds, such as users and roles (records.ts). `since` is the
+ * log index that wrote the row. From log index `gone` on the record does not exist; its row stays
+ * only for an open snapshot.
+ */
+
+import { positionColumns } from '../common/position.ts';
+import type { Sql } from '../common/sql.ts';
+import { type SetNumber, tableSets } from '../common/table-sets.ts';
+import { spillTable } from './spill.ts';
+import { createPackedTables } from './staging.ts';
+
+/** The schema that this code creates. */
+const packedVersion = 7;
+/** The versions of keys are in kv_index and kv_data. */
+const rowsVersion = 6;
+/** The same without the columns for times, which are added before the first write (`addTimes`). */
+const timelessVersion = 5;
+
+const indexTimes = ['time INTEGER', 'who TEXT'] as const;
+const metaTime = 'time INTEGER NOT NULL DEFAULT 0';
+
+/** The statements that create kv_index and kv_data of both sets, by table name. */
+export const rowTableSchemas: ReadonlyMap<string, string> = new Map(
+  tableSets.flatMap(({ index, data }) => [
+    [
+      index,
+      `CREATE TABLE ${index} (
+    key BLOB NOT NULL, rev INTEGER NOT NULL, sub INTEGER NOT NULL,
+    created INTEGER NOT NULL, version INTEGER NOT NULL, lease TEXT NOT NULL,
+    ${indexTimes.join()}, PRIMARY KEY (key, rev DESC)
+  ) WITHOUT ROWID`,
+    ],
+    [
+      data,
+      `CREATE TABLE ${data} (
+    position INTEGER PRIMARY KEY, key BLOB NOT NULL, value BLOB,
+    ${positionColumns}
+  )`,
+    ],
+  ]),
+);
+
+const [firstSet = [], secondSet = []] = tableSets.map(
+  ({ index, data, lease, leaseKey, once, record }) => [
+    rowTableSchemas.get(index) as string,
+    rowTableSchemas.get(data) as string,
+    `CREATE TABLE ${lease} (
+    id TEXT NOT NULL, granted INTEGER NOT NULL, ttl INTEGER NOT NULL,
+    ended INTEGER, gone INTEGER, PRIMARY KEY (id, granted)
+  ) WITHOUT ROWID`,
+    // Only leases that an open snapshot still sees have a row in it.
+    `CREATE INDEX ${lease}_gone ON ${lease} (gone) WHERE gone IS NOT NULL`,
+    `CREATE TABLE ${leaseKey} (
+    lease TEXT NOT NULL, key BLOB NOT NULL, PRIMARY KEY (lease, key)
+  ) WITHOUT ROWID`,
+    `CREATE TABLE ${once} (
+    seq INTEGER NOT NULL PRIMARY KEY, key BLOB NOT NULL, request BLOB NOT NULL,
+    time INTEGER NOT NULL, result BLOB NOT NULL
+  )`,
+    `CREATE INDEX ${once}_key ON ${once} (key, seq)`,
+    `CREATE TABLE ${record} (
+    kind INTEGER NOT NULL, name TEXT NOT NULL, since INTEGER NOT NULL, data BLOB NOT NULL,
+    gone INTEGER, PRIMARY KEY (kind, name, since)
+  ) WITHOUT ROWID`,
+    // Only records that an open snapshot still sees have a row in it.
+    `CREATE INDEX ${record}_gone ON ${record} (gone) WHERE gone IS NOT NULL`,
+  ],
+);
+
+const commonTables = [
+  `CREATE TABLE kv_meta (
+    id INTEGER NOT NULL PRIMARY KEY, schema INTEGER NOT NULL, rules INTEGER NOT NULL,
+    applied INTEGER NOT NULL, revision INTEGER NOT NULL, compacted INTEGER NOT NULL,
+    purged INTEGER NOT NULL, scan_rev INTEGER NOT NULL, scan_sub INTEGER NOT NULL,
+    active INTEGER NOT NULL,
+    once_first INTEGER NOT NULL DEFAULT 1, once_last INTEGER NOT NULL DEFAULT 0,
+    auth_revision INTEGER NOT NULL DEFAULT 1, auth_enabled INTEGER NOT NULL DEFAULT 0,
+    ${metaTime}
+  ) WITHOUT ROWID`,
+  // One row for each open snapshot, the first for another member. `header` is an encoded
+  // SnapshotHeader. A conversion to packed rows has a row here, too (conversion.ts).
+  `CREATE TABLE kv_snapshot (
+    one INTEGER NOT NULL PRIMARY KEY, id TEXT NOT NULL, header BLOB NOT NULL
+  ) WITHOUT ROWID`,
+];
+
+// One row while a snapshot is being received. `header` is NULL before the first chunk, `cursor`
+// after the last.
+const receptionTable = `CREATE TABLE kv_reception (
+    one INTEGER NOT NULL PRIMARY KEY, id TEXT NOT NULL, cursor TEXT, header BLOB
+  ) WITHOUT ROWID`;
+
+/** All integers are below 2^53. */
+export interface Progress {
+  /** Version of the rules of the last entry applied; 0 before the first. */
+  rulesVersion: number;
+  /** Log index of the last entry applied. */
+  appliedIndex: number;
+  /** Revision of the last change; an empty store stands at 1, as etcd's does. */
+  revision: number;
+  /** Reads below it are refused. Before the first compaction -1, so that etcd's "compact 0" passes. */
+  compactRevision: number;
+  /** Versions superseded at or below it are gone from disk. purged <= max(compactRevision, 0). */
+  purgedRevision: number;
+  /** The next version that physical compaction looks at, while purged < compacted. */
+  scanRevision: number;
+  scanSub: number;
+  /** Number of the oldest result that is kept of a command that takes effect once. */
+  onceFirst: number;
+  /** Number of the newest one; one less than `onceFirst` if there is none. */
+  onceLast: number;
+  /** 1 at first, as in etcd; one more for each change of users, roles, or of `authEnabled`. */
+  authRevision: number;
+  authEnabled: boolean;
+  /** The newest time that an entry has brought, since the epoch; 0: none has. */
+  timeMs: number;
+}
+
+const findTable = "SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = 'kv_meta'";
+const selectTables =
+  "SELECT group_concat(name) FROM sqlite_master WHERE type = 'table' AND name GLOB 'kv_*'";
+const insertMeta = `INSERT INTO kv_meta (id, schema, rules, applied, revision, compacted, purged, scan_rev,
+  scan_sub, active) VALUES (1, ?, 0, 0, 1, -1, 0, 0, 0, 0)`;
+const selectMeta = 'SELECT * FROM kv_meta WHERE id = 1';
+const setProgress = `rules = ?, applied = ?, revision = ?, compacted = ?, purged = ?, scan_rev = ?,
+  scan_sub = ?, once_first = ?, once_last = ?, auth_revision = ?, auth_enabled = ?, time = ?`;
+const updateMeta = `UPDATE kv_meta SET ${setProgress} WHERE id = 1`;
+const switchMeta = `UPDATE kv_meta SET active = ?, ${setProgress} WHERE id = 1`;
+const selectTimeless = `SELECT name FROM sqlite_master
+  WHERE type = 'table' AND name IN (?, ?) AND instr(sql, ?) = 0`;
+const raiseSchema = 'UPDATE kv_meta SET schema = ?1 WHERE schema < ?1';
+
+/** Reads only: a schema statement would count as a write even when it changes nothing. */
+export function tablesExist(sql: Sql): boolean {
+  return sql.first(findTable) !== undefined;
+}
+
+/** The tables of the state machine that exist. */
+export function tableNames(sql: Sql): ReadonlySet<string> {
+  return new Set((sql.first(selectTables)?.[0] as string | null)?.split(','));
+}
+
+/** Without the tables for a snapshot to receive, which most members never need. */
+export function createTables(sql: Sql): void {
+  for (const table of [...firstSet, ...commonTables, spillTable]) sql.run(table);
+  createPackedTables(sql);
+  sql.run(insertMeta, packedVersion);
+}
+
+/** From now on the versions are in the packed tables. */
+export function storePacked(sql: Sql): void {
+  addTimes(sql);
+  sql.run(spillTable);
+  sql.run(raiseSchema, packedVersion);
+  endOldConversion(sql);
+}
+
+/** Version 0.1.0 has a row in this slot of kv_snapshot while it fills the packed tables itself. */
+export function endOldConversion(sql: Sql): void {
+  sql.run('DELETE FROM kv_snapshot WHERE one = 6');
+}
+
+/** Adds the columns that schema 5 lacks, unless they exist. */
+export function addTimes(sql: Sql): void {
+  const indexes = tableSets.map(({ index }) => index) as [string, string];
+  const add = (column: string, ...tables: readonly [string, string]) => {
+    for (const [name] of sql.all(selectTimeless, ...tables, column))
+      sql.run(`ALTER TABLE ${name} ADD COLUMN ${column}`);
+  };
+  for (const column of indexTimes) add(column, ...indexes);
+  add(metaTime, 'kv_meta', 'kv_meta');
+  sql.run(raiseSchema, rowsVersion);
+}
+
+/** Creates the inactive set of tables, unless it exists. */
+export function createReception(sql: Sql): void {
+  if (tableNames(sql).has('kv_reception')) return;
+  for (const table of [...secondSet, receptionTable]) sql.run(table);
+}
+
+/** Deletes the whole state. */
+export function dropTables(sql: Sql): void {
+  for (const name of tableNames(sql)) sql.run(`DROP TABLE ${name}`);
+}
+
+export interface Stored {
+  readonly progress: Progress;
+  readonly activeSet: SetNumber;
+  /** The tables have columns for times. */
+  readonly hasTimes: boolean;
+  /** The versions of the active set are in packed rows. */
+  readonly isPacked: boolean;
+}
+
+/** Reads only. Throws if the store has another schema version than this code. */
+export function loadStored(sql: Sql): Stored {
+  const row = sql.first(selectMeta) as readonly number[] | undefined;
+  if (!row) throw new Error('kv: the state machine was never created here');
+  const [, schema] = row;
+  if (schema === undefined || schema < timelessVersion || schema > packedVersion)
+    throw new Error(
+      `kv: the store has schema ${schema}, this code reads schemas ${timelessVersion} to ${packedVersion} only`,
+    );
+  const [rules, applied, revision, compacted, purged, scanRev, scanSub, activeSet] = row.slice(2);
+  const [onceFirst, onceLast, authRevision, authEnabled, timeMs = 0] = row.slice(10);
+  const progress: Progress = {
+    rulesVersion: rules as number,
+    appliedIndex: applied as number,
+    revision: revision as number,
+    compactRevision: compacted as number,
+    purgedRevision: purged as number,
+    scanRevision: scanRev as number,
+    scanSub: scanSub as number,
+    onceFirst: onceFirst as number,
+    onceLast: onceLast as number,
+    authRevision: authRevision as number,
+    authEnabled: authEnabled === 1,
+    timeMs,
+  };
+  return {
+    progress,
+    activeSet: activeSet === 1 ? 1 : 0,
+    hasTimes: schema !== timelessVersion,
+    isPacked: schema === packedVersion,
+  };
+}
+
+/** Whether an entry or a compaction has changed what `storeProgress` writes. */
+export function hasMoved(before: Progress, now: Progress): boolean {
+  return (
+    before.appliedIndex !== now.appliedIndex ||
+    before.compactRevision !== now.compactRevision ||
+    before.purgedRevision !== now.purgedRevision ||
+    before.scanRevision !== now.scanRevision ||
+    before.scanSub !== now.scanSub
+  );
+}
+
+export function storeProgress(sql: Sql, progress: Progress): void {
+  sql.run(updateMeta, ...columns(progress));
+}
+
+/** Makes `set` the active one, together with the progress of its rows, by writing one row. */
+export function storeSwitch(sql: Sql, set: SetNumber, progress: Progress): void {
+  sql.run(switchMeta, set, ...columns(progress));
+}
+
+/** In the order of the updates above. */
+function columns(progress: Progress): number[] {
+  return [
+    progress.rulesVersion,
+    progress.appliedIndex,
+    progress.revision,
+    progress.compactRevision,
+    progress.purgedRevision,
+    progress.scanRevision,
+    progress.scanSub,
+    progress.onceFirst,
+    progress.onceLast,
+    progress.authRevision,
+    progress.authEnabled ? 1 : 0,
+    progress.timeMs,
+  ];
+}

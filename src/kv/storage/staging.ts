@@ -1,0 +1,48 @@
+/**
+ * A second set of packed tables, which a received snapshot or a conversion fills while the first set serves.
+ *
+ * Renaming the tables puts them into service. The tables in use thus always have the same names, which are the
+ * ones that version 0.1.0 reads after a rollback.
+ */
+import type { Sql } from '../common/sql.ts';
+import { backlogTable } from './backlog.ts';
+import { historyTable } from './history.ts';
+import { overflowTable } from './overflow.ts';
+import { pageTable } from './pages.ts';
+
+export const packedTableNames = ['kv_history', 'kv_page', 'kv_backlog', 'kv_older'] as const;
+export const stagedName = (table: string) => `${table}_next`;
+
+const tableName = new RegExp(`\\b(${packedTableNames.join('|')})\\b`, 'g');
+const stagedQueries = new Map<string, string>();
+
+function staged(query: string): string {
+  const text = stagedQueries.get(query) ?? query.replace(tableName, stagedName);
+  stagedQueries.set(query, text);
+  return text;
+}
+
+/** Runs the statements of the packed tables on the staging tables. */
+export function stagingSql(sql: Sql): Sql {
+  return {
+    run: (query, ...bindings) => sql.run(staged(query), ...bindings),
+    all: (query, ...bindings) => sql.all(staged(query), ...bindings),
+    first: (query, ...bindings) => sql.first(staged(query), ...bindings),
+    iterate: (query, ...bindings) => sql.iterate(staged(query), ...bindings),
+  };
+}
+
+/** Creates those that are missing. */
+export function createPackedTables(sql: Sql): void {
+  for (const table of [historyTable, pageTable, backlogTable, overflowTable]) sql.run(table);
+}
+
+/** Exchanges the two sets. The staging tables then hold the rows that were in use. */
+export function swapStaging(sql: Sql): void {
+  createPackedTables(sql);
+  for (const table of packedTableNames) {
+    sql.run(`ALTER TABLE ${table} RENAME TO kv_swapped`);
+    sql.run(`ALTER TABLE ${stagedName(table)} RENAME TO ${table}`);
+    sql.run(`ALTER TABLE kv_swapped RENAME TO ${stagedName(table)}`);
+  }
+}
