@@ -1,6 +1,6 @@
 import type { ConversionError, ConversionStatus } from '../api/conversion.ts';
 import { type Answers, applyCommands, takesRuns } from './commands/apply.ts';
-import { usualCommandIn } from './commands/fast-path.ts';
+import { fastPathCommandIn } from './commands/fast-path.ts';
 import { readAhead } from './commands/run.ts';
 import { currentRulesVersion, type DecodedBatch, decodeBatch } from './common/batch.ts';
 import type { Sql } from './common/sql.ts';
@@ -34,7 +34,7 @@ import {
   tablesExist,
 } from './storage/schema.ts';
 import { packedTables } from './storage/tables.ts';
-import { PackedVersions } from './storage/version-store.ts';
+import { VersionStore } from './storage/version-store.ts';
 import { Conversion } from './upkeep/conversion.ts';
 import { Garbage } from './upkeep/garbage.ts';
 
@@ -135,7 +135,7 @@ export class StateMachine extends StateReader {
     const records = new Records(setSql, snapshots);
     const store = {
       sql: setSql,
-      versions: new PackedVersions(sql, allLimits.packed, tables, progress.revision),
+      versions: new VersionStore(sql, allLimits.packed, tables, progress.revision),
       leases: new Leases(setSql, snapshots),
       records,
       snapshots,
@@ -197,7 +197,7 @@ export class StateMachine extends StateReader {
 
   /** Data of entries that are applied next. Reading their keys together takes less time. */
   readAhead(entries: readonly Uint8Array[]): void {
-    const commands = entries.flatMap((data) => decodeBatch(data).commands).map(usualCommandIn);
+    const commands = entries.flatMap((data) => decodeBatch(data).commands).map(fastPathCommandIn);
     readAhead(
       this.store,
       commands.filter((command) => command !== null),

@@ -11,7 +11,7 @@ import { rightsOf } from './access/rights.ts';
 import { Browse } from './browse/browse.ts';
 import { auditPage } from './commands/audit.ts';
 import { downgradeRefusal } from './commands/downgrade.ts';
-import type { UsualCommand } from './commands/fast-path.ts';
+import type { FastPathCommand } from './commands/fast-path.ts';
 import { type KeptValues, keptValues } from './commands/kept-values.ts';
 import { isAnswered } from './commands/once.ts';
 import { type LookedAt, lookAtRevert } from './commands/revert.ts';
@@ -122,7 +122,7 @@ export class StateReader {
   }
 
   /** The same for a usual command, which reads nothing but the values that it answers. */
-  versionsReadBy(command: UsualCommand): number {
+  versionsReadBy(command: FastPathCommand): number {
     return versionsReadBy(this.store, command);
   }
 

@@ -5,7 +5,7 @@ import { expect, test, vi } from 'vitest';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { keptValueBytesMax } from '../../src/kv/state/recent-reads.ts';
-import { PackedVersions } from '../../src/kv/storage/version-store.ts';
+import { VersionStore } from '../../src/kv/storage/version-store.ts';
 import { scaled } from '../support/settings.ts';
 import {
   allKeys,
@@ -113,7 +113,7 @@ const readFrom = (machine: Machine, key: string) =>
 
 /** How often a read of the key looks into the version store. */
 function costOf(machine: Machine, key: string): number {
-  const lookup = vi.spyOn(PackedVersions.prototype, 'at');
+  const lookup = vi.spyOn(VersionStore.prototype, 'at');
   readFrom(machine, key);
   const { length } = lookup.mock.calls;
   lookup.mockRestore();

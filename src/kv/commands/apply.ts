@@ -57,7 +57,7 @@ import { auditEntryOf, writeAudit } from './audit.ts';
 import { applyAuthChange } from './auth.ts';
 import { noteCompaction } from './compactions.ts';
 import { applyDowngrade } from './downgrade.ts';
-import { type UsualCommand, usualCommandIn } from './fast-path.ts';
+import { type FastPathCommand, fastPathCommandIn } from './fast-path.ts';
 import { expireLease, grantLease, type LeaseExpired, revokeLease } from './leases.ts';
 import { applyOnce } from './once.ts';
 import { revert } from './revert.ts';
@@ -410,13 +410,13 @@ function decodeCommand(data: Uint8Array, bytesMax: number): Outcome<Command> {
 }
 
 /** The usual commands of one author that follow each other from `from` on. */
-function runAt(batch: DecodedBatch, from: number, bytesMax: number): UsualCommand[] {
+function runAt(batch: DecodedBatch, from: number, bytesMax: number): FastPathCommand[] {
   const { commands } = batch;
   const byOperator = batch.isByOperator(from);
-  const run: UsualCommand[] = [];
+  const run: FastPathCommand[] = [];
   for (let at = from; at < commands.length && batch.isByOperator(at) === byOperator; at += 1) {
     const command = commands[at] as Uint8Array;
-    const usual = command.length <= bytesMax ? usualCommandIn(command) : null;
+    const usual = command.length <= bytesMax ? fastPathCommandIn(command) : null;
     if (!usual) break;
     run.push(usual);
   }

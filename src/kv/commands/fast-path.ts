@@ -8,7 +8,7 @@ import { type UsualTxn, usualDelete, usualPut, usualTxn } from '../../api/usual-
 import { decodeBatch } from '../common/batch.ts';
 
 /** A put or a delete is a transaction without conditions, and differs in its answer. */
-export interface UsualCommand extends UsualTxn {
+export interface FastPathCommand extends UsualTxn {
   readonly kind: 'put' | 'deleteRange' | 'txn';
 }
 
@@ -20,15 +20,15 @@ const readers = new Map([
 ] as const);
 
 /** `data`: an encoded EntryBatch. */
-export function hasOnlyUsual(data: Uint8Array): boolean {
+export function hasOnlyFastPathCommands(data: Uint8Array): boolean {
   const { rulesVersion, commands } = decodeBatch(data);
-  return rulesVersion > 0 && commands.every((command) => usualCommandIn(command) !== null);
+  return rulesVersion > 0 && commands.every((command) => fastPathCommandIn(command) !== null);
 }
 
 /**
  * `command`: an encoded Command. Null: it is another command, or was encoded in an unusual way.
  */
-export function usualCommandIn(command: Uint8Array): UsualCommand | null {
+export function fastPathCommandIn(command: Uint8Array): FastPathCommand | null {
   const tag = command[0] ?? 0;
   const reader = readers.get(tag);
   const op = reader ? fieldAt(command, 0, tag) : null;

@@ -28,7 +28,7 @@ import { failure, type Store } from '../state/store.ts';
 import type { Attachment } from '../storage/version.ts';
 import { workOfChange } from '../storage/version-store.ts';
 import type { CommandResult } from './apply.ts';
-import type { UsualCommand } from './fast-path.ts';
+import type { FastPathCommand } from './fast-path.ts';
 import { changesFault, checkLease, type EntryBudget, replyFault } from './write.ts';
 
 /** A key, and what the run knows of it. */
@@ -50,7 +50,7 @@ interface Added extends Position {
 
 export function applyRun(
   store: Store,
-  commands: readonly UsualCommand[],
+  commands: readonly FastPathCommand[],
   entry: EntryBudget,
 ): CommandResult[] {
   const run = new Run(store, entry);
@@ -62,7 +62,7 @@ export function applyRun(
 }
 
 /** Reads the keys of commands that are applied next, in fewer steps than one by one. */
-export function readAhead(store: Store, commands: readonly UsualCommand[]): void {
+export function readAhead(store: Store, commands: readonly FastPathCommand[]): void {
   const slots = new Map<string, Slot>();
   for (const key of commands.flatMap(({ keys }) => keys)) {
     const name = binaryString(key);
@@ -115,7 +115,7 @@ class Run {
     readNewest(this.store, this.unread);
   }
 
-  apply(command: UsualCommand, slots: readonly Slot[]): CommandResult {
+  apply(command: FastPathCommand, slots: readonly Slot[]): CommandResult {
     const { progress } = this.store;
     const succeeded = command.compare.every((compare) => holds(compare, slots));
     const ops = succeeded ? command.success : command.failure;

@@ -25,7 +25,7 @@ import { liveValueBytes } from '../state/lookup.ts';
 import type { Store } from '../state/store.ts';
 import { KeyScan } from '../storage/scan.ts';
 import { workOfChange } from '../storage/version-store.ts';
-import type { UsualCommand } from './fast-path.ts';
+import type { FastPathCommand } from './fast-path.ts';
 
 interface Interval {
   readonly key: Uint8Array;
@@ -73,7 +73,7 @@ export function* versionsLookedAt(
 }
 
 /** The same for a usual command. Values are measured only if they are not in memory. */
-export function versionsReadBy(store: Store, { keys, success, failure }: UsualCommand): number {
+export function versionsReadBy(store: Store, { keys, success, failure }: FastPathCommand): number {
   const { progress, recent } = store;
   let bytes = 0;
   for (const { at, kind } of [...success, ...failure]) {

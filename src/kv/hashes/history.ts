@@ -3,7 +3,7 @@
 import { beginning, endOf, type Position } from '../common/position.ts';
 import type { Store } from '../state/store.ts';
 import type { Version } from '../storage/version.ts';
-import type { PackedVersions } from '../storage/version-store.ts';
+import type { VersionStore } from '../storage/version-store.ts';
 
 interface Hash {
   addBytes(data: Uint8Array): void;
@@ -43,7 +43,7 @@ export function* addKeys(
 
 /** Whether a read or a watch from the compact revision on sees the version. */
 function isVisible(
-  versions: PackedVersions,
+  versions: VersionStore,
   { key, rev, version, isReplaced }: Version,
   purgedRevision: number,
   compactRevision: number,

@@ -2,7 +2,7 @@
 import { type Bounds, isIn } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
 import { comparePositions, type Version } from '../storage/version.ts';
-import type { PackedVersions } from '../storage/version-store.ts';
+import type { VersionStore } from '../storage/version-store.ts';
 
 /** A part of the history. Both ends are included. */
 export interface Stretch {
@@ -16,7 +16,7 @@ export type Order = 'ascending' | 'descending';
 export type DatedVersion = Omit<Version, 'value' | 'before' | 'isReplaced'>;
 
 export function within(
-  versions: PackedVersions,
+  versions: VersionStore,
   { first, last }: Stretch,
   order: Order,
 ): Generator<Version, void> {
@@ -25,7 +25,7 @@ export function within(
 
 /** The versions of one key, or undefined if finding them needs a walk through the whole stretch. */
 export function ofOneKey(
-  versions: PackedVersions,
+  versions: VersionStore,
   key: Uint8Array,
   stretch: Stretch,
   order: Order,
@@ -45,7 +45,7 @@ export function datedIn(bounds: Bounds, found: Version): DatedVersion | undefine
 }
 
 function* backwards(
-  versions: PackedVersions,
+  versions: VersionStore,
   key: Uint8Array,
   { first, last }: Stretch,
 ): Generator<Version, void> {

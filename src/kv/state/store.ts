@@ -20,7 +20,7 @@ import {
 } from '../storage/limits.ts';
 import type { Progress } from '../storage/schema.ts';
 import type { Attachment } from '../storage/version.ts';
-import type { PackedVersions } from '../storage/version-store.ts';
+import type { VersionStore } from '../storage/version-store.ts';
 import type { Alarms } from './alarms.ts';
 import type { Tokens } from './api-tokens.ts';
 import type { Auth } from './auth/auth.ts';
@@ -80,7 +80,7 @@ export interface HashedPart {
 export interface Store {
   /** On the active set of tables. */
   readonly sql: SetSql;
-  readonly versions: PackedVersions;
+  readonly versions: VersionStore;
   readonly progress: Progress;
   readonly limits: Limits;
   readonly leases: Leases;

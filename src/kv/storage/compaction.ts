@@ -18,7 +18,7 @@ import { endOf, type Position, startOf } from '../common/position.ts';
 import type { Gone } from './pages.ts';
 import type { Progress } from './schema.ts';
 import { type Attachment, comparePositions } from './version.ts';
-import type { PackedVersions } from './version-store.ts';
+import type { VersionStore } from './version-store.ts';
 
 /** Versions and bytes that are looked at before any version is deleted. */
 const lookedMax = 8_192;
@@ -37,8 +37,8 @@ export function startCompaction(progress: Progress, revision: number): void {
   progress.scanSub = 0;
 }
 
-export class PackedCompaction {
-  private readonly packed: PackedVersions;
+export class Compaction {
+  private readonly store: VersionStore;
   /** Versions to delete, in their order. Null: they have to be found. */
   private places: Position[] | null = null;
   /** Keys of which nothing is left, in their order. */
@@ -47,8 +47,8 @@ export class PackedCompaction {
   private end: Position | null = null;
   private target = 0;
 
-  constructor(packed: PackedVersions) {
-    this.packed = packed;
+  constructor(store: VersionStore) {
+    this.store = store;
   }
 
   /**
@@ -59,26 +59,26 @@ export class PackedCompaction {
     this.places ??= this.find(progress);
     // The pages first: the next life finds these keys by their tombstones.
     if (this.gone.length > 0) {
-      this.packed.forget(this.gone.splice(0, goneAtOnce));
+      this.store.forget(this.gone.splice(0, goneAtOnce));
       return { attachments: [], count: 0 };
     }
-    const { attachments, done } = this.packed.history.remove(this.places, rowsMax);
+    const { attachments, done } = this.store.history.remove(this.places, rowsMax);
     this.places = this.places.slice(done);
     if (this.places.length === 0) this.finish(progress);
     return { attachments, count: done };
   }
 
   private find(progress: Progress): Position[] {
-    const { packed } = this;
+    const { store } = this;
     // Only rows of the tables are deleted.
-    packed.save(progress);
-    packed.completePages(progress);
+    store.save(progress);
+    store.completePages(progress);
     this.target = progress.compactRevision;
     this.end = null;
     const places: Position[] = [];
     let [looked, bytes] = [0, 0];
     const first = { rev: progress.scanRevision, sub: progress.scanSub };
-    for (const version of packed.history.between(first, endOf(this.target))) {
+    for (const version of store.history.between(first, endOf(this.target))) {
       const { rev, sub, key, before } = version;
       const isDeleted = version.version === 0 && rev < this.target;
       if (version.isReplaced || isDeleted) places.push({ rev, sub });
@@ -104,6 +104,6 @@ export class PackedCompaction {
     progress.scanSub = rev === this.target && this.target < progress.compactRevision ? 0 : sub;
     if (this.end) return;
     progress.purgedRevision = this.target;
-    this.packed.pages.purge(this.target);
+    this.store.pages.purge(this.target);
   }
 }

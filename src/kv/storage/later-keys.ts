@@ -7,7 +7,7 @@ import { type Bounds, isIn } from '../common/bounds.ts';
 import { endOf, startOf } from '../common/position.ts';
 import { turnOf } from './memtable.ts';
 import type { Version } from './version.ts';
-import type { PackedVersions } from './version-store.ts';
+import type { VersionStore } from './version-store.ts';
 
 interface Turn {
   readonly key: Uint8Array;
@@ -16,7 +16,7 @@ interface Turn {
 }
 
 export class LaterKeys {
-  private readonly versions: PackedVersions;
+  private readonly versions: VersionStore;
   readonly rev: number;
   /** How often the tables had changed. */
   readonly changes: number;
@@ -26,7 +26,7 @@ export class LaterKeys {
   /** Versions that were read for it. */
   looked = 0;
 
-  constructor(versions: PackedVersions, rev: number, bytesMax: number) {
+  constructor(versions: VersionStore, rev: number, bytesMax: number) {
     this.versions = versions;
     this.rev = rev;
     this.changes = versions.changes;

@@ -8,7 +8,7 @@ import { binaryString } from '../../api/intervals.ts';
 import { endOf, maxRevision, type Position, startOf } from '../common/position.ts';
 import type { Sql } from '../common/sql.ts';
 import type { PackedLimits } from './limits.ts';
-import { addToPages, FreshVersions } from './memtable.ts';
+import { addToPages, Memtable } from './memtable.ts';
 import { stagingSql } from './staging.ts';
 import { type PackedTables, packedTables } from './tables.ts';
 import { comparePositions, type Version } from './version.ts';
@@ -21,7 +21,7 @@ export class VersionLoader {
   last: Position | null;
   private readonly limits: PackedLimits;
   private readonly purgedRevision: number;
-  private readonly unpaged = new FreshVersions();
+  private readonly unpaged = new Memtable();
 
   /** Continues with what the staging tables have. Only reads. */
   constructor(sql: Sql, limits: PackedLimits, purgedRevision: number) {

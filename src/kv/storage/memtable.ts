@@ -32,7 +32,7 @@ export function turnOf({ version }: Version): number {
   return version > 1 ? 0 : version === 1 ? 1 : -1;
 }
 
-export class FreshVersions {
+export class Memtable {
   /** In the order of the history. */
   private versions: Version[] = [];
   /** Those of each key that reads see, by the binary string of the key. */

@@ -14,7 +14,7 @@ import {
   valueBytesOf,
 } from './pages.ts';
 import { cutAtOnce } from './row-index.ts';
-import type { PackedVersions } from './version-store.ts';
+import type { VersionStore } from './version-store.ts';
 
 /** The version of a key that is live at the revision of the read. */
 export interface LiveVersion {
@@ -32,7 +32,7 @@ export interface LiveVersion {
 /** `sql` counts the work. */
 interface Source {
   readonly sql: Pick<SetSql, 'work'>;
-  readonly versions: PackedVersions;
+  readonly versions: VersionStore;
   readonly limits: { readonly pages: PageLimits };
 }
 
@@ -43,7 +43,7 @@ const pageBytesAtOnce = 256 * 1_024;
 
 export class KeyScan {
   private readonly sql: Source['sql'];
-  private readonly versions: PackedVersions;
+  private readonly versions: VersionStore;
   private readonly bounds: Bounds;
   private readonly rev: number;
   private readonly limits: PageLimits;
@@ -205,7 +205,7 @@ export class KeyScan {
 export class FallingKeyScan {
   private readonly source: Source;
   private readonly sql: Source['sql'];
-  private readonly versions: PackedVersions;
+  private readonly versions: VersionStore;
   private readonly rev: number;
   private readonly limits: PageLimits;
   private left: Bounds;
@@ -260,7 +260,7 @@ export class FallingKeyScan {
  * The caller may stop after `keysMax`.
  */
 function* keysIn(
-  versions: PackedVersions,
+  versions: VersionStore,
   pages: readonly Page[],
   { start, end }: Pick<Bounds, 'start' | 'end'>,
   rev: number,
@@ -288,7 +288,7 @@ function* keysIn(
 
 /** For each key of the interval, in the order of keys, the versions that its page lacks. */
 function unpagedIn(
-  versions: PackedVersions,
+  versions: VersionStore,
   interval: Pick<Bounds, 'start' | 'end'>,
   rev: number,
 ): Iterator<readonly Latest[], void> {

@@ -12,10 +12,10 @@ import type { Bounds } from '../common/bounds.ts';
 import { beginning, endOf, maxRevision, type Position, startOf } from '../common/position.ts';
 import type { Sql } from '../common/sql.ts';
 import type { Backlog } from './backlog.ts';
-import { PackedCompaction } from './compaction.ts';
+import { Compaction } from './compaction.ts';
 import { LaterKeys } from './later-keys.ts';
 import type { PackedLimits } from './limits.ts';
-import { addToPages, FreshVersions, heldBytesOf, lastOf } from './memtable.ts';
+import { addToPages, heldBytesOf, lastOf, Memtable } from './memtable.ts';
 import { OlderReader } from './older.ts';
 import type { Entry, Gone, Latest } from './pages.ts';
 import type { LiveVersion } from './scan.ts';
@@ -42,14 +42,14 @@ export const workOfChange = 10;
 
 export type NewVersion = Omit<Version, 'before' | 'isReplaced'>;
 
-export class PackedVersions {
+export class VersionStore {
   private readonly sql: Sql;
   private readonly limits: PackedLimits;
   /** All versions after `storedTo`. */
-  private fresh = new FreshVersions();
+  private memtable = new Memtable();
   /** A snapshot or a conversion may replace them between two pages of a read. */
   tables: VersionTables;
-  compaction = new PackedCompaction(this);
+  compaction = new Compaction(this);
   /** Rises whenever the tables change. */
   changes = 0;
   /** Up to this revision versions are read from the tables. It is ahead of the pages while the list serves. */
@@ -75,14 +75,14 @@ export class PackedVersions {
   open(tables: VersionTables, revision: number): void {
     this.tables = tables;
     this.changes += 1;
-    this.fresh = new FreshVersions();
-    this.compaction = new PackedCompaction(this);
+    this.memtable = new Memtable();
+    this.compaction = new Compaction(this);
     this.spill = null;
     this.hasReadMuch = false;
     this.storedTo = tables.backlog.listedTo;
     this.savedTo = revision;
     if (this.storedTo < revision)
-      this.fresh.addBefore(tables.history.between(startOf(this.storedTo + 1), endOf(revision)));
+      this.memtable.addBefore(tables.history.between(startOf(this.storedTo + 1), endOf(revision)));
   }
 
   get pages(): KeyIndex {
@@ -109,13 +109,13 @@ export class PackedVersions {
   }
 
   /** Has the whole backlog, and what is in no table. */
-  unpaged(): FreshVersions {
-    const { backlog, fresh, history, limits } = this;
-    if (!this.isListUsed) return fresh;
-    fresh.addBefore(history.between(startOf(backlog.pagedTo + 1), endOf(this.storedTo)));
+  unpaged(): Memtable {
+    const { backlog, memtable, history, limits } = this;
+    if (!this.isListUsed) return memtable;
+    memtable.addBefore(history.between(startOf(backlog.pagedTo + 1), endOf(this.storedTo)));
     this.storedTo = backlog.pagedTo;
-    this.hasReadMuch = fresh.count > limits.freshVersionsMax / 4;
-    return fresh;
+    this.hasReadMuch = memtable.count > limits.freshVersionsMax / 4;
+    return memtable;
   }
 
   /** Memory lacks versions that the pages lack, too. */
@@ -125,17 +125,17 @@ export class PackedVersions {
 
   /** How many versions the pages lack. */
   private get unpagedCount(): number {
-    return this.backlog.count + this.fresh.countAfter(this.backlog.listedTo);
+    return this.backlog.count + this.memtable.countAfter(this.backlog.listedTo);
   }
 
   /** How many versions are in no table yet. */
   get unsaved(): number {
-    return this.fresh.countAfter(this.savedTo);
+    return this.memtable.countAfter(this.savedTo);
   }
 
   /** Counts the keys and values of these versions. */
   get unsavedBytes(): number {
-    const versions = this.fresh.between(startOf(this.savedTo + 1), endOf(maxRevision));
+    const versions = this.memtable.between(startOf(this.savedTo + 1), endOf(maxRevision));
     return versions.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
   }
 
@@ -154,23 +154,23 @@ export class PackedVersions {
    * if this life had to read a quarter of what they get at once.
    */
   private get arePagesWorthIt(): boolean {
-    const { fresh, pages, hasReadMuch, unpagedCount } = this;
+    const { memtable, pages, hasReadMuch, unpagedCount } = this;
     if (unpagedCount <= readMax) return false;
-    const keys = this.isListUsed ? unpagedCount : fresh.keyCount;
+    const keys = this.isListUsed ? unpagedCount : memtable.keyCount;
     return hasReadMuch || unpagedCount > changesPerPage * Math.min(keys, pages.lastId);
   }
 
   private get isListDue(): boolean {
-    return this.fresh.countAfter(this.backlog.listedTo) >= this.limits.unlistedMax;
+    return this.memtable.countAfter(this.backlog.listedTo) >= this.limits.unlistedMax;
   }
 
   private get isFull(): boolean {
-    const { backlog, fresh, limits, unpagedCount } = this;
-    const bytes = fresh.bytes + (this.isListUsed ? backlog.bytes : 0);
+    const { backlog, memtable, limits, unpagedCount } = this;
+    const bytes = memtable.bytes + (this.isListUsed ? backlog.bytes : 0);
     // Beside values that are longer than pages, these cost little to write.
     const areLarge = bytes >= unpagedCount * limits.pageBytesMax;
     const bytesMax = areLarge ? limits.unsavedBytesMax : limits.freshBytesMax;
-    return unpagedCount >= limits.freshVersionsMax || bytes >= bytesMax || fresh.isCrowding;
+    return unpagedCount >= limits.freshVersionsMax || bytes >= bytesMax || memtable.isCrowding;
   }
 
   /** The last version of the key. It may be a tombstone, or belong to a change that is not finished. */
@@ -182,7 +182,7 @@ export class PackedVersions {
   at(key: Uint8Array, rev: number): Latest | null {
     const spilled = this.spill && this.spill.rev <= rev ? this.spill.find(key) : undefined;
     if (spilled) return spilled;
-    const unpaged = lastOf(this.fresh.ofKey(binaryString(key)), rev) ?? this.listedAt(key, rev);
+    const unpaged = lastOf(this.memtable.ofKey(binaryString(key)), rev) ?? this.listedAt(key, rev);
     return unpaged ?? this.asOf(this.pages.find(key), rev);
   }
 
@@ -255,7 +255,7 @@ export class PackedVersions {
   changesOf(key: Uint8Array, after: Position): Iterable<Version> | null {
     const isLater = (place: Position) => comparePositions(place, after) > 0;
     const name = binaryString(key);
-    const places = [...this.listed(key).reverse(), ...this.fresh.ofKey(name)].filter(isLater);
+    const places = [...this.listed(key).reverse(), ...this.memtable.ofKey(name)].filter(isLater);
     const entry = this.pages.find(key);
     if (!entry || !isLater(entry)) return this.found(key, places);
     const older = [placeOf(entry)];
@@ -275,7 +275,7 @@ export class PackedVersions {
   /** Undefined: it is compacted. */
   find(place: Position): Version | undefined {
     const spilled = this.spill?.rev === place.rev ? this.spill.at(place.sub) : undefined;
-    return spilled ?? this.fresh.at(place) ?? this.history.find(place);
+    return spilled ?? this.memtable.at(place) ?? this.history.find(place);
   }
 
   /** Versions that exist, with their values, which may be parts of larger rows. */
@@ -326,12 +326,12 @@ export class PackedVersions {
   private *joined(first: Position, last: Position, rev: number): Generator<Version, void> {
     const isInHistory = first.rev <= rev;
     if (isInHistory) yield* this.history.between(first, upTo(last, rev));
-    yield* this.fresh.between(isInHistory ? startOf(rev + 1) : first, last);
+    yield* this.memtable.between(isInHistory ? startOf(rev + 1) : first, last);
   }
 
   *betweenDown(first: Position, last: Position): Generator<Version, void> {
     const { storedTo } = this;
-    yield* this.fresh.between(first, last).toReversed();
+    yield* this.memtable.between(first, last).toReversed();
     if (first.rev <= storedTo) yield* this.history.betweenDown(first, upTo(last, storedTo));
   }
 
@@ -343,7 +343,7 @@ export class PackedVersions {
     const { rev, sub, key, value, created, lease, time } = added;
     const [version, who] = [added.version, time === null ? '' : added.who];
     const isReplaced = false;
-    (this.spill ?? this.fresh).add({
+    (this.spill ?? this.memtable).add({
       rev,
       sub,
       key,
@@ -362,7 +362,7 @@ export class PackedVersions {
     const latest = this.latest(key);
     if (latest?.rev !== rev) return latest && placeOf(latest);
     const { before } = latest as Version;
-    if (this.fresh.at(latest)) this.fresh.replace(latest as Version);
+    if (this.memtable.at(latest)) this.memtable.replace(latest as Version);
     else this.spill?.markReplaced(latest.sub);
     return before;
   }
@@ -412,13 +412,13 @@ export class PackedVersions {
   takeBack(rev: number): void {
     this.spill?.drop();
     this.spill = null;
-    this.fresh.takeBack(rev);
+    this.memtable.takeBack(rev);
   }
 
   /** Writes the versions up to the present revision into the history, and from time to time into the pages. */
   save(progress: Progress): void {
     const { revision } = progress;
-    this.history.append(this.fresh.between(startOf(this.savedTo + 1), endOf(revision)));
+    this.history.append(this.memtable.between(startOf(this.savedTo + 1), endOf(revision)));
     this.savedTo = revision;
     if (this.isFull) this.completePages(progress);
   }
@@ -427,7 +427,7 @@ export class PackedVersions {
   rest(progress: Progress): void {
     if (this.arePagesWorthIt) this.completePages(progress);
     if (!this.isListDue) return;
-    const versions = this.fresh.between(startOf(this.backlog.listedTo + 1), endOf(this.savedTo));
+    const versions = this.memtable.between(startOf(this.backlog.listedTo + 1), endOf(this.savedTo));
     const bytes = versions.reduce((sum, version) => sum + heldBytesOf(version), 0);
     this.backlog.add(versions, bytes);
   }

@@ -16,7 +16,7 @@ import { joinReply, RestReader, splitRequest } from '../../api/member-messages.t
 import { RecentMap } from '../../api/recent-map.ts';
 import { keyOfRange, putOfCounted } from '../../api/usual-messages.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
-import { usualCommandIn } from '../../kv/commands/fast-path.ts';
+import { fastPathCommandIn } from '../../kv/commands/fast-path.ts';
 import { type Shown, shownBy } from '../callers.ts';
 import type { Group, ProposeOutcome } from '../group.ts';
 import type { Platform } from '../platform.ts';
@@ -164,7 +164,7 @@ export class BatchService {
     const counted = putOfCounted(parts.op);
     const command = counted ?? parts.op;
     const isCounted = counted !== null;
-    const write = common.request.mayPropose ? usualCommandIn(command) : null;
+    const write = common.request.mayPropose ? fastPathCommandIn(command) : null;
     if (write === null) return null;
     if (isCounted && this.refusedRead(shown, write.keys[0] ?? noEnd)) return null;
     if (this.writes.mayRefuse(command)) return null;

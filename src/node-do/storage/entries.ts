@@ -1,5 +1,5 @@
 /** What the storage of a member asks of log entries. */
-import { hasOnlyUsual } from '../../kv/commands/fast-path.ts';
+import { hasOnlyFastPathCommands } from '../../kv/commands/fast-path.ts';
 import type { Entry } from '../../raft/types.ts';
 
 const noData = new Uint8Array();
@@ -11,5 +11,5 @@ export function dataOf({ payload }: Entry): Uint8Array {
 
 /** The entry has a command that no run takes (src/kv/commands/run.ts). */
 export function isOther({ payload }: Entry): boolean {
-  return payload.type === 'data' ? !hasOnlyUsual(payload.data) : payload.type !== 'noop';
+  return payload.type === 'data' ? !hasOnlyFastPathCommands(payload.data) : payload.type !== 'noop';
 }
