@@ -1,4 +1,4 @@
-/** What is asked of a tenant's group, and how it ends. */
+/** A request to a tenant's group, and its result. */
 import { type EtcdErrorName, isEtcdErrorName } from '../api/errors.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
 import type { Question } from './call.ts';
@@ -10,11 +10,11 @@ export interface Ask extends Question {
   readonly deadline: Deadline;
   /** A write that takes effect once, however often it is sent (src/kv/commands/once.ts). */
   readonly repeatable?: boolean;
-  /** The most that the answer may have, whatever the store holds (api/small-answers.ts). */
+  /** An upper bound on the reply's size, whatever the store holds (api/small-answers.ts). */
   readonly answerBytesMax?: number;
-  /** Which member a read is sent to before the leader is asked. A place: that member alone. */
+  /** The member that a read tries before the leader. A number selects that member only. */
   readonly via?: Via | number | undefined;
-  /** Of the whole request, which waits for one thing at a time and stops it. */
+  /** The client request's own timer. The request waits for one thing at a time, and stops it. */
   readonly timer?: Pick<RequestTimer, 'wait' | 'stop'> | undefined;
 }
 
@@ -35,11 +35,11 @@ export interface Refused {
   readonly outcomeUnknown: boolean;
   readonly detail: string;
   readonly servedBy: Server | undefined;
-  /** With Compacted, if a member said it. */
+  /** Comes with Compacted, if a member reported it. */
   readonly compactRevision?: number;
-  /** With RateLimited, if a member said it. */
+  /** Comes with RateLimited, if a member reported it. */
   readonly retryAfterMs?: number;
-  /** Set if nobody was asked because the request is longer than gRPC takes: its size. */
+  /** The request's size, if it was not sent because it exceeds gRPC's limit. */
   readonly messageBytes?: number;
 }
 
@@ -52,7 +52,7 @@ export function refusedBy(
   { error: said, detail, compactRevision, retryAfterMs }: Failure,
   outcomeUnknown: boolean,
 ): Refused {
-  // A member of a newer version may name an error that this router has no words for.
+  // A member of a newer version may return an error that this version does not know.
   const unnamed = outcomeUnknown ? 'OutcomeUnknown' : 'Stopped';
   const error = isEtcdErrorName(said) ? said : unnamed;
   return {

@@ -1,7 +1,6 @@
 /**
- * Asks the group what a plan says. A request that cannot be sent is refused in the same form as one
- * that a member refuses, so each surface has a single place where it puts refusals into its own
- * words.
+ * Sends a planned request to the group. A request that cannot be sent is refused in the same form
+ * as one that a member refuses, so each API maps errors in one place.
  */
 import { maxMessageBytes, maxRequestBytes } from '../api/limits.ts';
 import { smallAnswerBytes } from '../api/small-answers.ts';
@@ -13,42 +12,41 @@ import { patienceMs } from './group.ts';
 import type { Plan, Unsendable } from './plan.ts';
 
 /**
- * The longest answer that may share a batch. Member and router hold a whole batch in memory.
+ * The largest reply that may share a batch. The member and the router hold a whole batch in memory.
  */
 const sharedAnswerBytesMax = 16 * 1024;
 
-/** A request with less time goes alone. */
+/** A request with less time left is not batched. */
 const shortestMs = 2 * patienceMs;
 
-/** On whose behalf, and until when. */
-type Asker = Pick<Ask, 'env' | 'tenant' | 'credentials' | 'deadline' | 'keepBatch'>;
+type Caller = Pick<Ask, 'env' | 'tenant' | 'credentials' | 'deadline' | 'keepBatch'>;
 type Option = 'withoutCount' | 'terms' | 'via' | 'replyBytesMax' | 'valueBytes' | 'timer';
 type More = Partial<Pick<Ask, Option>>;
 
 export async function askPlan(
-  { env, tenant, credentials, deadline, keepBatch: keepShared = null }: Asker,
+  { env, tenant, credentials, deadline, keepBatch: keepShared = null }: Caller,
   plan: Plan,
   more: More = {},
-  asker = askDirectly,
+  send = askDirectly,
 ): Promise<Answer> {
   if (plan.kind === 'refused') return unsent(plan);
   const { kind, op, repeatable = false, answerBytesMax = Number.POSITIVE_INFINITY } = plan;
   const isSmall = answerBytesMax <= sharedAnswerBytesMax;
   const mayShare = isSmall || (kind !== 'write' && answerBytesMax < smallAnswerBytes);
-  const keepBatch = mayShare && isUsual(deadline, more) ? keepShared : null;
+  const keepBatch = mayShare && canBatch(deadline, more) ? keepShared : null;
   const asked = { kind, op, repeatable, answerBytesMax };
   const ask = { env, tenant, credentials, deadline, keepBatch, ...asked, ...more };
-  if (keepBatch === null || isSmall) return asker(ask);
-  const answer = await asker({ ...ask, replyBytesMax: sharedAnswerBytesMax });
+  if (keepBatch === null || isSmall) return send(ask);
+  const answer = await send({ ...ask, replyBytesMax: sharedAnswerBytesMax });
   if (answer.ok || answer.error !== 'ReplyTooLarge') return answer;
-  return asker({ ...ask, keepBatch: null });
+  return send({ ...ask, keepBatch: null });
 }
 
 /**
- * A request with terms of its own may wait for long, and the others would wait with it. The leader
- * hears of the deadline of a request that goes alone, and says in time that it is busy.
+ * A read with conditions may wait for long, and the whole batch would wait with it. The leader
+ * learns the deadline of an unbatched request, and reports in time that it is busy.
  */
-function isUsual(deadline: Deadline, more: More): boolean {
+function canBatch(deadline: Deadline, more: More): boolean {
   const hasOwnTerms = hasTerms(more) || (more.via ?? 'leader') !== 'leader';
   return !hasOwnTerms && remainingMs(deadline) >= shortestMs;
 }

@@ -1,10 +1,11 @@
 /**
- * Requests of this isolate to the same member share a call, because a call costs more than the
- * requests in it (docs/decisions/router.md). Each request still ends by itself.
+ * Requests from this isolate to the same member share a call, because a call costs more than the
+ * requests in it (docs/decisions/router.md). Each request still completes on its own.
  *
- * On Workers each request has a context of its own, which ends with its client. So one request sends
- * each batch within its own `waitUntil`, and every other request in the batch needs a timer. If the
- * context of the sender ends before the batch has left, the next request to come sends it.
+ * On Workers each request has its own context, which ends when its client disconnects. So one
+ * request sends each batch within its `waitUntil`, and every other request in the batch needs a
+ * timer. If the sender's context ends before the batch is sent, the next request to arrive sends
+ * it.
  */
 import { steadyMs } from '../api/clock.ts';
 import type { KeepGoing } from './env.ts';
@@ -12,37 +13,39 @@ import { type Group, groupOf } from './group.ts';
 import { type Address, postRequests } from './post.ts';
 import { UnderWay } from './under-way.ts';
 
-/** How long a batch waits for clients that were just answered: for many, and for a few. */
+/**
+ * How long a batch waits for the next requests of clients that just got a response: many, or a few.
+ */
 const gatherManyMs = 15;
 const gatherFewMs = 1;
 /** Fewer clients than this are few. A call for each of them would not cost much either. */
 const many = 8;
-/** The wait ends with the first step in which fewer requests than this have come. */
+/** The wait ends after the first step in which fewer requests than this arrived. */
 const closeTogether = 2;
 const stepMs = 1;
 /**
- * A batch under way holds up the next one for so long at most. A near leader would queue the next one
- * all the same, until it has done with the first (src/node-do/queues/pacing.ts).
+ * The longest that a batch in flight delays the next one. A nearby leader would queue the next one
+ * anyway until it has finished the first (src/node-do/queues/pacing.ts).
  */
 const behindNearMsMax = 25;
 const behindFarMsMax = 3;
-/** A member is far if no batch was quicker. */
+/** A member counts as distant if no batch took less time than this. */
 const farMs = 15;
-/** A batch that has not left by then has lost its sender. */
+/** A batch that has not been sent by then has lost its sender. */
 const overdueMs = 2 * (behindNearMsMax + gatherManyMs);
-/** No batch takes this long. Its sender was dropped, and nobody hears of its end. */
+/** A batch in flight for this long has lost its sender, so its completion is never reported. */
 const lostMs = 90_000;
 const requestsMax = 256;
-/** Of the requests in one call. */
+/** The total size of the requests in one call. */
 export const bytesMax = 1024 * 1024;
 
-/** One request in a batch, with the means to end it. */
+/** One request in a batch. */
 export interface Waiting {
   /** The same member for all requests of a batch. */
   readonly to: Address;
   /** An encoded MemberRequest. */
   readonly body: Uint8Array<ArrayBuffer>;
-  /** Nobody waits for the answer after this time, so the request is not sent any more. */
+  /** The request's deadline. After that it is not sent. */
   readonly untilMs: number;
   resolve(reply: Uint8Array): void;
   reject(error: unknown): void;
@@ -54,10 +57,10 @@ interface Batch {
   readonly openedMs: number;
   /** It waits for further requests. */
   isGathering: boolean;
-  /** How many had come when it last looked for clients that were just answered. Null: it has not. */
+  /** The number of requests at the last check for returning clients, or null before the first. */
   seen: number | null;
   hasLeft: boolean;
-  /** Ends its wait, because the batch before it has ended. */
+  /** Ends the wait when the previous batch completes. */
   wake: () => void;
 }
 
@@ -66,7 +69,9 @@ export class Batches {
   private readonly post: typeof postRequests;
   private open: Batch | null = null;
   private readonly underWay = new UnderWay(lostMs);
-  /** The requests that were just answered, and those that waited then. They may come together. */
+  /**
+   * How many requests may arrive together: those that just completed, and those that waited then.
+   */
   private expected = 1;
   private answeredMs = 0;
   private quickestMs = farMs;
@@ -103,10 +108,10 @@ export class Batches {
     return this.underWay.count(steadyMs()) === 0 && requests.length >= this.expected;
   }
 
-  /** A lone request leaves at once, and so do all that a request sends in the same turn. */
+  /** A single request is sent at once, together with all that its caller adds in the same turn. */
   private async gather(batch: Batch): Promise<void> {
     await undefined;
-    for (let waitMs = this.waitMsOf(batch); waitMs !== null && !batch.hasLeft; ) {
+    for (let waitMs = this.waitMsOf(batch); waitMs !== 'send' && !batch.hasLeft; ) {
       batch.isGathering = true;
       await pause(batch, waitMs);
       waitMs = this.waitMsOf(batch);
@@ -114,21 +119,21 @@ export class Batches {
     await this.send(batch);
   }
 
-  /** How long the batch waits before it looks again. Null: it leaves. */
-  private waitMsOf(batch: Batch): number | null {
+  /** How long the batch waits before the next check. */
+  private waitMsOf(batch: Batch): number | 'send' {
     const nowMs = steadyMs();
-    const until = (ms: number, stepMs = ms) => (ms > nowMs ? Math.min(stepMs, ms - nowMs) : null);
+    const until = (ms: number, stepMs = ms) => (ms > nowMs ? Math.min(stepMs, ms - nowMs) : 'send');
     if (this.underWay.count(nowMs) > 0) {
       const behindMs = this.quickestMs < farMs ? behindNearMsMax : behindFarMsMax;
       return until(batch.openedMs + behindMs);
     }
-    if (this.isComplete(batch)) return null;
-    // Clients that were just answered may still come again. The event loop has to write all answers
-    // first, and then to look at what clients have sent.
+    if (this.isComplete(batch)) return 'send';
+    // Clients that just got a response may send again. The event loop first has to write all
+    // responses, and then read what clients have sent.
     const { seen } = batch;
     batch.seen = seen === null ? 0 : batch.requests.length;
     if (seen === null) return 0;
-    if (seen > 0 && batch.seen - seen < closeTogether) return null;
+    if (seen > 0 && batch.seen - seen < closeTogether) return 'send';
     return until(this.answeredMs + (this.expected < many ? gatherFewMs : gatherManyMs), stepMs);
   }
 
@@ -179,7 +184,7 @@ async function pause(batch: Batch, ms: number): Promise<void> {
 /** By member and kind, as long as the router remembers the tenant's group. */
 const batches = new WeakMap<Group, Map<string, Batches>>();
 
-/** `kind`: requests of different kinds share no batch, so that no read waits for a write. */
+/** Requests of different kinds never share a batch, so that no read waits for a write. */
 export function sendInBatch(
   to: Address,
   kind: string,

@@ -66,13 +66,13 @@ export interface Question {
   /** Nobody needs the count of a range. */
   readonly withoutCount?: boolean | undefined;
   readonly terms?: ReadTerms | undefined;
-  /** The request may share a batch. If it sends that batch itself, this keeps the call going. */
+  /** Lets the request share a batch. If it sends that batch itself, this keeps the call alive. */
   readonly keepBatch?: KeepGoing | null;
   /** The request shares a call with others of the same turn instead. */
   readonly together?: Together | null;
-  /** A read with a longer answer is refused: ReplyTooLarge. */
+  /** A read with a larger reply fails with ReplyTooLarge. */
   readonly replyBytesMax?: number;
-  /** A range is answered with a KeyList, whose values have at most so many bytes. */
+  /** A range returns a KeyList whose values are truncated to this many bytes. */
   readonly valueBytes?: number | undefined;
 }
 
@@ -87,25 +87,26 @@ export interface Attempt extends Question {
   readonly traceparent?: string;
 }
 
-/** As `KV-Served-By` has it. */
+/** The value of the `KV-Served-By` header. */
 export function nameOf({ role, place }: Server): string {
   return `${role};place=${place}`;
 }
 
-/** The member's own deadline ends this much earlier, so that its last word arrives in time. */
+/** The member's own deadline is this much earlier, so that its timeout reply arrives in time. */
 export function replyMarginMs(timeoutMs: number): number {
   return Math.min(250, timeoutMs / 8);
 }
 
-/** `early` ends the wait for the answer, and the timer of that wait. */
+/** `early` cancels the wait for the reply, and its timer. */
 export async function callMember(attempt: Attempt, early?: Expiry): Promise<MemberAnswer> {
   const { env, place, op } = attempt;
   if (env.followed === undefined) return exchange(attempt, early);
   const asked = env.followed.ask(place, op.case, steadyMs());
   const { traceparent } = asked;
-  // The platform's tracing puts a member's spans below the call that has come, so nobody shares it.
-  const isAlone = traceparent !== '' && env.OTEL_TRACES_EXPORTER === 'cloudflare';
-  const traced = { ...attempt, traceparent, ...(isAlone && { keepBatch: null, together: null }) };
+  // Cloudflare's tracing nests a member's spans under the incoming call, so that call is not
+  // shared.
+  const isUnshared = traceparent !== '' && env.OTEL_TRACES_EXPORTER === 'cloudflare';
+  const traced = { ...attempt, traceparent, ...(isUnshared && { keepBatch: null, together: null }) };
   const answer = await exchange(traced, early);
   asked.heard(answer);
   return answer;
@@ -137,7 +138,7 @@ async function exchange(attempt: Attempt, early?: Expiry): Promise<MemberAnswer>
   }
 }
 
-/** As `callMember`, but the answer comes when it comes. */
+/** Like `callMember`, but without a timeout. */
 export async function send(attempt: Attempt): Promise<MemberAnswer> {
   try {
     return readReply(await post(attempt, encode(attempt)));
@@ -170,19 +171,19 @@ function encode(attempt: Attempt): Uint8Array<ArrayBuffer> {
   return joinBytes([toBinary(MemberRequestSchema, question), rest]) as Uint8Array<ArrayBuffer>;
 }
 
-/** What many requests have in common that show the same credentials. */
-const usualRests = new WeakMap<Credentials, Map<string, Uint8Array>>();
+/** The encoded fields that requests with the same credentials share. */
+const commonFields = new WeakMap<Credentials, Map<string, Uint8Array>>();
 
-/** Everything but the question and its time. */
+/** Everything but the operation and its timeout. */
 function restOf(attempt: Attempt): Uint8Array {
   const { credentials, kind, suspectTerm = null, valueBytes } = attempt;
-  const isUsual = !(hasTerms(attempt) || attempt.readHere || attempt.traceparent);
-  if (!isUsual || suspectTerm !== null || valueBytes !== undefined) return encodeRest(attempt);
+  const isCacheable = !(hasTerms(attempt) || attempt.readHere || attempt.traceparent);
+  if (!isCacheable || suspectTerm !== null || valueBytes !== undefined) return encodeRest(attempt);
   const { replyBytesMax = 0, withoutCount = false } = attempt;
   const name = `${kind} ${groupSize(attempt.env)} ${replyBytesMax} ${withoutCount}`;
-  const known = usualRests.get(credentials);
+  const known = commonFields.get(credentials);
   const rest = known?.get(name) ?? encodeRest(attempt);
-  if (known === undefined) usualRests.set(credentials, new Map([[name, rest]]));
+  if (known === undefined) commonFields.set(credentials, new Map([[name, rest]]));
   else if (!known.has(name)) known.set(name, rest);
   return rest;
 }
@@ -205,7 +206,7 @@ function encodeRest(attempt: Attempt): Uint8Array {
   // sent again.
   request.mayPropose = kind === 'write';
   request.serializable = kind === 'serializable';
-  // A ping asks who leads, and a member that answers it by itself would not say.
+  // A ping is meant to find the leader, so a follower must not serve it.
   request.readHere = attempt.readHere === true && op.case !== 'ping';
   request.replyBytesMax = attempt.replyBytesMax ?? 0;
   if (attempt.valueBytes !== undefined) request.valueBytes = attempt.valueBytes;
@@ -224,7 +225,7 @@ function readReply(reply: Uint8Array): MemberAnswer {
   return { kind: 'response', response: parts.response, ...(servedBy && { servedBy }) };
 }
 
-/** Throws if the reply says nothing. */
+/** Throws if the reply has no outcome. */
 function answerOf(reply: MemberReply): MemberAnswer {
   const by = reply.servedBy === undefined ? {} : { servedBy: reply.servedBy };
   const { outcome } = reply;

@@ -7,28 +7,32 @@ export interface Credentials {
   /** Empty: there is none. */
   readonly token: string;
   /**
-   * The user for whom a client with the secret asks; empty: nobody. In that case there is no token.
+   * The user on whose behalf a client with API_TOKEN acts, or empty. With a user, there is no
+   * token.
    */
   readonly user: string;
-  /** The client has an API token, and nothing else that it shows counts. */
+  /** The client's API token. If there is one, its other credentials are ignored. */
   readonly apiToken?: {
     readonly id: string;
     readonly hash: Uint8Array;
     readonly identity?: Identity;
   };
-  /** Nothing but `token` lets the client in: a user has logged in without API_TOKEN. */
+  /** Only `token` admits the client: a user has logged in without API_TOKEN. */
   readonly needsAuth?: true;
   /** The id of an operator's token. It opens routes below /admin, and nothing of a group. */
   readonly operatorToken?: string;
-  /** An operator whom the platform's identity provider has named. */
+  /** An operator who has signed in through the identity provider. */
   readonly person?: string;
-  /** A watch ends then, in milliseconds since the epoch. Absent: it may outlive its token. */
+  /**
+   * When a watch is closed, in milliseconds since the epoch. Without it, a watch may outlive its
+   * token.
+   */
   readonly untilMs?: number;
-  /** The client's address, where the audit log tells of the request. */
+  /** The client's address, for requests that are audited. */
   readonly client?: string;
 }
 
-/** For pings, whose answers reveal nothing. */
+/** For pings, whose replies reveal nothing. */
 export const nobody: Credentials = { operator: false, token: '', user: '' };
 /** For the service's own requests. */
 export const operator: Credentials = { operator: true, token: '', user: '' };

@@ -1,9 +1,9 @@
 /**
- * A node that reaches no other node finds no leader, however long it looks. So a request that begins
- * while the leader is suspected greets the other nodes first, and is refused if none answers. Each
- * request greets anew, so a node that is connected again serves at once.
+ * A node that reaches no other node cannot find a leader, however long it searches. So a request
+ * that starts while the leader is suspected probes the other nodes first, and fails if none
+ * responds. Each request probes again, so a reconnected node serves at once.
  *
- * What one tenant's request finds out counts for all tenants: their leaders are suspected, too.
+ * What one tenant's request finds out applies to all tenants: their leaders are suspected too.
  */
 import { steadyMs } from '../api/clock.ts';
 import type { TenantId } from '../api/member.ts';
@@ -21,21 +21,21 @@ const cache = perIsolate(() => ({
   wasAlone: false,
 }));
 
-/** No other node answered when a request last greeted them. */
+/** No other node responded to the last probe. */
 export const wasCutOff = (): boolean => cache().wasAlone;
 
 /**
- * True comes after a second, false with the first answer, or at once if there are no other nodes. It
- * sends nothing that a member could propose.
+ * Resolves to true after a second, or to false with the first response. Returns false at once if
+ * there are no other nodes. It sends nothing that a member could propose.
  */
 export function isCutOff(env: GroupEnv, tenant: TenantId): false | Promise<boolean> {
   const list = nodeList(env);
   if (list === null) return false;
   const others = joined(list).flatMap(({ number }) => (number === Number(env.NODE) ? [] : number));
-  return others.length > 0 && isAlone(env, tenant, others);
+  return others.length > 0 && probeNodes(env, tenant, others);
 }
 
-async function isAlone(
+async function probeNodes(
   env: GroupEnv,
   tenant: TenantId,
   others: readonly number[],

@@ -52,7 +52,7 @@ export class TimeIsUp extends Error {
   override readonly name = 'TimeIsUp';
 }
 
-/** Ends `within` early, as if the time were over, when nobody waits any more. */
+/** Ends `within` early, as if it had timed out, when the result is not needed any more. */
 export interface Expiry {
   end(): void;
 }
@@ -71,8 +71,8 @@ export async function within<T>(ms: number, start: () => Promise<T>, early?: Exp
   });
   try {
     const first = await Promise.race([start(), expiry]);
-    // The error is made only here, because most requests end their expiry after it has lost the
-    // race.
+    // The error is created only here, because most requests cancel their timer after it has lost
+    // the race.
     if (first === expired) throw new TimeIsUp(`no response within ${Math.round(ms)} ms`);
     return first;
   } finally {

@@ -1,14 +1,14 @@
 /**
- * Sends nearly every request straight to the leader that answered last.
+ * Sends nearly every request straight to the last known leader.
  *
- * If no leader is known, or the answer is not the expected one, the search takes over (search.ts). It
- * continues a request that was already sent, so it never sends a write again (consensus-rules.md 1).
+ * If no leader is known, or the reply is not the expected one, the search takes over (search.ts).
+ * It continues the request in flight, so it never sends a write again (consensus-rules.md 1).
  */
 import { steadyMs } from '../api/clock.ts';
 import { countedAs } from '../api/counted.ts';
 import type { Server } from '../api/gen/member_pb.js';
 import type { Answer, Ask } from './answer.ts';
-import { askerOf, askGroup, isTrusted } from './ask.ts';
+import { continuing, askGroup, isTrusted } from './ask.ts';
 import { type MemberAnswer, send } from './call.ts';
 import { counters } from './counters.ts';
 import { type Deadline, isOver, remainingMs } from './deadline.ts';
@@ -42,19 +42,19 @@ export async function askDirectly(ask: Ask): Promise<Answer> {
   }
   const answer = first ? Promise.resolve(first) : lateAnswer(timer, deadline, coming);
   if (asked) void answer.then((said) => asked.heard(said));
-  return askerOf({ hint, deadline, startedMs, answer })(ask);
+  return continuing({ hint, deadline, startedMs, answer })(ask);
 }
 
 function isDirect({ env, kind, op, deadline, repeatable, via }: Ask, group: Group, hint: Hint) {
   // The search counts the copies of a write that may be repeated, and knows the other members.
   if (kind === 'serializable' || repeatable || (via ?? 'leader') !== 'leader') return false;
-  // A sampled request has its spans there.
+  // The search also records the spans of a sampled request.
   if (env.followed?.isSampled || !isTrusted(hint, deadline)) return false;
   const counted = countedAs(op);
   return counted === null || !isFull(group, counted);
 }
 
-/** The answer confirms what was known of the leader. */
+/** The reply confirms the leader hint. */
 function isAsHinted(servedBy: Server | undefined, group: Group, hint: Hint): boolean {
   const isLeader = servedBy?.role === 'leader' && servedBy.place === hint.place;
   return isLeader && group.hint === hint && servedBy.term === hint.term;

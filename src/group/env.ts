@@ -14,11 +14,10 @@ export interface GroupEnv extends NodesEnv, SpanEnv, SubrequestEnv {
   readonly followed?: FollowedRequest;
 }
 
-/** A request that the operator wants to see (router/followed.ts). */
+/** The trace of a request that is sampled or may be logged as slow (router/followed.ts). */
 export interface FollowedRequest {
-  /** It has spans. */
   readonly isSampled: boolean;
-  /** A member is asked for the request. */
+  /** Records a call to a member. */
   ask(place: number, op: string, startedMs: number): AskedMember;
 }
 
@@ -28,14 +27,14 @@ export interface AskedMember {
   heard(said: MemberSaid): void;
 }
 
-/** What a member answered, or how the call to it ended. */
+/** A member's reply, or how the call to it failed. */
 export interface MemberSaid {
   readonly kind: string;
   readonly failure?: Failure;
   readonly servedBy?: Server | undefined;
 }
 
-/** Lets work go on although the client of its request has gone. */
+/** Keeps work alive after the client has disconnected, as `waitUntil` does. */
 export type KeepGoing = (work: Promise<unknown>) => void;
 
 const groupSizes = [5, 3, 1] as const;

@@ -1,6 +1,6 @@
 /**
- * What this isolate knows of each tenant's group: one record per tenant. All of it is a guess. A
- * wrong one costs a call or some time, never a wrong answer.
+ * What this isolate knows about each tenant's group. All of it is a hint: a wrong one costs a call
+ * or some time, but never causes a wrong result.
  */
 import { steadyMs } from '../api/clock.ts';
 import type { Counted } from '../api/counted.ts';
@@ -12,22 +12,24 @@ import { perIsolate } from './isolate.ts';
 export interface Group {
   /** Where the next request begins; null: nothing is known. A hint is replaced, never changed. */
   hint: Hint | null;
-  /** How each place has answered. */
+  /** The recent history of calls to each place. */
   readonly contacts: Map<number, Contact>;
   /** Places that did not serve a request since a leader was last found, the latest one last. */
   readonly tried: Set<number>;
-  /** The request that looks for a leader on behalf of all that wait, and when it last asked. */
+  /**
+   * The request that searches for a leader on behalf of all waiting ones, and when it last called.
+   */
   scout: { readonly request: object; readonly atMs: number } | null;
   /** How long members took to serve a read (nearest.ts). */
   readonly readTimes: Map<number, { readonly ms: number; readonly untilMs: number }>;
-  /** A member has said that the tenant was deleted. */
+  /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
-  /** The tenant has used up its requests until then (rate.ts). 0: nobody has said so. */
+  /** Until when the tenant is rate-limited (rate.ts), or 0. */
   readonly fullUntilMs: Record<Counted, number>;
 }
 
 export interface Hint {
-  /** The member that is asked first. */
+  /** The member that is called first. */
   readonly place: number;
   /** The highest term that any member has named. */
   readonly term: bigint;
@@ -40,16 +42,16 @@ export interface Hint {
 export interface Contact {
   /** When the member last served a request. */
   servedMs: number;
-  /** When it was last asked whether it is there. */
+  /** When it was last pinged. */
   pingedMs: number;
-  /** How long requests have waited in vain since its last answer, and until when. */
+  /** How long requests have waited for it since its last reply, and until when. */
   waitedMs: number;
   untilMs: number;
 }
 
-/** A member that has answered nobody for so long may be lost. */
+/** A member that has not replied for this long may be down. */
 export const patienceMs = 1_000;
-/** For so long the router does not return to such a member on its own. */
+/** For this long the router avoids such a member, unless it is redirected there. */
 const avoidedMs = 10_000;
 const groupsMax = 10_000;
 
@@ -57,7 +59,7 @@ const cache = perIsolate(() => ({
   groups: new RecentMap<string, Group>(groupsMax),
 }));
 
-/** The record of a tenant. If there are too many, the one that was made first is dropped. */
+/** Creates the tenant's entry if necessary. If there are too many, the oldest is evicted. */
 export function groupOf(tenant: TenantId): Group {
   const known = cache().groups.get(tenant);
   if (known !== undefined) return known;
@@ -90,8 +92,8 @@ export function noteServed(group: Group, place: number): void {
 }
 
 /**
- * A request has waited since `sinceMs` without an answer. Time counts once, however many requests
- * waited at the same time.
+ * A request has waited since `sinceMs` without a reply. Time counts once, however many requests
+ * waited concurrently.
  */
 export function noteSilence(group: Group, place: number, sinceMs: number): void {
   const contact = contactOf(group, place);
@@ -102,7 +104,7 @@ export function noteSilence(group: Group, place: number, sinceMs: number): void 
   contact.untilMs = nowMs;
 }
 
-/** The place has been silent for a second, and that was not long ago. */
+/** The place has recently failed to reply for a second. */
 export function isAway({ contacts }: Group, place: number): boolean {
   const contact = contacts.get(place);
   if (contact === undefined || contact.waitedMs < patienceMs) return false;
@@ -121,7 +123,7 @@ export function learnMembers(group: Group, { place, term, places }: Server): voi
   group.hint = { place, term, suspect: false, ...hint, places };
 }
 
-/** Until a leader answers again, each request looks first whether there can be one. */
+/** Until a leader replies again, each request first checks whether there can be one. */
 export function suspectAll(): void {
   for (const group of cache().groups.values())
     if (group.hint) group.hint = { ...group.hint, suspect: true };

@@ -1,4 +1,4 @@
-/** True if a leader with a quorum answers. This wakes a group that rests. */
+/** Checks whether a leader with a quorum replies. This wakes an idle group. */
 
 import { create } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';

@@ -1,9 +1,9 @@
 /**
- * Reads that need not go to the leader: the member that answers this isolate soonest serves them,
- * or a follower.
+ * Reads that need not go to the leader are served by the member with the lowest latency, or by a
+ * follower.
  *
- * Only measured times count. A member without a recent time gets one read, and that read measures
- * it. All others go to the quickest member. Nothing is concluded about the leader from such a read.
+ * Only measured times count. A member without a recent measurement gets one read, which measures
+ * it. All other reads go to the fastest member. Such a read never changes the leader hint.
  */
 import { steadyMs } from '../api/clock.ts';
 import { foundingPlaces } from '../api/limits.ts';
@@ -20,20 +20,20 @@ export type Via = (typeof vias)[number];
 
 /** A measured time is used for this long. */
 const measuredForMs = 60_000;
-/** A member that gave no answer is left alone for this long. */
+/** A member that did not reply is avoided for this long. */
 const avoidedMs = 10_000;
 
-/** Null: no such member can serve the read for reasons of its own, so the leader has to. */
-export async function askNear(ask: Ask, group: Group): Promise<Answer | null> {
+/** Returns 'use-leader' if no such member can serve the read, for reasons of its own. */
+export async function askNear(ask: Ask, group: Group): Promise<Answer | 'use-leader'> {
   const { deadline, kind, op, via } = ask;
   const startedMs = steadyMs();
   const place = typeof via === 'number' ? via : nearestPlace(ask, group, startedMs);
-  if (place === null) return null;
+  if (place === null) return 'use-leader';
   counters.attempts += 1;
   // How long a member needs to read its history says nothing of how near it is.
   const note = (ms: number, forMs: number) =>
     op.case !== 'maintenance' && group.readTimes.set(place, { ms, untilMs: steadyMs() + forMs });
-  // Until it answers no other read goes there, because the member may hang.
+  // Until it replies, no other read goes there, because the member may hang.
   note(Number.POSITIVE_INFINITY, avoidedMs);
   // Half of the time is kept for the leader, unless the client asks for this place alone.
   const timeoutMs = remainingMs(deadline) / (typeof via === 'number' ? 1 : 2);
@@ -50,18 +50,18 @@ export async function askNear(ask: Ask, group: Group): Promise<Answer | null> {
     return refusedBy(answer.servedBy, answer.failure, false);
   }
   note(Number.POSITIVE_INFINITY, avoidedMs);
-  return null;
+  return 'use-leader';
 }
 
 function isOwnFailure(error: string): boolean {
   return ownFailures.has(error) || error === 'TooStale';
 }
 
-/** Null: there is nobody to ask but the leader. */
+/** The fastest member other than those that `via` excludes, if there is one. */
 function nearestPlace({ env, via }: Ask, group: Group, nowMs: number): number | null {
   const { hint, readTimes } = group;
   const members = hint?.places.length ? hint.places : foundingPlaces.slice(0, groupSize(env));
-  // The leader is only believed to be there. The answer says who served it.
+  // The hint may be stale. The reply says who served the read.
   const places = members.filter((place) => via !== 'follower' || place !== hint?.place);
   const msOf = (place: number) => {
     const measured = readTimes.get(place);

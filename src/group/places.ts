@@ -1,10 +1,11 @@
 /**
- * What one request knows of the group's places: which one it asks next, and which hint it leaves.
+ * What one request knows about the group's places: which one it calls next, and which hint it
+ * leaves.
  *
  * Members come first, then the founding places, because some of those always know where the group
- * lives (docs/decisions/membership.md). No place is asked again before all others were asked.
- * Requests of one tenant run side by side, so a request replaces another one's hint only if it knows
- * more.
+ * is (docs/decisions/membership.md). No place is called again before all others were called.
+ * Requests of one tenant run concurrently, so a request replaces another one's hint only if it
+ * knows more.
  */
 import { foundingPlaces } from '../api/limits.ts';
 import { furtherPlaces, reachableFirst } from '../api/node-list.ts';
@@ -12,7 +13,7 @@ import type { Ask } from './answer.ts';
 import { groupSize } from './env.ts';
 import { type Group, type Hint, isAway, moveToEnd } from './group.ts';
 
-/** Places that are remembered of one group. */
+/** How many places are remembered for one group. */
 const placesMax = 16;
 
 export class Places {
@@ -20,17 +21,17 @@ export class Places {
   term: bigint;
   /** The hint that it began with, or has left itself. */
   private hint: Hint | null;
-  /** The members that anybody has named, those of the newest answer first. */
+  /** The members that replies have named, those of the newest reply first. */
   private members: readonly number[];
   private readonly ask: Ask;
   private readonly group: Group;
-  /** The places that this request has asked, the last one last. */
+  /** The places that this request has called, in order. */
   private readonly asked = new Set<number>();
-  /** Those that have yet to answer. */
+  /** The places with a call in flight. */
   private readonly open = new Set<number>();
   /** The members that were named by the last place which its group has left. */
   private successors: readonly number[] = [];
-  /** A member has answered for the group, so nobody has to be asked where the group is. */
+  /** A member has replied for the group, so the founding places are not needed to locate it. */
   private isFound = false;
 
   constructor(ask: Ask, group: Group, hint: Hint | null) {
@@ -58,7 +59,7 @@ export class Places {
     return this.open.has(place);
   }
 
-  /** The place has been silent for the router, or is silent at the moment. */
+  /** The place has recently failed to reply, or has a call in flight. */
   isSilent(place: number): boolean {
     return this.open.has(place) || isAway(this.group, place);
   }
@@ -80,8 +81,8 @@ export class Places {
   }
 
   /**
-   * One of those that are named by a place which its group has left. Null: all were asked. Nobody is
-   * named: only place 1 founds a group.
+   * Picks one of the members named by a place that its group has left, or null if all were called.
+   * If no member is known at all, it picks place 1, because only that place founds a group.
    */
   successor(said: readonly number[]): number | null {
     const named = said.length > 0 || this.members.length > 0 ? said : foundingPlaces.slice(0, 1);
@@ -91,7 +92,7 @@ export class Places {
     return next;
   }
 
-  /** Null: all others have yet to answer. */
+  /** The next place to call, or null if every candidate has a call in flight. */
   after(from: number): number | null {
     const { group, members, successors } = this;
     const { env, tenant } = this.ask;
@@ -115,8 +116,8 @@ export class Places {
   }
 
   /**
-   * `via` has answered, and `leader` leads. If the router could not reach that one a moment ago,
-   * requests go on through `via`. `isOwn`: this request itself follows the hint.
+   * `via` has replied that `leader` leads. If the router recently failed to reach the leader,
+   * requests are relayed through `via`. With `isOwn`, this request follows the new hint too.
    */
   found(via: number, leader: number, term: bigint, isOwn: boolean): void {
     const { group, members, successors } = this;
@@ -142,7 +143,7 @@ export class Places {
     group.hint = this.hint;
   }
 
-  /** Places that this request has not asked come first, then those that it asked the longest ago. */
+  /** Places that this request has not called come first, then the least recently called ones. */
   private byLastAsked(places: readonly number[]): number[] {
     const asked = [...this.asked];
     const tried = [...this.group.tried];

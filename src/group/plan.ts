@@ -1,7 +1,7 @@
 /**
- * What a request of a client needs of the group: a write, a linearizable or a serializable read,
- * and the operation that a member is asked for. Checks that need no state are made here, so that a
- * request which must fail costs no member anything. Pure, and used by every surface.
+ * Turns a client's request into what the group has to do: a write, a linearizable read or a
+ * serializable read, and the operation to send. Stateless checks happen here, so a request that
+ * must fail costs the members nothing. These functions are pure, and every API uses them.
  */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import {
@@ -48,7 +48,7 @@ export interface OnceMark {
   readonly timeMs: number;
 }
 
-/** What one request asks of the group, or why the group is not asked at all. */
+/** The operation to send to the group, or why none is sent. */
 export type Plan = Sendable | Unsendable;
 
 export interface Sendable {
@@ -56,14 +56,14 @@ export interface Sendable {
   readonly op: MemberOp;
   /** A write that may be sent again although a member may have taken an earlier copy. */
   readonly repeatable?: boolean;
-  /** The most that the answer may have, whatever the store holds (api/small-answers.ts). */
+  /** An upper bound on the reply's size, whatever the store holds (api/small-answers.ts). */
   readonly answerBytesMax?: number;
 }
 
 export interface Unsendable {
   readonly kind: 'refused';
   readonly error: EtcdErrorName;
-  /** Set if the request is longer than gRPC takes (`maxMessageBytes`): its encoded size. */
+  /** The request's encoded size, if it exceeds gRPC's limit (`maxMessageBytes`). */
   readonly messageBytes?: number;
 }
 
@@ -74,27 +74,27 @@ type Fields<D extends typeof CommandSchema | typeof MemberRequestSchema> = NonNu
 type Change = NonNullable<MessageInitShape<typeof TenantChangeSchema>['change']>;
 type Query = NonNullable<MessageInitShape<typeof TenantQuerySchema>['query']>;
 
-/** A larger command gains nothing from a plan of its own. */
-const usualBytesMax = 64 * 1024;
+/** A larger command gains nothing from the fast path. */
+const fastPathBytesMax = 64 * 1024;
 const txnTag = tagOf(CommandSchema.field.txn);
 
 export function planPut(value: PutRequest): Plan {
   const { lease, prevKv, ignoreValue, ignoreLease } = value;
-  if (!(lease || prevKv || ignoreValue || ignoreLease) && isUsual(value))
-    return planUsual(putCommand(value));
+  if (!(lease || prevKv || ignoreValue || ignoreLease) && fitsFastPath(value))
+    return planFastPath(putCommand(value));
   return planWrite({ case: 'put', value }, () => checkPut(value));
 }
 
-/** Counts the key and puts it. Null: the put is not that usual. */
+/** The fast path for a put that also reports whether the key existed, if the put qualifies. */
 export function planCountedPut(put: KeyAndValue): Plan | null {
-  return isUsual(put) ? planUsual(countedPutCommand(put)) : null;
+  return fitsFastPath(put) ? planFastPath(countedPutCommand(put)) : null;
 }
 
-function isUsual({ key, value }: KeyAndValue): boolean {
-  return key.length > 0 && key.length + value.length < usualBytesMax;
+function fitsFastPath({ key, value }: KeyAndValue): boolean {
+  return key.length > 0 && key.length + value.length < fastPathBytesMax;
 }
 
-function planUsual(command: Uint8Array): Plan {
+function planFastPath(command: Uint8Array): Plan {
   return {
     kind: 'write',
     op: { case: 'command', value: command },
@@ -118,7 +118,7 @@ export function planRange(value: RangeRequest): Plan {
   return planChecked({ case: 'range', value }, value.serializable, checkRange(value));
 }
 
-/** `request`: an encoded RangeRequest. Null: it asks for more than one key as it is now. */
+/** The fast path for an encoded RangeRequest, if it reads the current value of one key. */
 export function planUsualRange(request: Uint8Array): Plan | null {
   const key = keyOfRange(request);
   return key?.length ? planRange(create(RangeRequestSchema, { key })) : null;
@@ -133,13 +133,13 @@ export function planTxn(value: TxnRequest): Plan {
   return planChecked({ case: 'readTxn', value }, serializable, checkNewTxn(value));
 }
 
-/** A read that needs no check. `op`: its message, or that one's fields. */
+/** A read that needs no validation. `op` is a message or its fields. */
 export function planRead(op: Fields<typeof MemberRequestSchema>, serializable = false): Sendable {
   const request = create(MemberRequestSchema, { op });
   return { kind: serializable ? 'serializable' : 'read', op: request.op as MemberOp };
 }
 
-/** What the group keeps for the service (tenant.proto). Answered with TenantChanged. */
+/** Changes the group's settings or tokens (tenant.proto). The reply is a TenantChanged. */
 export function planTenantChange(change: Change): Plan {
   return planWrite({ case: 'tenant', value: { change } });
 }
@@ -148,9 +148,9 @@ export function planTenantQuery(query: Query): Plan {
   return planRead({ case: 'tenant', value: { query } });
 }
 
-/** `request`: an encoded TxnRequest. Null: it is not that usual, or only reads. */
+/** The fast path for an encoded TxnRequest, if it is simple and writes something. */
 export function planUsualTxn(request: Uint8Array): Plan | null {
-  const txn = request.length < usualBytesMax ? usualTxn(request) : null;
+  const txn = request.length < fastPathBytesMax ? usualTxn(request) : null;
   if (txn === null || ![...txn.success, ...txn.failure].some(isWrite)) return null;
   const value = encodedField(txnTag, request);
   return { kind: 'write', op: { case: 'command', value }, answerBytesMax: answerBytesToUsual(txn) };

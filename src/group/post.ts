@@ -14,7 +14,7 @@ export interface Address {
   readonly place: number;
 }
 
-/** A new one for each attempt. */
+/** Each attempt needs a new stub, because a stub stays broken after an error. */
 export function memberStub(env: GroupEnv, tenant: TenantId, place: number): MemberStub {
   const stub = stubOf(env, tenant, place, hintOf(env.LOCATION_HINTS, place), true);
   const { subrequests } = env;
@@ -52,7 +52,7 @@ async function post(
   const more = hints ? { headers: { [hintsHeader]: hints } } : {};
   const reply = await postMessage(memberStub(env, tenant, place), path, body, more);
   if (reply.status === 200) return messageIn(reply);
-  // An answer that nobody reads keeps the member's object in memory.
+  // An unread response keeps the member's object in memory.
   await reply.body?.cancel();
   throw new Error(`the member returned status ${reply.status}`);
 }

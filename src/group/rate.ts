@@ -1,7 +1,7 @@
 /**
- * The limit of a tenant's requests (`requests_per_second`). The members count. A router that a member
- * has told "too many" refuses the tenant's requests by itself until that second is over, so a busy
- * tenant costs the others one call a second for each router.
+ * A tenant's rate limit (`requests_per_second`). The members count requests. Once a member has
+ * reported that the limit is reached, the router rejects the tenant's requests itself until that
+ * second is over, so a busy tenant costs one call a second for each router.
  */
 import { steadyMs } from '../api/clock.ts';
 import type { Counted } from '../api/counted.ts';
@@ -18,8 +18,8 @@ export function isFull({ fullUntilMs }: Group, counted: Counted = 'requests'): b
 }
 
 /**
- * Each refusal takes this long. A client that asks again at once would otherwise keep the router as
- * busy with refusals as with answers.
+ * Each rejection is delayed this long. A client that retries at once would otherwise keep the
+ * router as busy with rejections as with real requests.
  */
 const refusalMs = 100;
 /** More refusals than this at a time are not held back, so that they take no memory. */
@@ -27,7 +27,7 @@ const heldMax = 1_000;
 let heldSince = 0;
 let held = 0;
 
-/** The answer to a request for which `isFull` is true. */
+/** Rejects a request of a tenant that is rate-limited. */
 export async function refuseSlowly(deadline: Deadline): Promise<Refused> {
   const now = steadyMs();
   // Counted by time, because a request whose client has gone never comes back from its wait.

@@ -1,6 +1,6 @@
 /**
- * One timer for everything that a request waits for, one thing after another. It rings twice a second at
- * most and looks who waits then, because each timer that is set and cleared costs more than that.
+ * One timer for all the sequential waits of a request. It fires at most twice a second and checks
+ * the current wait, which is cheaper than setting and clearing a timer for each.
  */
 import { steadyMs } from '../api/clock.ts';
 import { TimeIsUp } from './deadline.ts';
@@ -34,7 +34,7 @@ export class RequestTimer {
     return promise;
   }
 
-  /** The result of `work`, which does not fail. Null: it has not come within `ms`. */
+  /** Returns the result of `work`, which must not reject, or null after `ms`. */
   async wait<T>(ms: number, work: Promise<T>): Promise<T | null> {
     const { promise, resolve } = Promise.withResolvers<T | null>();
     this.start(ms, () => resolve(null));

@@ -1,12 +1,12 @@
 /**
- * The way of one request to the leader: one loop that decides which place is asked next.
+ * Brings one request to the leader: a loop that decides which place is called next.
  *
- * - It begins where the last one ended. A member that does not lead names the leader or, if the
- *   group has left it, the members.
- * - A place that does not serve the request has had its turn. The next one is asked with a
- *   suspicion, so that member looks for the leader itself.
- * - Places (places.ts) says who is next, Silence (silence.ts) how long that waits for a silent
- *   member, and SentOnce (sent-once.ts) who may get a write.
+ * - It starts where the previous search ended. A member that does not lead names the leader or, if
+ *   the group has left it, the members.
+ * - After a place has failed to serve the request, the next one is called with a suspicion, so that
+ *   member searches for the leader itself.
+ * - Places (places.ts) picks the next place, Silence (silence.ts) decides how long to wait for an
+ *   unresponsive member, and SentOnce (sent-once.ts) decides who may get a write.
  */
 import { steadyMs } from '../api/clock.ts';
 import type { EtcdErrorName } from '../api/errors.ts';
@@ -33,46 +33,49 @@ import { ping, pingAfterMs, Silence, type Unanswered } from './silence.ts';
 
 const [firstPlace] = foundingPlaces;
 const callsMax = 8;
-/** Steps from a place that its group has left to one that it names. They come in addition. */
+/** Hops from a place that its group has left to one that it names. They do not count as calls. */
 const stepsMax = 16;
-/** The platform lets six calls of a request wait, and two may be pings (silence.ts). */
+/** The platform allows six open calls for a request, and two may be pings (silence.ts). */
 const openMax = 4;
-/** How often a request looks whether others have found a leader. */
+/** How often a request checks whether others have found a leader. */
 const lookMs = 100;
 /** How long a write waits for a deposed leader, which may still say what became of the write. */
 const graceMs = 500;
 const backoffFirstMs = 40;
 const backoffMaxMs = 800;
 
-/** Asks whether a write may come. A member that does not lead answers it as it would the write. */
+/** Probes a member before a write. A member that does not lead replies as it would to the write. */
 const emptyCommand = { case: 'command', value: new Uint8Array() } as const;
 
 /** A request that another part of the router has sent to the leader. */
-export interface Begun {
+export interface InFlight {
   /** What was known of the group then. */
   readonly hint: Hint;
   readonly deadline: Deadline;
   readonly startedMs: number;
-  /** It comes by the deadline, be it a timeout. */
+  /** Resolves by the deadline, with a timeout if necessary. */
   readonly answer: Promise<MemberAnswer>;
 }
 
 interface Call extends Unanswered {
   readonly suspect: boolean;
-  /** The highest term that was known when it left. */
+  /** The highest term that was known when the call was sent. */
   readonly term: bigint;
 }
 
-interface Said {
+interface CallResult {
   readonly call: Call;
   readonly answer: MemberAnswer;
 }
+
+/** The end of the search, or that it goes on. */
+type Step = Answer | 'continue';
 
 export class Search {
   private readonly ask: Ask;
   private readonly group: Group;
   private readonly startedMs: number;
-  private readonly calls = new Map<Call, Promise<Said>>();
+  private readonly calls = new Map<Call, Promise<CallResult>>();
   private newest: Call | null = null;
   private readonly expiries: Expiry[] = [];
   private readonly places: Places;
@@ -81,15 +84,15 @@ export class Search {
   private callsLeft = callsMax;
   private stepsLeft = stepsMax;
   private backoffs = 0;
-  /** How long the next call waits before it leaves; null: none is due. */
+  /** The delay before the next call, or null if none is due. */
   private pauseMs: number | null = 0;
-  /** After so long without an answer the request looks around. */
+  /** After this long without a reply, the request checks for news of a leader. */
   private lookMs = 0;
 
   /** The place to ask next. */
   private place: number;
   private suspect: boolean;
-  /** Who leads is out of the router's reach, and the member that has found it serves the read. */
+  /** The router cannot reach the leader, so the member that has found it serves the read. */
   private readHere = false;
   /** A member has named this place as the leader, or it has answered this request. */
   private isNamed: boolean;
@@ -98,28 +101,28 @@ export class Search {
   private lastRefusal: Refused | null = null;
   private lastFault = '';
 
-  constructor(ask: Ask, group: Group, begun?: Begun) {
-    const hint = begun?.hint ?? group.hint;
+  constructor(ask: Ask, group: Group, inFlight?: InFlight) {
+    const hint = inFlight?.hint ?? group.hint;
     this.ask = ask;
     this.group = group;
-    this.startedMs = begun?.startedMs ?? steadyMs();
+    this.startedMs = inFlight?.startedMs ?? steadyMs();
     this.place = hint?.place ?? firstPlace;
     this.suspect = hint?.suspect ?? false;
     this.isNamed = hint?.suspect === false;
     this.places = new Places(ask, group, hint);
     this.once = new SentOnce(ask);
     this.silence = new Silence(ask, group, (attempt) => this.call(attempt));
-    if (begun) this.add(true, this.startedMs, begun.answer);
+    if (inFlight) this.add(true, this.startedMs, inFlight.answer);
   }
 
   async answer(): Promise<Answer> {
     try {
-      let end: Answer | null = null;
-      while (end === null) {
+      let end: Step = 'continue';
+      while (end === 'continue') {
         if (this.pauseMs === 0) end = this.send();
         else {
           const said = await this.next();
-          end = said === null ? this.goOn() : this.conclude(said);
+          end = said === 'quiet' ? this.onQuiet() : this.conclude(said);
         }
       }
       return this.once.settled(end);
@@ -129,11 +132,11 @@ export class Search {
     }
   }
 
-  private send(): Answer | null {
+  private send(): Step {
     const { ask, group, place, suspect } = this;
     this.pauseMs = null;
     const isStuck = this.callsLeft <= 0 || this.calls.size >= openMax;
-    if (isStuck && this.calls.size > 0) return null;
+    if (isStuck && this.calls.size > 0) return 'continue';
     if (isStuck || isOver(ask.deadline)) return this.outOfTries();
     this.callsLeft -= 1;
     counters.attempts += 1;
@@ -152,7 +155,7 @@ export class Search {
       suspectTerm: suspect && ask.kind !== 'serializable' ? this.places.term : null,
     });
     this.add(isOwn, steadyMs(), answer);
-    return null;
+    return 'continue';
   }
 
   private add(isOwn: boolean, sinceMs: number, answer: Promise<MemberAnswer>): void {
@@ -181,33 +184,33 @@ export class Search {
     return callMember(attempt, expiry);
   }
 
-  /** Null: none has come for a while. */
-  private async next(): Promise<Said | null> {
+  /** The next reply to any open call. */
+  private async next(): Promise<CallResult | 'quiet'> {
     try {
       return await within(this.pauseMs ?? this.lookMs, () => Promise.race(this.calls.values()));
     } catch (error) {
-      if (error instanceof TimeIsUp) return null;
+      if (error instanceof TimeIsUp) return 'quiet';
       throw error;
     }
   }
 
-  /** Nobody has answered for a while. */
-  private goOn(): Answer | null {
+  /** No member has replied for a while. */
+  private onQuiet(): Step {
     const { ask, group, newest } = this;
     if (this.pauseMs !== null || newest === null) {
       this.pauseMs = 0;
-      return null;
+      return 'continue';
     }
     this.lookMs = lookMs;
-    // A question about a member itself is for that member alone, and may take it long.
+    // A query about a member itself can go only to that member, and may take long.
     if (ask.kind === 'serializable' && ask.op.case === 'maintenance') {
       this.lookMs += Math.max(0, remainingMs(ask.deadline));
-      return null;
+      return 'continue';
     }
     const { hint } = group;
     if (hint !== null && this.isNews(hint, newest)) return this.goToNews(hint);
-    if (this.silence.isTooLong(newest)) this.leave(newest.place);
-    return null;
+    if (this.silence.checkMember(newest)) this.leave(newest.place);
+    return 'continue';
   }
 
   /** A way to the leader was found while this request waited. */
@@ -216,21 +219,20 @@ export class Search {
     return !hint.suspect || contactOf(this.group, hint.place).servedMs > sinceMs;
   }
 
-  private goToNews(news: Hint): Answer | null {
+  private goToNews(news: Hint): Step {
     if (!this.once.isOut) {
       this.take(news);
-      return null;
+      return 'continue';
     }
     const write = [...this.calls.keys()].find(({ isOwn }) => isOwn);
     // If another member relays, the silent one itself may still lead.
-    if (news.suspect || write === undefined || news.term <= write.term) return null;
+    if (news.suspect || write === undefined || news.term <= write.term) return 'continue';
     this.supersededMs ??= steadyMs();
-    if (steadyMs() - this.supersededMs < graceMs) return null;
+    if (steadyMs() - this.supersededMs < graceMs) return 'continue';
     return this.once.unknown('another member has become the leader');
   }
 
-  /** The end of the search; null: it goes on. */
-  private conclude({ call, answer }: Said): Answer | null {
+  private conclude({ call, answer }: CallResult): Step {
     const { ask, group } = this;
     const { place, isOwn } = call;
     const isNewest = call === this.newest;
@@ -250,10 +252,10 @@ export class Search {
     if (answer.kind === 'failure' && isOwn) return this.fail(call, answer.failure, answer.servedBy);
     if (answer.kind === 'redirect') {
       counters.redirects += 1;
-      // Who leads is worth knowing, however late it comes.
+      // The leader's identity is useful even in a late reply.
       if (isNewest || answer.redirect.confirmed) this.follow(call, answer.redirect);
     } else if (!this.once.isOut) {
-      // The member is there, so the write may come.
+      // The member is reachable, so the write can be sent.
       this.isNamed = true;
       this.pauseMs = 0;
     }
@@ -261,8 +263,8 @@ export class Search {
   }
 
   /** There is always a call that is open or due. */
-  private waitOn(): null {
-    if (this.pauseMs !== null) return null;
+  private waitOn(): 'continue' {
+    if (this.pauseMs !== null) return 'continue';
     const open = [...this.calls.keys()].at(-1);
     if (open === undefined) this.pauseMs = 0;
     else {
@@ -270,10 +272,10 @@ export class Search {
       // The answer may have told who leads.
       this.lookMs = 0;
     }
-    return null;
+    return 'continue';
   }
 
-  private fail(call: Call, failure: Failure, servedBy: Server | undefined): Refused | null {
+  private fail(call: Call, failure: Failure, servedBy: Server | undefined): Step {
     const { kind, repeatable, deadline } = this.ask;
     const isUnknown = kind === 'write' && failure.outcomeUnknown;
     const refusal = refusedBy(servedBy, failure, isUnknown);
@@ -288,7 +290,7 @@ export class Search {
     }
     if (isUnknown && !repeatable) {
       counters.unknownOutcomes += 1;
-      // The leader may have lost its office. The next request finds out.
+      // The leader may have been deposed. The next request finds out.
       this.places.leaveHint(call.place, true);
       return refusal;
     }
@@ -296,10 +298,10 @@ export class Search {
     this.lastRefusal = refusal;
     this.places.noteFound();
     this.leave(call.place);
-    return null;
+    return 'continue';
   }
 
-  private handleFault(call: Call, fault: PlatformFault, isNewest: boolean): Refused | null {
+  private handleFault(call: Call, fault: PlatformFault, isNewest: boolean): Step {
     const { group } = this;
     const { maybeDelivered, isAway: isNodeAway, reason } = fault;
     counters.faults += 1;
@@ -331,7 +333,7 @@ export class Search {
     if (isUnborn) this.leave(place);
     else if (confirmed) this.goToLeader(call, leaderPlace);
     else if (call.suspect) {
-      // It has looked for a leader in vain. Another request may have found one.
+      // The member has found no leader. Another request may have found one.
       this.leave(place);
       if (this.suspect) this.backOff();
     } else if (
@@ -348,8 +350,8 @@ export class Search {
   }
 
   /**
-   * To one of the members that are named by a place which its group has left. This is no retry. The
-   * next request begins there, so it does not take the step again.
+   * Moves on to one of the members named by a place that its group has left. This is not a retry.
+   * The next request starts there, so it does not repeat the hop.
    */
   private stepTo(named: readonly number[], from: number): boolean {
     const next = this.places.successor(named);
@@ -365,7 +367,9 @@ export class Search {
     return true;
   }
 
-  /** A quorum has confirmed the leader. A member relays what the router cannot bring there. */
+  /**
+   * A quorum has confirmed the leader. If the router cannot reach it, a member relays the request.
+   */
   private goToLeader({ place: via, isOwn, suspect }: Call, leader: number): void {
     const { ask } = this;
     const mayServe = !this.readHere && (ask.kind === 'read' || !isOwn || !suspect);

@@ -19,8 +19,8 @@ export class SentOnce {
   }
 
   /**
-   * Whether a member may get the request itself. `isThere`: it has answered, or was named as the
-   * leader. At a lost member nobody would know what became of a write.
+   * Whether a member may get the request itself. `isThere` means that it has replied, or was named
+   * as the leader. The outcome of a write to a dead member would be unknown.
    */
   mayGo(isThere: boolean): boolean {
     const { kind, repeatable } = this.ask;
@@ -46,7 +46,9 @@ export class SentOnce {
     if (this.ask.kind === 'write' && wasNotTaken(answer)) this.maybeTaken -= 1;
   }
 
-  /** While a member may have the write, only an answer that is stored with its key ends the doubt. */
+  /**
+   * While a member may have the write, only a result stored with its idempotency key settles it.
+   */
   settled(answer: Answer): Answer {
     const isOpen = this.maybeTaken > 0 && !answer.ok && unsettled.has(answer.error);
     return isOpen && !answer.outcomeUnknown ? this.unknown(answer.detail) : answer;

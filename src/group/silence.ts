@@ -1,9 +1,9 @@
 /**
- * How long a request waits for a silent member before it asks the next place too.
+ * How long a request waits for an unresponsive member before it calls the next place too.
  *
- * The member may only be busy. After half a second it gets a ping, one for all requests that wait for
- * it. If it does not answer that either, one request asks the next place for all of them. The others
- * go on when a leader was found, so a lost leader does not cause a burst of calls.
+ * The member may only be busy. After half a second it gets one ping on behalf of all requests that
+ * wait for it. If that gets no reply either, one request calls the next place for all of them. The
+ * others continue once a leader is found, so a lost leader does not cause a burst of calls.
  */
 import { create } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';
@@ -15,9 +15,9 @@ import { contactOf, type Group, noteServed, noteSilence, patienceMs } from './gr
 
 /** A silent member is pinged after so long. */
 export const pingAfterMs = patienceMs / 2;
-/** So many of one request wait for an answer at a time. */
+/** The most pings that one request has in flight. */
 const pingsMax = 2;
-/** A request that asks for others has ended if it has not done so for this long. */
+/** A request that searches for the others counts as gone if it has not called for this long. */
 const scoutMs = 1.5 * patienceMs;
 
 /** Only a leader with a quorum answers it. */
@@ -27,7 +27,7 @@ export const ping = { case: 'ping', value: create(PingSchema) } as const;
 export interface Unanswered {
   readonly place: number;
   readonly sinceMs: number;
-  /** It carries the request itself, not only a question. */
+  /** The call carries the request itself, not just a probe. */
   readonly isOwn: boolean;
   /** The next place is asked after so much silence. */
   readonly patienceMs: number;
@@ -47,8 +47,8 @@ export class Silence {
     this.call = call;
   }
 
-  /** True: the request has to ask the next place. */
-  isTooLong(call: Unanswered): boolean {
+  /** Pings the member when that is due, and returns whether to move on to the next place. */
+  checkMember(call: Unanswered): boolean {
     const { place, sinceMs, isOwn } = call;
     const nowMs = steadyMs();
     const contact = contactOf(this.group, place);
@@ -61,7 +61,7 @@ export class Silence {
       }
       if (nowMs - contact.pingedMs < pingAfterMs) return false;
     }
-    if (silentMs < call.patienceMs || !this.isScout(nowMs)) return false;
+    if (silentMs < call.patienceMs || !this.claimSearch(nowMs)) return false;
     noteSilence(this.group, place, sinceMs);
     this.leftMs = nowMs;
     return true;
@@ -81,8 +81,11 @@ export class Silence {
     if (answer.kind === 'response') noteServed(this.group, place);
   }
 
-  /** Reads that any member serves go on by themselves. */
-  private isScout(nowMs: number): boolean {
+  /**
+   * Makes this request the one that searches, unless another one does. Serializable reads need no
+   * leader, so they never wait for another request.
+   */
+  private claimSearch(nowMs: number): boolean {
     if (this.ask.kind === 'serializable') return true;
     const { scout } = this.group;
     if (scout !== null && scout.request !== this && nowMs - scout.atMs < scoutMs) return false;

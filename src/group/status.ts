@@ -1,6 +1,6 @@
 /**
- * Asks every member of a tenant's group for its own view. This founds no group: a place that was
- * never born says so.
+ * Queries every member of a tenant's group for its own view. This never founds a group: a place
+ * without a member reports that.
  */
 import { foundingPlaces } from '../api/limits.ts';
 import { type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
@@ -19,7 +19,7 @@ export interface Unreachable {
 
 export interface GroupStatus {
   readonly tenant: TenantId;
-  /** The member that says it leads. If several do, the one of the highest term. Null: none does. */
+  /** The member with the highest term among those that report that they lead, if any does. */
   readonly leader: number | null;
   readonly members: readonly (MemberStatus | Unreachable)[];
 }
@@ -111,8 +111,8 @@ export async function memberStatus(
 }
 
 /**
- * Only a member's word about itself counts: what others believe may be older than the leader's
- * storage.
+ * Only a member's report about itself counts, because what others believe may be older than the
+ * leader's storage.
  */
 function leaderOf(members: readonly Answer[]): number | null {
   let leader: MemberStatus | null = null;

@@ -1,6 +1,6 @@
 /**
- * Requests of one turn to the same member share a call. They are parts of one request of a client, so
- * they gain nothing from a wait for those of others (batches.ts).
+ * Requests of one turn to the same member share a call. They are parts of one client request, so
+ * they gain nothing from waiting for other clients (batches.ts).
  */
 import { bytesMax } from './batches.ts';
 import { type Address, postRequests } from './post.ts';

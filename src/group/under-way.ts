@@ -1,6 +1,6 @@
 /**
- * Counts what requests have under way. The runtime drops a request without a word when its client
- * has gone, so the end of its work may never be told. Everything counts for a limited time at most.
+ * Counts work in flight. The runtime silently drops a request whose client has disconnected, so its
+ * completion may never be reported. Each entry therefore expires after a while.
  */
 export class UnderWay {
   private readonly msMax: number;

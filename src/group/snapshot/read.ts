@@ -47,7 +47,7 @@ export interface OpenBackup {
   readonly revision: number;
   /** For showing progress. */
   readonly aboutBytes: number;
-  /** Asks the member for more when the next piece is asked for. Throws BackupLost. */
+  /** Fetches from the member as the caller reads. Throws BackupLost. */
   content(): AsyncGenerator<Uint8Array>;
   /** The checksum of all that `content` has returned. Valid after its end. */
   checksum(): Uint8Array;
@@ -57,7 +57,7 @@ export interface OpenBackup {
   close(): Promise<void>;
 }
 
-/** `revision`: the keys as they were then; 0: as they are. */
+/** Opens a snapshot at `revision`, or at the current revision if that is 0. */
 export async function openSnapshot(
   { env, tenant, credentials, deadline }: BackupCall,
   revision: number,
@@ -104,7 +104,7 @@ export async function closeSnapshot(call: BackupCall, place: number, id: string)
   await callMember(attemptAt(call, place, { case: 'backupClose', value }));
 }
 
-/** `bytes`: as many at least; 0: one chunk. Throws BackupLost. */
+/** Reads at least `bytes`, or one chunk if that is 0. Throws BackupLost. */
 export async function readPart(
   call: BackupCall,
   place: number,

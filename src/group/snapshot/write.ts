@@ -19,7 +19,7 @@ import type { GroupEnv } from '../env.ts';
 import { platformFault } from '../platform-errors.ts';
 import { memberStub } from '../post.ts';
 
-/** The birth of a group asks four places, and the first chunk may have to clear much. */
+/** Founding a group queries four places, and the first chunk may have much to clear. */
 const stepTimeoutMs = 20_000;
 const stepAttempts = 4;
 const pauseMs = 250;
@@ -30,7 +30,7 @@ export type Restored =
   /** Nobody knows whether the group was founded. */
   | { readonly kind: 'unknown'; readonly detail: string };
 
-/** Place 1 did not answer. */
+/** Place 1 did not respond. */
 export class Silence extends Error {
   override readonly name = 'Silence';
 }
@@ -117,7 +117,7 @@ export async function sendStep(
   }
 }
 
-/** `number`: of the first one. */
+/** `number` is the index of the first chunk. */
 export function chunksFrom(number: number, data: Uint8Array[]) {
   return { $typeName: 'quorate.v1.RestoreChunk' as const, number, data };
 }
