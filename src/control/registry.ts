@@ -1,6 +1,6 @@
 /**
- * The registry's keys. The registry is the tenant `_system`, which runs on the same code as any
- * other one. It comes into being with the first write; reads never found it.
+ * Reads and writes the registry. The registry is the tenant `_system`, which runs the same code as
+ * any other. Its first write creates it; reads never do.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { checkNewTxn } from '../api/checks.ts';
@@ -51,7 +51,7 @@ export interface Change {
   readonly unchanged: readonly (readonly [key: string, modRevision: bigint])[];
   readonly put: readonly (readonly [key: string, text: string])[];
   readonly drop: readonly string[];
-  /** What the audit log of the registry says of the change. Absent: the operator has not asked for it. */
+  /** The entry for the registry's audit log, if an operator requested the change. */
   readonly audit?: AuditEvent;
 }
 
@@ -85,7 +85,7 @@ const cache = perIsolate(() => ({
   isKnownToExist: false,
   /** Keys that were not there a moment ago, each with the time until which that counts. */
   missing: new RecentMap<string, number>(missingMax),
-  /** Rises when this isolate has changed something. */
+  /** Counts this isolate's writes. */
   changes: 0,
 }));
 
@@ -201,7 +201,7 @@ export async function commit(
     return create(RequestOpSchema, { request: { case: 'requestDeleteRange', value } });
   });
   const value = create(TxnRequestSchema, { compare, success: [...puts, ...drops] });
-  // The mark makes the write safe to send again, so its outcome is seldom unknown.
+  // The idempotency key makes the write safe to send again, so its outcome is seldom unknown.
   const mark = crypto.getRandomValues(new Uint8Array(markBytes));
   const once = { keyHash: mark, requestHash: mark, timeMs: dateMs() };
   const plan = planWrite(

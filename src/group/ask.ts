@@ -16,7 +16,9 @@ export async function askGroup(ask: Ask, inFlight?: InFlight): Promise<Answer> {
   const counted = countedAs(ask.op);
   if (!inFlight && counted !== null && isFull(group, counted)) return refuseSlowly(ask.deadline);
   const { via = 'leader' } = ask;
-  const answer = await (via === 'leader' ? askLeader(ask, group, inFlight) : askVia(ask, group, via));
+  const answer = await (via === 'leader'
+    ? askLeader(ask, group, inFlight)
+    : askVia(ask, group, via));
   if (answer.ok) return answer;
   if (answer.error === 'TenantDeleted') group.isDeleted = true;
   if (counted !== null) learnRate(group, answer, counted);

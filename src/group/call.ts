@@ -39,15 +39,15 @@ export type MemberAnswer =
   | { readonly kind: 'response'; readonly response: Uint8Array; readonly servedBy?: Server }
   | { readonly kind: 'failure'; readonly failure: Failure; readonly servedBy?: Server }
   | { readonly kind: 'redirect'; readonly redirect: Redirect }
-  /** No answer within the attempt's time. The member may be well and busy. */
+  /** No reply within the attempt's time. The member may be healthy but busy. */
   | { readonly kind: 'timeout'; readonly reason: string }
   | { readonly kind: 'fault'; readonly fault: PlatformFault };
 
 /** How new the state has to be that a read sees. */
 export interface ReadTerms {
-  /** For a serializable read: the member has to prove this age. Null: any age will do. */
+  /** The maximum age that the member has to prove for a serializable read, if any. */
   readonly maxStalenessMs: number | null;
-  /** The read waits for this revision. Null: for none. */
+  /** The revision that the read waits for, if any. */
   readonly minRevision: number | null;
 }
 
@@ -55,13 +55,12 @@ export function hasTerms({ terms }: Pick<Question, 'terms'>): boolean {
   return (terms?.maxStalenessMs ?? terms?.minRevision ?? null) !== null;
 }
 
-/** What is asked of members, and for which client. */
+/** An operation for the group's members, and the client it is for. */
 export interface Question {
   readonly env: GroupEnv;
   readonly tenant: TenantId;
   readonly kind: AskKind;
   readonly op: MemberOp;
-  /** The client's own. */
   readonly credentials: Credentials;
   /** Nobody needs the count of a range. */
   readonly withoutCount?: boolean | undefined;
@@ -106,7 +105,11 @@ export async function callMember(attempt: Attempt, early?: Expiry): Promise<Memb
   // Cloudflare's tracing nests a member's spans under the incoming call, so that call is not
   // shared.
   const isUnshared = traceparent !== '' && env.OTEL_TRACES_EXPORTER === 'cloudflare';
-  const traced = { ...attempt, traceparent, ...(isUnshared && { keepBatch: null, together: null }) };
+  const traced = {
+    ...attempt,
+    traceparent,
+    ...(isUnshared && { keepBatch: null, together: null }),
+  };
   const answer = await exchange(traced, early);
   asked.heard(answer);
   return answer;

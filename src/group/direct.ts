@@ -8,7 +8,7 @@ import { steadyMs } from '../api/clock.ts';
 import { countedAs } from '../api/counted.ts';
 import type { Server } from '../api/gen/member_pb.js';
 import type { Answer, Ask } from './answer.ts';
-import { continuing, askGroup, isTrusted } from './ask.ts';
+import { askGroup, continuing, isTrusted } from './ask.ts';
 import { type MemberAnswer, send } from './call.ts';
 import { counters } from './counters.ts';
 import { type Deadline, isOver, remainingMs } from './deadline.ts';

@@ -8,9 +8,9 @@ import { NotSent } from '../api/nodes.ts';
 
 export interface PlatformFault {
   /**
-   * False: the member has certainly not received the request. Unless `isAway`, the platform refused it
-   * because it has too much to do, or because the allowance of this request or of the account is spent.
-   * Repeating it at once makes things worse.
+   * Whether the member may have received the request. If not, and unless `isAway`, the platform has
+   * refused it because of overload, or because a limit of this request or of the account is
+   * reached. Retrying at once makes that worse.
    */
   readonly maybeDelivered: boolean;
   /** The member's node cannot be reached. Another member may serve the request. */

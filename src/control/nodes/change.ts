@@ -43,7 +43,7 @@ async function readNodes(context: ControlContext) {
   return { list: nodeList(env) as NodeList, modRevision: row?.modRevision ?? 0n };
 }
 
-/** Unless the nodes are ready for a change. */
+/** Throws RegistryError unless the nodes are ready for a change. */
 export async function refuseUnready(context: ControlContext): Promise<void> {
   await readNodes(context);
   const { areMost, areAllNew } = await greetAll(context.env);
@@ -130,8 +130,8 @@ const cache = perIsolate(() => ({
 }));
 
 /**
- * This node has got to know a tenant. Nobody may have known it when the nodes changed, or it was born just
- * now, with several members at one node.
+ * Called when this node first sees a tenant. The tenant may have been unknown when the nodes
+ * changed, or may have just been created with several members on one node.
  */
 export async function requestRebalance(env: ControlEnv): Promise<void> {
   const now = dateMs();

@@ -1,7 +1,8 @@
 /**
- * `etcdctl member add` and `member remove` in a cluster of nodes. For the default tenant they concern whole
- * nodes, as in etcd: the group's member comes first, with etcd's checks and errors, and the list of nodes
- * follows. All other tenants follow that (spread.ts). A URL that names a place is about one member only.
+ * `etcdctl member add` and `member remove` in a cluster of nodes. For the default tenant they
+ * affect whole nodes, as in etcd: the group's member changes first, with etcd's checks and errors,
+ * and then the list of nodes. All other tenants follow (rebalance.ts). A URL that names a place
+ * affects only that member.
  */
 import { steadyMs } from '../../api/clock.ts';
 import type { Member } from '../../api/gen/cluster_pb.js';
@@ -20,7 +21,6 @@ import { listedMembers } from './tenants.ts';
 
 type Change = Parameters<typeof changeNodes>[1];
 
-/** `ask`: the request as the group gets it. */
 export function askMembers(ask: Ask, request: Cluster['request']): Promise<Answer> {
   if (nodeList(ask.env) === null || ask.tenant !== defaultTenant) return askGroup(ask);
   if (request.case === 'add') return addNode(ask, request.value.peerURLs);
@@ -77,7 +77,7 @@ function halfOf(deadline: Deadline): Deadline {
   return startDeadline(remainingMs(deadline) / 2, steadyMs());
 }
 
-/** Null: the nodes are as they should be. */
+/** Applies the change, and returns the registry's refusal if there is one. */
 function changed({ env, deadline }: Ask, change: Change): Promise<Answer | null> {
   return faultOf(changeNodes({ env, deadline }, change));
 }

@@ -99,7 +99,7 @@ function sizeRulesIfAvailable(env: ControlEnv, deadline: Deadline): Promise<Size
   });
 }
 
-/** The nodes at which the tenant is to get a vote. Null: nobody can say. */
+/** The nodes on which the tenant is still waiting for a voter, or null if that is unknown. */
 async function awaitedVotes(
   env: ControlEnv,
   tenant: TenantId,

@@ -15,7 +15,7 @@ import { operator } from '../../group/credentials.ts';
 import type { GroupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 
-/** As `etcdctl member list` shows them. Null: the group does not answer. */
+/** The members as `etcdctl member list` shows them, or null if the group is unavailable. */
 export async function listedMembers({
   env,
   tenant,

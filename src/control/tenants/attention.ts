@@ -1,4 +1,4 @@
-/** Which tenants need somebody, by what the registry knows. Their members are not asked. */
+/** Decides why a tenant needs attention, from the registry's data alone. No member is called. */
 import type { TenantUsage } from '../../api/usage.ts';
 import { attentionReasons, firstLookMs, type TenantRecord } from './record.ts';
 

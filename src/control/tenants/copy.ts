@@ -24,7 +24,7 @@ import { dropRecord, writeRecord } from './records.ts';
 /** The end of the deadline is reserved for writing the record. */
 const reserveMs = 5_000;
 
-/** Neighbours in the same process wait longer for larger parts. */
+/** Larger parts would block other tenants in the same process for longer. */
 const partBytes = 1024 * 1024;
 
 type Stream = NonNullable<Copy['stream']>;
@@ -137,8 +137,8 @@ async function send(
 }
 
 /**
- * The group that is there was born of another snapshot for this copy: nobody else founds a group for a
- * name that is being created, unless every name is a tenant.
+ * Whether the existing group came from an earlier snapshot of this copy. Nothing else founds a
+ * group for a name that is being created, unless OPEN_TENANTS is set.
  */
 async function isCopied({ env }: ControlContext, { id }: Tenant): Promise<boolean> {
   const { members } = await groupStatus(env, id);

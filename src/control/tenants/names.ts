@@ -23,8 +23,8 @@ const cache = perIsolate(() => ({
 }));
 
 /**
- * Null: there is no such tenant. A name that this isolate has not met costs a request, so a caller
- * that has not shown that it may use the deployment needs `mayLookUp`. Throws RegistryError.
+ * The id of the tenant with this name, if there is one. A name that is not cached costs a call to
+ * the registry, so unauthenticated callers are limited by `mayLookUp`. Throws RegistryError.
  */
 export function idOf(
   env: ControlEnv,
@@ -36,7 +36,7 @@ export function idOf(
   return mayLookUp() ? lookUp(env, name) : Promise.reject(tooManyNames());
 }
 
-/** Null: there is no such tenant, or the registry would have to be asked. */
+/** The tenant's id, if it is known without a call to the registry. */
 export function idAtHand(env: ControlEnv, name: string): TenantId | null {
   if (name === defaultTenant) return defaultTenant;
   if (!tenantPattern.test(name)) return null;

@@ -17,7 +17,9 @@ import { parseRecord, retiredKey } from './record.ts';
 const creationMs = 30_000;
 const lookAgainMs = 50;
 
-/** Null: the tenant of that name was deleted, or no tenant can have it. Throws RegistryError. */
+/**
+ * The tenant's id, or null if the name is invalid or its tenant was deleted. Throws RegistryError.
+ */
 export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
   const known = idAtHand(env, name);
   if (known !== null || !tenantPattern.test(name)) return known;
@@ -36,7 +38,7 @@ export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId |
 /** Returns whether the tenant serves. Another request may be creating it with other settings. */
 async function tryToCreate(context: ControlContext, name: string): Promise<boolean> {
   try {
-    // Nobody else may have told the registry of the tenant's data.
+    // The tenant may have data that the registry does not know of.
     const adopt = (await countVoters(context.env, firstIdOf(name))) > 0;
     return (await createTenant(context, name, { labels: {}, adopt })).isFinished;
   } catch (error) {

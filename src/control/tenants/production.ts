@@ -1,6 +1,6 @@
 /**
- * Whether people should think twice before they change much of a tenant. The console then asks for the
- * tenant's name. Only labels say so, and the answer tells nobody what the labels are.
+ * Whether a tenant is labelled as production. The console then asks for the tenant's name before
+ * bulk changes. The result does not reveal the labels.
  */
 import { type ControlContext, glance, tenantKey } from '../registry.ts';
 
@@ -18,7 +18,10 @@ export async function isProduction(
   return row !== null && saysProduction((JSON.parse(row.text) as Labelled).labels);
 }
 
-/** `confirm` is the operator's word. Otherwise `production` counts as a label's name or value. */
+/**
+ * The label `confirm` decides if it is there. Otherwise `production` counts as a label's name or
+ * value.
+ */
 export function saysProduction(labels: Readonly<Record<string, string>>): boolean {
   const { confirm, production } = labels;
   if (confirm !== undefined) return isYes(confirm);

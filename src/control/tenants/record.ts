@@ -1,10 +1,11 @@
 /**
- * A tenant as the registry keeps it, and the keys of its record.
+ * A tenant's record in the registry, and the keys that belong to it.
  *
- * `tenants/{name}` has the record of the tenant that the name stands for. `deleted/{id}` has it from
- * when the tenant is deleted until nothing is left of it. `due/{time}/{id}` exists while a step of
- * that tenant is unfinished, and says when to look at it next. `retired/{name}`: a tenant of
- * that name was deleted. No later one gets the name as its id.
+ * - `tenants/{name}` holds the record of the tenant that has the name.
+ * - `deleted/{id}` holds it from the tenant's deletion until its purge.
+ * - `due/{time}/{id}` is the tenant's job. It exists while a step is unfinished (jobs/job.ts).
+ * - `retired/{name}` marks that a tenant of that name was deleted. No later one gets the name as
+ *   its id.
  */
 import * as v from 'valibot';
 import { type Jurisdiction, jurisdictions } from '../../api/jurisdiction.ts';
@@ -21,7 +22,7 @@ const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 
 export const tenantStates = ['creating', 'active', 'suspended', 'deleted', 'purging'] as const;
 
-/** Why a tenant needs somebody (attention.ts). */
+/** Why a tenant needs attention (attention.ts). */
 export const attentionReasons = [
   ...(['unfinished', 'corrupt', 'full', 'nearly-full', 'silent-member'] as const),
   ...(['no-leader', 'limited', 'unsaved', 'members', 'token-expiring'] as const),
@@ -30,31 +31,31 @@ export const attentionReasons = [
 /** The registry alone decides which id a tenant has. */
 const tenantId = v.string() as v.GenericSchema<string> as v.GenericSchema<TenantId>;
 
-/** What clients are shown. */
+/** A tenant as the admin API returns it. */
 export const tenantSchema = v.strictObject({
   name: v.string(),
-  /** Names the tenant's objects, and no other tenant's ever. */
+  /** Part of the names of the tenant's objects. It is never reused. */
   id: tenantId,
-  /** Rises with each change of what is wanted. */
+  /** Increases with each change of the desired state. */
   revision: whole,
   state: v.picklist(tenantStates),
   /** Voting members. */
   size: whole,
-  /** One for each place, from place 1 on. Empty: the deployment's setting counts. */
+  /** One for each place, from place 1 on. If it is empty, the deployment's setting applies. */
   regions: v.array(v.string()),
-  /** About the regions. Only an answer about this tenant alone has it. */
+  /** A warning about the regions. Lists omit it. */
   warning: v.optional(v.string()),
-  /** Null: the objects may be anywhere. It is part of the id, so it never changes. */
+  /** Where the objects must stay, if anywhere. It is part of the id, so it never changes. */
   jurisdiction: v.nullable(v.picklist(jurisdictionNames)),
   labels: v.record(v.string(), v.string()),
-  /** Null: as the deployment has it. */
+  /** Overrides the deployment's quota. */
   quota_bytes: v.nullable(whole),
-  /** Null: no limit. */
+  /** The rate limit, if there is one. */
   requests_per_second: v.nullable(whole),
-  /** Places of the members, and their use of storage, as last reported. Absent: not yet. */
+  /** The members' places and the storage in use, from the leader's last report. */
   members: v.optional(v.array(whole)),
   usage: v.optional(v.strictObject({ bytes: whole, revision: whole, reported_at: v.string() })),
-  /** Why somebody should look at the tenant. Absent: nobody has to, or the answer is to a change. */
+  /** Why the tenant needs attention. Responses to changes omit it. */
   attention: v.optional(v.array(v.picklist(attentionReasons))),
   /** Present with the reason `token-expiring`. */
   expiring_tokens: v.optional(
@@ -66,59 +67,59 @@ export const tenantSchema = v.strictObject({
     ),
   ),
   created_at: v.string(),
-  /** Of the newest change. Absent: there was none. */
+  /** The time of the last change, if there was one. */
   updated_at: v.optional(v.string()),
   deleted_at: v.optional(v.string()),
-  /** Until then `undelete` brings the tenant back. */
+  /** The tenant can be undeleted until then. */
   purge_at: v.optional(v.string()),
 });
 export type Tenant = v.InferOutput<typeof tenantSchema>;
 
-/** How far the keys of another tenant have come here (copy.ts). */
+/** The progress of a clone (copy.ts). */
 export interface Copy {
   readonly from: TenantId;
-  /** At which the keys are taken. */
+  /** The source's revision that is copied. */
   readonly revision: number;
-  /** All keys are there. */
+  /** All keys have been copied. */
   readonly isWhole?: true;
-  /** The snapshot that is being sent; null: another one has to begin. */
+  /** The snapshot that is being sent, or null if a new one has to be opened. */
   readonly stream: {
     readonly id: string;
     readonly place: number;
-    /** The id of the group that is to be born of it. */
+    /** The id of the group that it will found. */
     readonly group: string;
-    /** Of the next part; null: all chunks are there. */
+    /** The position of the next part, or null after the last one. */
     readonly cursor: string | null;
-    /** Chunks that are there. */
+    /** The number of chunks that have been stored. */
     readonly sent: number;
   } | null;
 }
 
-/** A tenant with what only the service has to know. */
+/** A tenant with the control plane's internal state. */
 export interface TenantRecord {
   readonly tenant: Tenant;
-  /** The key of the unfinished step; null: nothing is left to do. */
+  /** The key of the tenant's job, or null if nothing is left to do. */
   readonly due: string | null;
-  /** The group may have another size than is wanted. */
+  /** The group's size may differ from the desired one. */
   readonly isResizing: boolean;
   /** It has one member, which nobody has chosen, so it grows with the nodes (nodes/sizes.ts). */
   readonly growsWithNodes: boolean;
-  /** Of a deleted tenant: `undelete` gives this state back. Null: it is not deleted. */
+  /** The state that `undelete` restores. Only a deleted tenant has one. */
   readonly stateBefore: Tenant['state'] | null;
-  /** Of a deleted tenant: its last report, which `undelete` gives back too. Absent: there is none. */
+  /** A deleted tenant's last report, which `undelete` restores too. */
   readonly usage?: TenantUsage | undefined;
-  /** Of a tenant that begins as a copy, until it serves. */
+  /** A clone has this until it serves requests. */
   readonly copy?: Copy | undefined;
   readonly modRevision: bigint;
 }
 
 /**
- * The members of the registry look at an unfinished step after this time, which is longer than a
- * request may take, so nobody repeats a step while its request is at it.
+ * A job is first due after this time. It is longer than a request may take, so the job does not
+ * repeat a step while the request is still running it.
  */
 export const firstLookMs = 60_000;
 
-/** What the tenant's leader last reported (usage.ts). */
+/** The last report of the tenant's leader (usage/reports.ts). */
 export const usageKey = (name: string) => `usage/${name}`;
 export const deletedKey = (id: string) => `deleted/${id}`;
 export const retiredKey = (name: string) => `retired/${name}`;

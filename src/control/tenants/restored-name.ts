@@ -1,6 +1,6 @@
 /**
- * Gives a restored group its name. Until then the registry has the group as a deleted tenant, and wipes it
- * when its time is over. So nothing is left if the router ends before that.
+ * Gives a restored group its name. Until then the registry lists the group as a deleted tenant and
+ * purges it after a while, so nothing is left if the request is cut off.
  */
 import { dateMs } from '../../api/clock.ts';
 import { groupOf } from '../../group/group.ts';
@@ -26,10 +26,10 @@ const namelessMs = 10 * 60_000;
 export const revisionsToReplace = 3;
 
 export class RestoredName {
-  /** With a new deadline, which is over before the registry's members look at what this has begun. */
+  /** Returns a context with a new deadline, which passes before the tenant's job is due. */
   private readonly context: () => ControlContext;
   private readonly tenant: Tenant;
-  /** The empty tenant that has the name; null: nobody has it. */
+  /** The empty tenant that has the name, if any. */
   private readonly present: TenantRecord | null;
   private readonly isEmpty: (tenant: Tenant) => Promise<boolean>;
   private nameless: TenantRecord | null = null;

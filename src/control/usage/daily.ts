@@ -1,9 +1,9 @@
 /**
- * What each tenant has used by the day, as its members have counted it (src/node-do/upkeep/meter.ts).
+ * Each tenant's daily usage, as its members have counted it (src/node-do/upkeep/meter.ts).
  *
- * `used/{id}` has all days of one tenant. It outlives the tenant's record, until `keptDays` after the
- * tenant's data are wiped. A day keeps the largest figures of each life that counted on it, so a report that
- * comes twice counts once.
+ * `used/{id}` holds all days of one tenant. It outlives the tenant's record, until `keptDays` after
+ * the purge. A day keeps the highest figures of each member instance that counted on it, so a
+ * repeated report counts once.
  */
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
@@ -109,7 +109,7 @@ function withLife(
   };
 }
 
-/** What changes with the record of a tenant whose data have been wiped. */
+/** The writes that close a purged tenant's usage, and schedule its expiry. */
 export async function endOfUse(
   context: ControlContext,
   id: string,

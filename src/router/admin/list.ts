@@ -92,8 +92,8 @@ async function page(
 }
 
 /**
- * Looks at all tenants, counts them, and shows the largest, or those that need somebody. A cursor names
- * the last tenant of its page, with its size if that decides the order.
+ * Scans all tenants, counts them, and returns the largest or those that need attention. A cursor
+ * names the last tenant of its page, with its size if that decides the order.
  */
 async function overview(call: Call, query: QueryOf<typeof tenantsQuery>): Promise<Response> {
   const bySize = query.sort === 'bytes';

@@ -50,7 +50,10 @@ const find = finderOf([
   }),
 ]);
 
-/** Null: this client may not create a tenant of that name, or needs not. Throws RegistryError. */
+/**
+ * Serves the restore if the client may create the tenant and the registry has to know it. Otherwise
+ * it returns null, and the tenant's own route applies. Throws RegistryError.
+ */
 export async function restoreAsOperator(
   request: Request,
   env: RouterEnv,

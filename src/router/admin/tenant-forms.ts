@@ -62,7 +62,7 @@ const within = (minimum: number, maximum: number) => {
   return v.optional(v.nullable(v.pipe(v.number(rule), v.check(isWithin, rule))));
 };
 const size = v.picklist(sizes, 'must be 1, 3 or 5');
-/** Null: none of its own. */
+/** A null removes the tenant's own limit. */
 const limits = {
   quota_bytes: within(quotaBytesMin, maxQuotaBytes),
   requests_per_second: within(1, requestsPerSecondMax),
