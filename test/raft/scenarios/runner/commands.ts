@@ -23,12 +23,12 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   // Inputs of members.
   suspect: {
     usage: 'suspect A',
-    about: 'a client of A needs the leader and could not reach it',
+    about: 'Reports to A that a client could not reach the leader.',
     run: ({ group }, words) => group.suspect(only(group, words)),
   },
   propose: {
     usage: 'propose A some text',
-    about: 'a write at A',
+    about: 'Proposes a write at A.',
     run: ({ group }, words) => {
       const id = member(group, words);
       const result = group.propose(id, textOf(words.slice(1)));
@@ -37,7 +37,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   read: {
     usage: 'read A',
-    about: 'a linearizable read at A; reads are numbered from 1',
+    about: 'Starts a linearizable read at A. Reads are numbered from 1.',
     run: ({ group }, words) => {
       const id = only(group, words);
       if (group.read(id) === null) group.record(`${id} refuses the read`);
@@ -45,7 +45,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   unreachable: {
     usage: 'unreachable A B',
-    about: 'A is told that it could not deliver to B',
+    about: 'Notifies A that a message to B could not be delivered.',
     run: ({ group }, words) => {
       none(words, 2);
       group.unreachable(member(group, words), member(group, words, 1));
@@ -53,7 +53,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   change: {
     usage: 'change A voters=ABD [learners=E]',
-    about: 'at A: these are to be the members',
+    about: 'Requests a membership change at A.',
     run: ({ group }, words) => {
       const id = member(group, words);
       const given = pairs(words.slice(1), ['voters', 'learners']);
@@ -64,7 +64,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   transfer: {
     usage: 'transfer A B',
-    about: 'A hands leadership to B; to A itself: it keeps it after all',
+    about: 'Transfers leadership from A to B. A transfer to A itself cancels one in progress.',
     run: ({ group }, words) => {
       none(words, 2);
       const id = member(group, words);
@@ -74,7 +74,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   prefer: {
     usage: 'prefer BCA',
-    about: 'all members are told who should lead, best first',
+    about: 'Sets the preferred leaders on all members, best first.',
     run: ({ group }, words) => {
       none(words, 1);
       const order = members(letters(word(words, 0, 'the order')));
@@ -83,7 +83,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   compact: {
     usage: 'compact A 10',
-    about: 'A’s log forgets what is up to there, as far as nobody needs it',
+    about: 'Truncates A’s log up to this index, except for entries that are still needed.',
     run: ({ group }, words) => {
       none(words, 2);
       const id = member(group, words);
@@ -94,12 +94,12 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   repair: {
     usage: 'repair A',
-    about: 'A’s repair alarm: who was given up is tried again',
+    about: 'Fires A’s repair alarm, which retries unreachable members.',
     run: ({ group }, words) => group.repair(only(group, words)),
   },
   standDown: {
     usage: 'standDown A',
-    about: 'A cannot apply what is committed',
+    about: 'Makes A unable to apply committed entries.',
     run: ({ group }, words) => {
       const id = only(group, words);
       group.standDown(id);
@@ -108,7 +108,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   tick: {
     usage: 'tick A',
-    about: 'A’s timer fires now, due or not',
+    about: 'Fires A’s timer now, even if it is not due.',
     run: ({ group }, words) => group.tick(only(group, words)),
   },
 
@@ -116,19 +116,19 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   deliver: {
     usage: 'deliver [all | each | together] [A>B] [append]',
     about:
-      'the oldest message that matches; all: with those that they bring forth; each: those under way now; together: the same in one turn',
+      'Delivers the oldest match. `each`: all current matches. `together`: those in one turn. `all`: later matches too.',
     run: deliver,
   },
   drop: {
     usage: 'drop [all] [A>B] [append]',
-    about: 'loses the oldest message that matches, or all',
+    about: 'Drops the oldest matching message, or all of them.',
     run: ({ group }, words) => {
       for (const message of picked(group, words)) group.record(`lost: ${showHead(message)}`);
     },
   },
   duplicate: {
     usage: 'duplicate [all] [A>B] [append]',
-    about: 'sends a copy after it; the message itself stays where it is',
+    about: 'Sends a copy of the message, leaving the original in place.',
     run: ({ group }, words) => {
       const { all, which } = selection(words);
       const found = group.pool.filter(which.matches).slice(0, all ? undefined : 1);
@@ -139,7 +139,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   hold: {
     usage: 'hold [all] [A>B] [append]',
-    about: 'puts it aside, to be late',
+    about: 'Delays the message until it is released.',
     run: ({ group }, words) => {
       const messages = picked(group, words);
       group.hold(messages);
@@ -148,7 +148,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   release: {
     usage: 'release [A>B] [append]',
-    about: 'what was held and matches is under way again',
+    about: 'Puts matching held messages back in flight.',
     run: ({ group }, words) => {
       const which = match(words);
       const messages = group.release(which.matches);
@@ -158,7 +158,8 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   isolate: {
     usage: 'isolate AB',
-    about: 'these reach each other and nobody else; what is under way between is lost',
+    about:
+      'Partitions these members from the rest, and drops messages in flight across the partition.',
     run: ({ group }, words) => {
       none(words, 1);
       const names = letters(word(words, 0, 'the members'));
@@ -168,7 +169,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   cut: {
     usage: 'cut A>B',
-    about: 'this way only',
+    about: 'Breaks the link in this direction only.',
     run: ({ group }, words) => {
       none(words, 1);
       const ends = /^([A-Z])>([A-Z])$/.exec(word(words, 0, 'the link'));
@@ -178,14 +179,14 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   lose: {
     usage: 'lose [A>B] [append]',
-    about: 'from now on what matches is lost when it is sent',
+    about: 'Drops all matching messages that are sent from now on.',
     run: ({ group }, words) => {
       group.loses = match(words).matches;
     },
   },
   heal: {
     usage: 'heal',
-    about: 'ends isolate, cut and lose',
+    about: 'Undoes `isolate`, `cut` and `lose`.',
     run: ({ group }, words) => {
       none(words, 0);
       group.heal();
@@ -196,7 +197,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   // Time.
   pass: {
     usage: 'pass 500',
-    about: 'milliseconds, in which timers fire and messages arrive',
+    about: 'Advances time by this many milliseconds, firing timers and delivering messages.',
     run: ({ group }, words) => {
       none(words, 1);
       group.pass(natural(word(words, 0, 'milliseconds')));
@@ -204,7 +205,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   wait: {
     usage: 'wait 500',
-    about: 'milliseconds, in which timers fire and no message arrives',
+    about: 'Advances time by this many milliseconds, firing timers but delivering no messages.',
     run: ({ group }, words) => {
       none(words, 1);
       group.wait(natural(word(words, 0, 'milliseconds')));
@@ -212,7 +213,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   rest: {
     usage: 'rest',
-    about: 'as much time as it takes until nobody waits for anything',
+    about: 'Advances time until all members are idle.',
     run: ({ group }, words) => {
       none(words, 0);
       const since = group.now;
@@ -222,7 +223,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   dice: {
     usage: 'dice A 0.9',
-    about: 'A’s random waits last this much beyond the shortest (0) towards the double (1)',
+    about: 'Sets A’s random timeouts, from the minimum (0) to twice the minimum (1).',
     run: ({ group }, words) => {
       none(words, 2);
       group.dice.faces.set(member(group, words), fraction(word(words, 1, 'a number below 1')));
@@ -232,7 +233,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   // Lives and storage.
   join: {
     usage: 'join D',
-    about: 'a fresh place that knows the founding members and nothing else',
+    about: 'Adds an empty slot that knows only the founding members.',
     run: ({ group }, words) => {
       none(words, 1);
       const name = letters(word(words, 0, 'its name'));
@@ -243,7 +244,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   restart: {
     usage: 'restart AB',
-    about: 'memory is lost, storage stays',
+    about: 'Restarts the members, which keep only their storage.',
     run: ({ group }, words) => {
       none(words, 1);
       const names = letters(word(words, 0, 'the members'));
@@ -253,19 +254,19 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   crash: {
     usage: 'crash A during propose x | read | suspect | tick | deliver [A>B] [append]',
-    about: 'A ends in the middle of that turn: nothing of it was saved or sent',
+    about: 'Crashes A during that turn, before anything is saved or sent.',
     run: crash,
   },
   supersede: {
     usage: 'supersede A',
-    about: 'a new life begins while the old one still runs and cannot save any more',
+    about: 'Starts a new instance of A. The old one keeps running but cannot save.',
     run: ({ group }, words) => {
       group.supersede(only(group, words));
     },
   },
   backup: {
     usage: 'backup A',
-    about: 'copies A’s storage',
+    about: 'Copies A’s storage.',
     run: ({ group, backups }, words) => {
       const id = only(group, words);
       backups.set(id, group.storage(id).copy());
@@ -273,7 +274,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   restore: {
     usage: 'restore A',
-    about: 'A’s storage goes back in time, all but the count of its lives; A restarts',
+    about: 'Restarts A from the copy of its storage, keeping its boot number.',
     run: ({ group, backups }, words) => {
       const id = only(group, words);
       const backup = backups.get(id);
@@ -290,7 +291,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   // Looking, and not looking.
   status: {
     usage: 'status [AB]',
-    about: 'role, term, log (terms of its entries) and commit of members; a leader’s followers',
+    about: 'Prints each member’s role, term, log and commit index, and a leader’s followers.',
     run: ({ group }, words) => {
       none(words, 1);
       for (const id of letters(words[0] ?? group.ids.join(''))) group.recordStatus(id);
@@ -298,7 +299,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   lead: {
     usage: 'lead A',
-    about: 'A is elected, the group comes to rest, and a second passes; only the result is shown',
+    about: 'Elects A, lets the group become idle and waits a second. Prints only the result.',
     run: ({ group }, words) => {
       const id = only(group, words);
       group.lead(id);
@@ -308,7 +309,7 @@ export const commands: Readonly<Record<string, Described<Command>>> = {
   },
   elect: {
     usage: 'elect A',
-    about: 'A is elected; its first appends stay under way; only the result is shown',
+    about: 'Elects A and leaves its first appends in flight. Prints only the result.',
     run: ({ group }, words) => {
       const id = only(group, words);
       group.elect(id);

@@ -24,7 +24,7 @@ type SetupCommand = (setup: Setup, words: readonly string[]) => void;
 export const setupCommands: Readonly<Record<string, Described<SetupCommand>>> = {
   group: {
     usage: 'group voters=ABC [outgoing=ABD] [learners=D] [latency=1]',
-    about: 'who is in it; latency is what a message takes in pass, in milliseconds',
+    about: 'Defines the members. `latency` is the message delay during `pass`, in milliseconds.',
     run: (setup, words) => {
       const given = pairs(words, ['voters', 'outgoing', 'learners', 'latency']);
       setup.options = {
@@ -37,7 +37,7 @@ export const setupCommands: Readonly<Record<string, Described<SetupCommand>>> = 
   },
   set: {
     usage: 'set appendEntriesMax 1',
-    about: 'one of the core’s settings, for all members',
+    about: 'Sets one of the core’s settings on all members.',
     run: ({ settings }, words) => {
       const name = word(words, 0, 'the name of a setting');
       if (!isSetting(name)) throw new UsageError(`there is no setting '${name}'`);
@@ -47,7 +47,7 @@ export const setupCommands: Readonly<Record<string, Described<SetupCommand>>> = 
   },
   log: {
     usage: 'log A 1 1 2',
-    about: 'the log that a member starts with, as the terms of its entries from index 1 on',
+    about: 'Sets a member’s initial log, given as the term of each entry from index 1.',
     run: ({ start }, words) => {
       const id = letters(word(words, 0, 'the member'));
       start[id] = { ...start[id], terms: words.slice(1).map(natural) };
@@ -55,7 +55,8 @@ export const setupCommands: Readonly<Record<string, Described<SetupCommand>>> = 
   },
   storage: {
     usage: 'storage A [term=8] [vote=B] [leader=B] [boot=1] [applied=3]',
-    about: 'what else it starts with; leader and boot are its mark of the term’s leader',
+    about:
+      'Sets the rest of a member’s initial state. `leader` and `boot` record the term’s leader.',
     run: ({ start }, words) => {
       const id = letters(word(words, 0, 'the member'));
       const names = ['term', 'vote', 'leader', 'boot', 'applied'];
