@@ -3,6 +3,8 @@
  * size, and takes a limited time, whatever the store holds.
  */
 import { fromBinary } from '@bufbuild/protobuf';
+import { keyOfRange, plainPut } from './fast-path-messages.ts';
+import { type FastPathOp, type FastPathTxn, fastPathTxn } from './fast-path-txn.ts';
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -13,15 +15,13 @@ import type {
 import { maxRequestBytes } from './limits.ts';
 import { hasTooManyMessages } from './message-count.ts';
 import { rpcAt } from './rpcs.ts';
-import { keyOfRange, plainPut } from './usual-messages.ts';
-import { type UsualOp, type UsualTxn, usualTxn } from './usual-txn.ts';
 
 /** A record with its key is no larger than the request that wrote it. */
 const recordBytes = maxRequestBytes;
 /** The memory of an operation's answer beside a record. */
 const operationBytes = 256;
 /** To a put of one key, which may also count it. */
-export const usualAnswerBytes = 3 * operationBytes;
+export const fastPathReplyBytes = 3 * operationBytes;
 /** A smaller answer counts as small: four records and what comes with them. */
 export const smallAnswerBytes = 5 * recordBytes;
 
@@ -43,8 +43,8 @@ export function answerBytesMax(rpc: string, request: Uint8Array): number {
 function bytesIn(rpc: string, request: Uint8Array): number {
   if (rpc === 'kv/put' && plainPut(request)) return ofRecord(false);
   if (rpc === 'kv/range' && keyOfRange(request)) return ofRecord(true);
-  const txn = rpc === 'kv/txn' ? usualTxn(request) : null;
-  if (txn) return answerBytesToUsual(txn);
+  const txn = rpc === 'kv/txn' ? fastPathTxn(request) : null;
+  if (txn) return fastPathTxnReplyBytes(txn);
   const { method } = rpcAt(rpc) ?? {};
   if (method === undefined || hasTooManyMessages(method.input, request))
     return Number.POSITIVE_INFINITY;
@@ -53,10 +53,10 @@ function bytesIn(rpc: string, request: Uint8Array): number {
 }
 
 /** The same as `answerBytesTo`. */
-export function answerBytesToUsual({ keys, success, failure }: UsualTxn): number {
-  const ofOne = ({ kind, at }: UsualOp) =>
+export function fastPathTxnReplyBytes({ keys, success, failure }: FastPathTxn): number {
+  const ofOne = ({ kind, at }: FastPathOp) =>
     ofRecord(kind === 'read') + (kind === 'find' ? (keys[at]?.length ?? 0) : 0);
-  const sum = (ops: readonly UsualOp[]) => ops.reduce((bytes, op) => bytes + ofOne(op), 0);
+  const sum = (ops: readonly FastPathOp[]) => ops.reduce((bytes, op) => bytes + ofOne(op), 0);
   return operationBytes + Math.max(sum(success), sum(failure));
 }
 

@@ -148,9 +148,9 @@ async function serve(
     const ofPeers = wish ? [{ ...wish, advice: insteadOf('--listen-peer-urls') }] : [];
     await refuseUsed([...ofClients, ...ofHttp, ...ofPeers], settings.dataDirectory);
     const isFirst = wish === null || isFirstHere(wish);
-    const hasUsual =
+    const hasDefault =
       !mayMove || (isFirst && (await arePortsFree([...ofClients, ...ofPeers, http])));
-    const { port } = hasUsual ? http : anyPort;
+    const { port } = hasDefault ? http : anyPort;
     const joined = wish && (await Promise.race([join(wish, settings, advertised), stopRequested]));
     if (joined === undefined) return 0;
     joinedTo = joined?.node?.cluster;

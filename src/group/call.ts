@@ -5,6 +5,7 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';
+import { encodeRange } from '../api/fast-path-messages.ts';
 import {
   type Failure,
   type MemberReply,
@@ -19,7 +20,6 @@ import { joinBytes } from '../api/join-bytes.ts';
 import { protocolVersion } from '../api/limits.ts';
 import type { TenantId } from '../api/member.ts';
 import { joinRequest, RestReader, splitReply } from '../api/member-messages.ts';
-import { encodeRange } from '../api/usual-messages.ts';
 import { sendInBatch } from './batches.ts';
 import type { Credentials } from './credentials.ts';
 import { type Expiry, TimeIsUp, within } from './deadline.ts';

@@ -14,6 +14,13 @@ import {
 } from '../api/checks.ts';
 import { encodedField, tagOf } from '../api/encoded-fields.ts';
 import type { EtcdErrorName } from '../api/errors.ts';
+import {
+  countedPutCommand,
+  type KeyAndValue,
+  keyOfRange,
+  putCommand,
+} from '../api/fast-path-messages.ts';
+import { fastPathTxn, isWrite } from '../api/fast-path-txn.ts';
 import { CommandSchema, OnceSchema } from '../api/gen/command_pb.js';
 import { MemberRequestSchema } from '../api/gen/member_pb.js';
 import {
@@ -27,14 +34,7 @@ import {
 } from '../api/gen/rpc_pb.js';
 import type { AuditEntry, TenantChangeSchema, TenantQuerySchema } from '../api/gen/tenant_pb.js';
 import { maxMessageBytes, maxRequestBytes } from '../api/limits.ts';
-import { answerBytesTo, answerBytesToUsual, usualAnswerBytes } from '../api/small-answers.ts';
-import {
-  countedPutCommand,
-  type KeyAndValue,
-  keyOfRange,
-  putCommand,
-} from '../api/usual-messages.ts';
-import { isWrite, usualTxn } from '../api/usual-txn.ts';
+import { answerBytesTo, fastPathReplyBytes, fastPathTxnReplyBytes } from '../api/small-answers.ts';
 import type { AskKind, MemberOp } from './call.ts';
 import { randomLeaseId } from './lease-id.ts';
 
@@ -98,7 +98,7 @@ function planFastPath(command: Uint8Array): Plan {
   return {
     kind: 'write',
     op: { case: 'command', value: command },
-    answerBytesMax: usualAnswerBytes,
+    answerBytesMax: fastPathReplyBytes,
   };
 }
 
@@ -119,7 +119,7 @@ export function planRange(value: RangeRequest): Plan {
 }
 
 /** The fast path for an encoded RangeRequest, if it reads the current value of one key. */
-export function planUsualRange(request: Uint8Array): Plan | null {
+export function planFastPathRange(request: Uint8Array): Plan | null {
   const key = keyOfRange(request);
   return key?.length ? planRange(create(RangeRequestSchema, { key })) : null;
 }
@@ -149,11 +149,15 @@ export function planTenantQuery(query: Query): Plan {
 }
 
 /** The fast path for an encoded TxnRequest, if it is simple and writes something. */
-export function planUsualTxn(request: Uint8Array): Plan | null {
-  const txn = request.length < fastPathBytesMax ? usualTxn(request) : null;
+export function planFastPathTxn(request: Uint8Array): Plan | null {
+  const txn = request.length < fastPathBytesMax ? fastPathTxn(request) : null;
   if (txn === null || ![...txn.success, ...txn.failure].some(isWrite)) return null;
   const value = encodedField(txnTag, request);
-  return { kind: 'write', op: { case: 'command', value }, answerBytesMax: answerBytesToUsual(txn) };
+  return {
+    kind: 'write',
+    op: { case: 'command', value },
+    answerBytesMax: fastPathTxnReplyBytes(txn),
+  };
 }
 
 /**

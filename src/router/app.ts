@@ -29,7 +29,7 @@ import { gatewayError } from './etcd/errors.ts';
 import { isOffered, serveGateway } from './etcd/gateway.ts';
 import { elsewhere, pageNotFound, preflight } from './etcd/headers.ts';
 import { straighten } from './etcd/paths.ts';
-import { Followed, mayFollow } from './followed.ts';
+import { mayFollow, RequestTrace } from './followed.ts';
 import { type Probe, serveHealth, serveLivez, serveReadyz, serveVersion } from './health.ts';
 import { isHost } from './http/host.ts';
 import { type NamedSite, rawPath, rawQuery, siteOf } from './http/path.ts';
@@ -317,7 +317,7 @@ async function follow(
   if (env.followed || site.path.endsWith(`/v3/${batchPath}`)) return answer(visit);
   const traceparent = headers.get('traceparent');
   const what = { method, path: site.base + site.path, route: routeOf(site.path), traceparent };
-  const followed = new Followed(env, lifeOf(ctx).keepGoing, what);
+  const followed = new RequestTrace(env, lifeOf(ctx).keepGoing, what);
   let status = 500;
   try {
     const response = await answer({ ...visit, env: followed.env });

@@ -25,7 +25,7 @@ export function mayFollow(env: RouterEnv): boolean {
   return env.OTEL_TRACES_EXPORTER !== undefined || env.SLOW_REQUEST_MS !== undefined;
 }
 
-export class Followed implements FollowedRequest {
+export class RequestTrace implements FollowedRequest {
   /** The request has to be served with this one. */
   readonly env: RouterEnv;
   private readonly site: { readonly env: RouterEnv; readonly keepGoing: KeepGoing };

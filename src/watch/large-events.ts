@@ -11,13 +11,13 @@ const largeBytes = 16 * 1024;
 /** Of the events that are kept for the next session. A single one may be larger. */
 const keptBytesMax = 2 * 1024 * 1024;
 
-interface Kept {
+interface CachedEvent {
   readonly encoded: Uint8Array;
   readonly event: Event;
 }
 
 /** The latest first. */
-let kept: readonly Kept[] = [];
+let kept: readonly CachedEvent[] = [];
 
 /** Several watches may be told the same list. */
 const decoded = new WeakMap<readonly Uint8Array[], readonly Event[]>();

@@ -4,6 +4,12 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
+import {
+  countedPutCommand,
+  encodeRange,
+  type KeyAndValue,
+  putCommand,
+} from '../../src/api/fast-path-messages.ts';
 import { MemberRepliesSchema, MemberRequestsSchema } from '../../src/api/gen/batch_pb.js';
 import { MemberReplySchema, MemberRequestSchema } from '../../src/api/gen/member_pb.js';
 import {
@@ -12,12 +18,6 @@ import {
   TxnRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
 import { joinRequest, splitReply } from '../../src/api/member-messages.ts';
-import {
-  countedPutCommand,
-  encodeRange,
-  type KeyAndValue,
-  putCommand,
-} from '../../src/api/usual-messages.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { Random } from '../support/random.ts';
 import type { Cluster } from './cluster.ts';
@@ -63,14 +63,14 @@ function conditional(random: Random, put: KeyAndValue): Uint8Array {
 }
 
 /** What the replies say to the client, without how long they took. */
-async function ask(cluster: Cluster, questions: readonly Question[], isUsual: boolean) {
+async function ask(cluster: Cluster, questions: readonly Question[], isFastPath: boolean) {
   const rest = toBinary(
     MemberRequestSchema,
     create(MemberRequestSchema, { protocol: 1, mayPropose: true }),
   );
   const requests = questions.map((question) => {
     const request = joinRequest({ ...question, timeoutMs: 5_000, rest });
-    return isUsual
+    return isFastPath
       ? request
       : toBinary(MemberRequestSchema, fromBinary(MemberRequestSchema, request));
   });

@@ -29,7 +29,7 @@ const numberDigits = 15;
 const decoder = new TextDecoder();
 
 /** What was done, to what, and more. */
-type Deed = readonly [action: string, subject: string, detail?: object];
+type AuditEvent = readonly [action: string, subject: string, detail?: object];
 
 /** An entry that is written once the command has taken effect; null: the log does not tell of it. */
 export function auditEntryOf(
@@ -94,7 +94,7 @@ function keyOf(number: number): string {
   return String(Math.max(0, number)).padStart(numberDigits, '0');
 }
 
-function deedOf({ op }: Command): Deed | null {
+function deedOf({ op }: Command): AuditEvent | null {
   switch (op.case) {
     case 'auth':
       return ofAuth(op.value);
@@ -109,7 +109,7 @@ function deedOf({ op }: Command): Deed | null {
   }
 }
 
-function ofAuth({ change }: AuthChange): Deed | null {
+function ofAuth({ change }: AuthChange): AuditEvent | null {
   switch (change.case) {
     case 'enable':
     case 'disable':
@@ -142,7 +142,7 @@ function ofAuth({ change }: AuthChange): Deed | null {
   }
 }
 
-function ofTenant({ change }: TenantChange): Deed | null {
+function ofTenant({ change }: TenantChange): AuditEvent | null {
   switch (change.case) {
     case 'createToken': {
       const { id = '', name, scope = 0, prefixes = [] } = change.value.token ?? {};

@@ -3,20 +3,25 @@
  * are like that, and decoding them as protobuf takes longer than applying them.
  */
 import { fieldAt, tagOf } from '../../api/encoded-fields.ts';
+import {
+  type FastPathTxn,
+  fastPathDelete,
+  fastPathPut,
+  fastPathTxn,
+} from '../../api/fast-path-txn.ts';
 import { CommandSchema } from '../../api/gen/command_pb.js';
-import { type UsualTxn, usualDelete, usualPut, usualTxn } from '../../api/usual-txn.ts';
 import { decodeBatch } from '../common/batch.ts';
 
 /** A put or a delete is a transaction without conditions, and differs in its answer. */
-export interface FastPathCommand extends UsualTxn {
+export interface FastPathCommand extends FastPathTxn {
   readonly kind: 'put' | 'deleteRange' | 'txn';
 }
 
 const { put, deleteRange, txn } = CommandSchema.field;
 const readers = new Map([
-  [tagOf(put), { kind: 'put', read: usualPut }],
-  [tagOf(deleteRange), { kind: 'deleteRange', read: usualDelete }],
-  [tagOf(txn), { kind: 'txn', read: usualTxn }],
+  [tagOf(put), { kind: 'put', read: fastPathPut }],
+  [tagOf(deleteRange), { kind: 'deleteRange', read: fastPathDelete }],
+  [tagOf(txn), { kind: 'txn', read: fastPathTxn }],
 ] as const);
 
 /** `data`: an encoded EntryBatch. */

@@ -6,6 +6,7 @@
  * those before it have written, and all versions are added at the end.
  */
 import type { EtcdErrorName } from '../../api/errors.ts';
+import { type FastPathCompare, type FastPathOp, isWrite } from '../../api/fast-path-txn.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
 import {
   type DeleteRangeResponse,
@@ -16,7 +17,6 @@ import {
   type TxnResponse,
 } from '../../api/gen/rpc_pb.js';
 import { binaryString } from '../../api/intervals.ts';
-import { isWrite, type UsualCompare, type UsualOp } from '../../api/usual-txn.ts';
 import type { Position } from '../common/position.ts';
 import { isMet } from '../reads/compare.ts';
 import { eachNewest } from '../reads/newest.ts';
@@ -126,7 +126,7 @@ class Run {
     const result =
       command.kind === 'txn'
         ? this.execute(ops, slots, succeeded)
-        : this.executeAlone(ops[0] as UsualOp, slots[0] as Slot);
+        : this.executeAlone(ops[0] as FastPathOp, slots[0] as Slot);
     progress.revision = this.revision;
     this.entry.changesLeft -= this.written;
     return result;
@@ -177,7 +177,7 @@ class Run {
   }
 
   /** In the order of the general way: leases first (txn.ts). */
-  private refusal(ops: readonly UsualOp[]): EtcdErrorName | null {
+  private refusal(ops: readonly FastPathOp[]): EtcdErrorName | null {
     let changes = 0;
     for (const op of ops) {
       if (!isWrite(op)) continue;
@@ -195,7 +195,7 @@ class Run {
     return lease;
   }
 
-  private executeAlone(op: UsualOp, slot: Slot): CommandResult {
+  private executeAlone(op: FastPathOp, slot: Slot): CommandResult {
     if (op.kind === 'delete')
       return { ok: true, response: { case: 'deleteRange', value: this.delete(slot) } };
     const value = this.put(slot, op);
@@ -203,7 +203,7 @@ class Run {
   }
 
   private execute(
-    ops: readonly UsualOp[],
+    ops: readonly FastPathOp[],
     slots: readonly Slot[],
     succeeded: boolean,
   ): CommandResult {
@@ -224,7 +224,7 @@ class Run {
   }
 
   /** Null: the answer is too large. */
-  private respond(op: UsualOp, slot: Slot): ResponseOp['response'] | null {
+  private respond(op: FastPathOp, slot: Slot): ResponseOp['response'] | null {
     switch (op.kind) {
       case 'put':
         return { case: 'responsePut', value: this.put(slot, op) };
@@ -247,7 +247,7 @@ class Run {
     return true;
   }
 
-  private put(slot: Slot, { value, lease }: UsualOp): PutResponse {
+  private put(slot: Slot, { value, lease }: FastPathOp): PutResponse {
     const { created, version } = slot.newest;
     this.change(slot, value, {
       ...{ rev: this.rev, sub: this.written },
@@ -320,7 +320,7 @@ function copier(bytes: number): (data: Uint8Array) => Uint8Array {
 }
 
 /** The numbers of a missing key are 0. */
-function holds({ at, target, result, operand }: UsualCompare, slots: readonly Slot[]): boolean {
+function holds({ at, target, result, operand }: FastPathCompare, slots: readonly Slot[]): boolean {
   const { rev, created, version } = (slots[at] as Slot).newest;
   const number = target === Target.MOD ? rev : target === Target.CREATE ? created : version;
   return isMet(result, number - operand);

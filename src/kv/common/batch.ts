@@ -135,11 +135,11 @@ export interface DecodedBatch extends BatchOrigin {
 /** Data that are no batch count as one of the unknown version 0. */
 export function decodeBatch(data: Uint8Array): DecodedBatch {
   const rulesVersion = rulesVersionOf(data);
-  return (rulesVersion > 0 ? usualBatch(data, rulesVersion) : null) ?? decodeOther(data);
+  return (rulesVersion > 0 ? fastPathBatch(data, rulesVersion) : null) ?? decodeOther(data);
 }
 
 /** Null: `encodeBatch` has not made the data. */
-function usualBatch(data: Uint8Array, rulesVersion: number): DecodedBatch | null {
+function fastPathBatch(data: Uint8Array, rulesVersion: number): DecodedBatch | null {
   const time = data[2] === timeTag ? readVarint(data, 3) : { value: 0, end: 2 };
   const commands: Uint8Array[] = [];
   let at = time.end;

@@ -16,7 +16,7 @@ import type { Term } from '../../raft/types.ts';
 import type { Group } from '../group.ts';
 import { inPages } from '../pages.ts';
 import type { Platform } from '../platform.ts';
-import { type Kept, LeaseDeadlines } from './deadlines.ts';
+import { LeaseDeadlines, type TrackedDeadline } from './deadlines.ts';
 import { type DeadlineRow, LeaseRows } from './rows.ts';
 
 /** How far the clocks of two members, or of two lives of one, may differ. */
@@ -142,7 +142,7 @@ export class LeaseClock {
   }
 
   /** Within a transaction. */
-  private save(kept: Kept, at: number): void {
+  private save(kept: TrackedDeadline, at: number): void {
     if (!this.tenure) throw new Error('only the leader can renew leases');
     const { id, grant } = kept;
     this.rows.save({ id, grant, at, term: this.tenure.term });

@@ -17,7 +17,7 @@ export interface Deadline {
 }
 
 /** A deadline, and up to when a row of this life covers it (leases/clock.ts). */
-export interface Kept extends Deadline {
+export interface TrackedDeadline extends Deadline {
   /** Wall time in milliseconds; 0: this life has written nothing. */
   writtenTo: number;
 }
@@ -25,7 +25,7 @@ export interface Kept extends Deadline {
 /** How many places of the heap may belong to ended leases before the heap is cleaned. */
 const sparePlaces = 64;
 
-interface Waiting extends Kept {
+interface Waiting extends TrackedDeadline {
   at: number;
   /** The deadline by which the heap has placed it: at most `at`. */
   queuedAt: number;
@@ -46,12 +46,12 @@ export class LeaseDeadlines {
     return this.byId.size;
   }
 
-  find(id: bigint): Kept | undefined {
+  find(id: bigint): TrackedDeadline | undefined {
     return this.byId.get(id);
   }
 
   /** The lease ends at `at`, or later if a later deadline is known already. */
-  set({ id, grant }: Pick<Lease, 'id' | 'grant'>, at: number): Kept {
+  set({ id, grant }: Pick<Lease, 'id' | 'grant'>, at: number): TrackedDeadline {
     const known = this.byId.get(id);
     if (known?.grant === grant) {
       known.at = Math.max(known.at, at);

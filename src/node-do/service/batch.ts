@@ -5,6 +5,7 @@
  */
 import { fromBinary, isFieldSet, toBinary } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
+import { keyOfRange, putOfCounted } from '../../api/fast-path-messages.ts';
 import {
   type MemberReply,
   MemberReplySchema,
@@ -14,17 +15,11 @@ import {
 import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../api/limits.ts';
 import { joinReply, RestReader, splitRequest } from '../../api/member-messages.ts';
 import { RecentMap } from '../../api/recent-map.ts';
-import { keyOfRange, putOfCounted } from '../../api/usual-messages.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
 import { fastPathCommandIn } from '../../kv/commands/fast-path.ts';
 import { type Shown, shownBy } from '../callers.ts';
 import type { Group, ProposeOutcome } from '../group.ts';
 import type { Platform } from '../platform.ts';
-import { encodeReply } from './large-replies.ts';
-import { type Measured, noteWaited, waitForQuorum } from './measured.ts';
-import type { Rate } from './rate.ts';
-import { failure, type Replies, rateLimited } from './replies.ts';
-import { roleOf } from './status.ts';
 import {
   countedAnswer,
   deletedAnswer,
@@ -32,7 +27,12 @@ import {
   type HeaderAt,
   headersLike,
   txnAnswer,
-} from './usual-answers.ts';
+} from './fast-path-replies.ts';
+import { encodeReply } from './large-replies.ts';
+import { type Measured, noteWaited, waitForQuorum } from './measured.ts';
+import type { Rate } from './rate.ts';
+import { failure, type Replies, rateLimited } from './replies.ts';
+import { roleOf } from './status.ts';
 import type { WriteService } from './writes.ts';
 
 /** Keys that are read before the size of their values is looked at. */
@@ -48,7 +48,7 @@ const noEnd = new Uint8Array();
 /** What many requests of a caller have in common. */
 interface Common {
   readonly request: MemberRequest;
-  readonly isUsual: boolean;
+  readonly isFastPath: boolean;
 }
 
 const { protocol, groupSize, mayPropose, withoutCount, replyBytesMax, ...more } =
@@ -62,10 +62,10 @@ const commonFields = new Set([
 
 function readCommon(rest: Uint8Array): Common {
   const request = fromBinary(MemberRequestSchema, rest);
-  const isUsual = MemberRequestSchema.fields.every(
+  const isFastPath = MemberRequestSchema.fields.every(
     (field) => commonFields.has(field) || !isFieldSet(request, field),
   );
-  return { request, isUsual };
+  return { request, isFastPath };
 }
 
 interface Usual {
@@ -151,7 +151,7 @@ export class BatchService {
     const parts = splitRequest(request);
     if (parts === null) return null;
     const common = this.commons.read(parts.rest);
-    if (!common.isUsual) return null;
+    if (!common.isFastPath) return null;
     if (common.request.apiToken) this.group.tokenUse.used(common.request.apiToken);
     const timeoutMs = Math.min(parts.timeoutMs || defaultRequestTimeoutMs, maxRequestTimeoutMs);
     const deadline = this.platform.now() + timeoutMs;

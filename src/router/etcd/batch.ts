@@ -16,7 +16,7 @@ import { frame } from '../../api/frames.ts';
 import { BatchRequestSchema } from '../../api/gen/batch_pb.js';
 import { rpcAt } from '../../api/rpcs.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { Followed, mayFollow } from '../followed.ts';
+import { mayFollow, RequestTrace } from '../followed.ts';
 import { streamBytes } from '../http/byte-stream.ts';
 import { BatchAsker } from './batch-asker.ts';
 import { gatewayError } from './errors.ts';
@@ -48,7 +48,7 @@ export async function serveBatch(all: GatewayCall, serve: ServeOne): Promise<Res
 }
 
 /** The calls of a batch under way. */
-interface Begun {
+interface StartedBatch {
   readonly count: number;
   /** The answers, as the calls end. */
   readonly groups: AsyncGenerator<EncodedAnswer[], void>;
@@ -57,7 +57,7 @@ interface Begun {
 }
 
 /** A Response refuses all calls. */
-export function beginBatch(all: GatewayCall, serve: ServeOne): Begun | Response {
+export function beginBatch(all: GatewayCall, serve: ServeOne): StartedBatch | Response {
   const calls = readCalls(all);
   if (calls instanceof Response) return calls;
   if (calls.length > batchMax)
@@ -115,12 +115,12 @@ function follow({ env, keepGoing, site }: GatewayCall, rpc: string, traceparent:
   const path = `/v3/${rpc}`;
   const route = rpcAt(rpc) ? path : '';
   const what = { method: 'POST', path: site.base + path, route, traceparent };
-  return new Followed(env, keepGoing, what);
+  return new RequestTrace(env, keepGoing, what);
 }
 
 async function* pieces(
   first: EncodedAnswer[],
-  { groups, left }: Begun,
+  { groups, left }: StartedBatch,
 ): AsyncGenerator<Uint8Array, void> {
   yield framed(first);
   left(first);

@@ -17,13 +17,13 @@ import type { AskKind } from '../../group/call.ts';
 import {
   type Plan,
   planDelete,
+  planFastPathRange,
+  planFastPathTxn,
   planGrant,
   planPut,
   planRange,
   planRead,
   planTxn,
-  planUsualRange,
-  planUsualTxn,
   planWrite,
   tooLong,
 } from '../../group/plan.ts';
@@ -84,9 +84,9 @@ export const plans = {
 } satisfies Plans;
 
 /** For usual requests, which need not be decoded. */
-const usualPlans: Readonly<Record<string, (request: Uint8Array) => Plan | null>> = {
-  range: planUsualRange,
-  txn: planUsualTxn,
+const fastPathPlans: Readonly<Record<string, (request: Uint8Array) => Plan | null>> = {
+  range: planFastPathRange,
+  txn: planFastPathTxn,
 };
 
 /** True if one question to the group answers the call. */
@@ -96,8 +96,8 @@ export function isPlanned({ method }: Rpc): boolean {
 
 /** Throws BadMessage. */
 export function planOf({ method: { input, localName } }: Rpc, sent: Sent): Plan {
-  const planUsual = sent instanceof SentProtobuf ? usualPlans[localName] : undefined;
-  const usual = planUsual?.((sent as SentProtobuf).bytes);
+  const planFastPath = sent instanceof SentProtobuf ? fastPathPlans[localName] : undefined;
+  const usual = planFastPath?.((sent as SentProtobuf).bytes);
   if (usual) return usual;
   const plan = plans[localName as keyof typeof plans] as (request: unknown) => Plan;
   const request = sent.message(input);

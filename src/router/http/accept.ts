@@ -11,8 +11,8 @@ export function prefers({ headers }: Request, named: string, usual: string): boo
   const ranges = parseAccept(accept);
   const weightOf = (range: string) => ranges.find(({ type }) => type === range)?.q;
   const weight = weightOf(named) ?? 0;
-  const usualWeight = weightOf(usual) ?? weightOf(`${usual.split('/')[0]}/*`) ?? weightOf('*/*');
-  return weight > 0 && weight >= (usualWeight ?? 0);
+  const defaultWeight = weightOf(usual) ?? weightOf(`${usual.split('/')[0]}/*`) ?? weightOf('*/*');
+  return weight > 0 && weight >= (defaultWeight ?? 0);
 }
 
 /** Cloudflare and `wrangler dev` put "br, gzip" into every request, and the client's words into `cf`. */

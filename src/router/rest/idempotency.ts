@@ -61,11 +61,11 @@ function head({ method, url, headers }: Request, { path }: Site): string {
     const text = headers.get(header);
     return text === null ? [] : [` ${name} ${text}`];
   });
-  return `${method} ${usualUrl(`${path}?${query.join('&')}`)}${conditions.join('')}`;
+  return `${method} ${defaultUrl(`${path}?${query.join('&')}`)}${conditions.join('')}`;
 }
 
 /** RFC 3986, 6.2.2: `%6D` is `m`, and `%2f` is `%2F`. Clients encode a URL as they like. */
-function usualUrl(encoded: string): string {
+function defaultUrl(encoded: string): string {
   return encoded.replace(/%[\da-f]{2}/gi, (byte) => {
     const character = String.fromCharCode(Number.parseInt(byte.slice(1), 16));
     return /[\w.~-]/.test(character) ? character : byte.toUpperCase();

@@ -2,9 +2,9 @@
 
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { steadyMs } from '../../api/clock.ts';
+import { type RangeOfOne, readRangeOfOne } from '../../api/fast-path-messages.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
 import { RangeRequestSchema, RangeResponseSchema } from '../../api/gen/rpc_pb.js';
-import { type RangeOfOne, readRangeOfOne } from '../../api/usual-messages.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { planRange } from '../../group/plan.ts';
 import { prefers } from '../http/accept.ts';

@@ -4,6 +4,7 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { checkDelete, checkNewTxn } from '../../api/checks.ts';
+import { type CountedAnswer, readCountedAnswer } from '../../api/fast-path-messages.ts';
 import {
   type Compare,
   DeleteRangeRequestSchema,
@@ -17,7 +18,6 @@ import {
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { maxRequestBytes } from '../../api/limits.ts';
-import { type CountedAnswer, readCountedAnswer } from '../../api/usual-messages.ts';
 import { type OnceMark, planCountedPut, planRange } from '../../group/plan.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 import { readBody } from '../http/body.ts';
@@ -88,15 +88,15 @@ async function putValue(call: Call, put: Put, asked: PutKeyQuery): Promise<Respo
   const once = await onceMark(call, value);
   const lease = await leaseOf(call, asked, once);
   const hasOptions = prevKv || (once ?? lease ?? ifMatch ?? ifNoneMatch) !== null;
-  const isUsual = !hasOptions && !call.request.headers.has('kv-fence');
-  const usual = isUsual ? planCountedPut(put) : null;
+  const isFastPath = !hasOptions && !call.request.headers.has('kv-fence');
+  const fastPath = isFastPath ? planCountedPut(put) : null;
   // The count tells whether the key existed, which the answer to a put does not.
   const ops = () => [
     readOp({ key, countOnly: true }),
     putOp({ key, value, prevKv, lease: lease?.id ?? 0n }),
   ];
-  if (usual !== null) {
-    const { message, revision, headers } = await askAndRead(call, usual, countedAnswer);
+  if (fastPath !== null) {
+    const { message, revision, headers } = await askAndRead(call, fastPath, countedAnswer);
     return putAnswer(revision, headers, { created: message.isNew });
   }
   const asking = change(call, { key, ifMatch, ifNoneMatch, ops: ops(), once });

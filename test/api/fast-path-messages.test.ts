@@ -2,16 +2,16 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import {
-  RangeRequestSchema,
-  RangeResponseSchema,
-  TxnResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import {
   encodeRange,
   keyOfRange,
   readCountedAnswer,
   readRangeOfOne,
-} from '../../src/api/usual-messages.ts';
+} from '../../src/api/fast-path-messages.ts';
+import {
+  RangeRequestSchema,
+  RangeResponseSchema,
+  TxnResponseSchema,
+} from '../../src/api/gen/rpc_pb.js';
 
 const key = new TextEncoder().encode('key');
 const ids = { clusterId: 2n ** 64n - 1n, memberId: 300n, raftTerm: 7n };

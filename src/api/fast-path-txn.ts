@@ -1,5 +1,5 @@
 /**
- * Reads the usual put, delete and transaction without protobuf-es's walk over the schema. The transaction
+ * The fast path: reads a simple put, delete or transaction without protobuf-es's walk over the schema. The transaction
  * compares numbers of single keys, and then writes single keys or reads them. Kubernetes changes its
  * objects with nothing else, and each conditional write of /v1 is one, too.
  */
@@ -17,15 +17,15 @@ import { binaryString } from './intervals.ts';
 import { isSame } from './join-bytes.ts';
 import { maxTxnOps } from './limits.ts';
 
-export interface UsualTxn {
+export interface FastPathTxn {
   /** A key may be there several times. */
   readonly keys: readonly Uint8Array[];
-  readonly compare: readonly UsualCompare[];
-  readonly success: readonly UsualOp[];
-  readonly failure: readonly UsualOp[];
+  readonly compare: readonly FastPathCompare[];
+  readonly success: readonly FastPathOp[];
+  readonly failure: readonly FastPathOp[];
 }
 
-export interface UsualCompare {
+export interface FastPathCompare {
   /** The place of the key in `keys`. */
   readonly at: number;
   readonly target: Target.VERSION | Target.CREATE | Target.MOD;
@@ -33,7 +33,7 @@ export interface UsualCompare {
   readonly operand: number;
 }
 
-export interface UsualOp {
+export interface FastPathOp {
   readonly at: number;
   /** 'read': the whole record; 'find': without its value; 'count': whether it is there. */
   readonly kind: 'put' | 'delete' | 'read' | 'find' | 'count';
@@ -65,14 +65,14 @@ const operandTags = [compared.version, compared.createRevision, compared.modRevi
 const noPut = { value: new Uint8Array(), lease: 0n };
 
 /** A PutRequest without options but a lease. Null: it has others, or would be refused. */
-export function usualPut(request: Uint8Array): UsualTxn | null {
+export function fastPathPut(request: Uint8Array): FastPathTxn | null {
   const keys: Uint8Array[] = [];
   const put = readPut(request, { from: 0, end: request.length }, keys);
   return put && { keys, compare: [], success: [put], failure: [] };
 }
 
 /** A DeleteRangeRequest of one key that is not answered. Null: it is another one. */
-export function usualDelete(request: Uint8Array): UsualTxn | null {
+export function fastPathDelete(request: Uint8Array): FastPathTxn | null {
   const keys: Uint8Array[] = [];
   const key = keyAt(request, 0, tags.key, keys);
   if (key?.end !== request.length) return null;
@@ -80,23 +80,24 @@ export function usualDelete(request: Uint8Array): UsualTxn | null {
 }
 
 /** `request`: an encoded TxnRequest. Null: it does something else, or would be refused. */
-export function usualTxn(request: Uint8Array): UsualTxn | null {
+export function fastPathTxn(request: Uint8Array): FastPathTxn | null {
   const keys: Uint8Array[] = [];
   const compares = readList(request, 0, tags.compare, readCompare, keys);
   const whenTrue = readList(request, compares.end, tags.success, readOp, keys);
   const whenFalse = readList(request, whenTrue.end, tags.failure, readOp, keys);
   if (whenFalse.end !== request.length) return null;
   const branches = { success: whenTrue.items, failure: whenFalse.items };
-  const isUsual = isUsualBranch(branches.success, keys) && isUsualBranch(branches.failure, keys);
-  return isUsual ? { keys, compare: compares.items, ...branches } : null;
+  const isFastPath =
+    isFastPathBranch(branches.success, keys) && isFastPathBranch(branches.failure, keys);
+  return isFastPath ? { keys, compare: compares.items, ...branches } : null;
 }
 
-export function isWrite({ kind }: UsualOp): boolean {
+export function isWrite({ kind }: FastPathOp): boolean {
   return kind === 'put' || kind === 'delete';
 }
 
 /** It answers a record only if it does nothing else, and writes no key twice. */
-function isUsualBranch(ops: readonly UsualOp[], keys: readonly Uint8Array[]): boolean {
+function isFastPathBranch(ops: readonly FastPathOp[], keys: readonly Uint8Array[]): boolean {
   if (ops.length <= 1) return true;
   if (ops.some(({ kind }) => kind === 'read' || kind === 'find')) return false;
   const names = ops.filter(isWrite).map(({ at }) => binaryString(keys[at] as Uint8Array));
@@ -134,7 +135,7 @@ function readList<T>(
   return { items, end };
 }
 
-const readCompare: Read<UsualCompare> = (data, { from, end }, keys) => {
+const readCompare: Read<FastPathCompare> = (data, { from, end }, keys) => {
   const result = numberAt(data, from, tags.result);
   const target = numberAt(data, result.end, tags.target);
   const key = keyAt(data, target.end, tags.compared, keys);
@@ -147,7 +148,7 @@ const readCompare: Read<UsualCompare> = (data, { from, end }, keys) => {
     : null;
 };
 
-const readOp: Read<UsualOp> = (data, { from, end }, keys) => {
+const readOp: Read<FastPathOp> = (data, { from, end }, keys) => {
   const tag = data[from];
   const op = fieldAt(data, from, tag ?? 0);
   if (op?.end !== end) return null;
@@ -163,7 +164,7 @@ const readOp: Read<UsualOp> = (data, { from, end }, keys) => {
   return { kind: countOnly.value ? 'count' : keysOnly.value ? 'find' : 'read', ...rest };
 };
 
-const readPut: Read<UsualOp> = (data, { from, end }, keys) => {
+const readPut: Read<FastPathOp> = (data, { from, end }, keys) => {
   const key = keyAt(data, from, tags.key, keys);
   if (!key) return null;
   const noField = { from: key.end, end: key.end };
