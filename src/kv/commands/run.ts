@@ -210,7 +210,7 @@ class Run {
     const responses: ResponseOp[] = [];
     for (const op of ops) {
       const response = this.respond(op, slots[op.at] as Slot);
-      // Nothing was written, because the operation is the only one (usual-txn.ts).
+      // Nothing was written, because the operation is the only one (api/fast-path-txn.ts).
       if (response === null) return failure(replyFault(this.store, this.entry));
       responses.push({ $typeName: 'etcdserverpb.ResponseOp', response });
     }
