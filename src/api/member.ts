@@ -53,10 +53,6 @@ export interface RecoverRequest {
   readonly user: string;
 }
 
-/** Text on a watch's socket that the runtime answers by itself, without waking the member. */
-export const watchPing = 'ping';
-export const watchPong = 'pong';
-
 declare const isId: unique symbol;
 
 /**

@@ -128,11 +128,12 @@ export function planSearch(state: State): void {
 
 /**
  * The end of its log may not be committed, it left work to the next leader, or it may have been
- * removed.
+ * removed. A read-only member could do nothing with the answer; the host calls `repair` when it
+ * tries to write again.
  */
 function isUnresolved(state: State): boolean {
-  const { commit, leftMembersBehind, log } = state;
-  return log.lastIndex > commit || leftMembersBehind || awaitsLog(state);
+  const { commit, leftMembersBehind, log, readOnly } = state;
+  return !readOnly && (log.lastIndex > commit || leftMembersBehind || awaitsLog(state));
 }
 
 /** True if something is unfinished here that only a repair alarm will take up again. */
@@ -160,13 +161,14 @@ export function repair(state: State, isAtRest: boolean): void {
     wake(state, role);
     role.noticeAt = state.now;
   } else {
-    state.searchAttempts = 0;
+    // Any other alarm asks once, because it rings again and again while the storage refuses writes.
+    state.searchAttempts = isAtRest ? 0 : state.settings.searchAttemptsMax;
     if (isUnresolved(state)) suspect(state);
   }
 }
 
 function tickSearch(state: State): void {
-  if (state.searchAt === null || state.now < state.searchAt) return;
+  if (state.searchAt === null || state.now < state.searchAt || state.readOnly) return;
   state.searchAt = null;
   state.searchAttempts += 1;
   suspect(state);

@@ -61,10 +61,13 @@ export function isLate({ first }: Leader, peer: MemberId): boolean {
   return first !== null && !first.includes(peer);
 }
 
-/** It lacks entries, and there is room for them on the way. */
+/**
+ * It lacks entries, and there is room for them on the way. A read-only follower is offered one
+ * append with each retransmission.
+ */
 export function takesEntries({ log, settings }: State, progress: Progress): boolean {
   return (
-    !progress.readOnly &&
+    (!progress.readOnly || progress.retransmitAt === null) &&
     progress.next <= log.lastIndex &&
     progress.inflight.length < settings.inflightMessagesMax &&
     progress.inflightBytes < settings.inflightBytesMax

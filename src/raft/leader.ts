@@ -152,7 +152,6 @@ export function wake(state: State, role: Leader): void {
   role.quorumSince ??= state.now;
   for (const progress of role.progress.values()) {
     progress.onRepairList = false;
-    progress.readOnly = false;
     progress.neededSinceSent = true;
   }
 }

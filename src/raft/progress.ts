@@ -92,7 +92,10 @@ export interface Progress {
    * cannot becomes neither leader nor voter.
    */
   canApply: boolean | null;
-  /** The follower can save nothing at the moment. It still confirms reads. */
+  /**
+   * The follower's last reply said that it can save nothing. It still confirms reads. This holds
+   * until its next reply, or until it stops replying (retransmission.ts).
+   */
   readOnly: boolean;
   /**
    * The follower is removed from the configuration and does not know yet that this is committed.

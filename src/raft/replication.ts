@@ -16,7 +16,13 @@ import {
   type Progress,
   refuse,
 } from './progress.ts';
-import { noteContact, noteReply, noteSent } from './retransmission.ts';
+import {
+  expectWrites,
+  measureRoundTrip,
+  noteContact,
+  noteReply,
+  noteSent,
+} from './retransmission.ts';
 import { pumpSnapshot } from './snapshots.ts';
 import { configurationOf, type Leader, type State, send, setCommit } from './state.ts';
 import {
@@ -50,6 +56,7 @@ export function onAppendReply(state: State, message: Message & AppendReply): voi
   progress.ackedCommit = Math.max(progress.ackedCommit, message.commit);
   noteContact(state, progress, message);
   progress.canApply = message.canApply;
+  if (progress.readOnly && !message.readOnly) expectWrites(state, progress);
   progress.readOnly = message.readOnly;
   let hasAdvanced = true;
   if (message.ok) {
@@ -62,8 +69,9 @@ export function onAppendReply(state: State, message: Message & AppendReply): voi
   }
   // A read-only follower takes neither entries nor a commit, so both count as unanswered and back off.
   const lacks = progress.match < log.lastIndex || progress.ackedCommit < progress.sentCommit;
-  if (progress.readOnly && lacks && progress.retransmitAt !== null) return;
-  noteReply(state, progress, hasAdvanced);
+  if (progress.readOnly && lacks && progress.retransmitAt !== null)
+    measureRoundTrip(state, progress);
+  else noteReply(state, progress, hasAdvanced);
 }
 
 /**
@@ -86,7 +94,7 @@ export function pump(state: State, role: Leader): void {
   if (!role.awake) return;
   // After the reads of this turn are confirmed. If the time stayed set over a rest, it would depose
   // this leader at its next write.
-  if (!needsQuorum(state, role)) role.quorumSince = null;
+  role.quorumSince = needsQuorum(state, role) ? (role.quorumSince ?? state.now) : null;
   chooseFirst(state, role);
   // A resumed leader with work has to learn where the others are before it can rest again.
   for (const [peer, progress] of role.progress) {

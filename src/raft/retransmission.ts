@@ -23,7 +23,7 @@ export function noteContact(
  * `hasAdvanced`: the follower holds more than was known, or the whole log, or said where to go on.
  */
 export function noteReply(state: State, progress: Progress, hasAdvanced: boolean): void {
-  measureRoundTrip(state, progress);
+  if (progress.timed && isAnswered(progress, progress.timed)) measureRoundTrip(state, progress);
   if (hasAdvanced) progress.advancedAt = state.now;
   progress.sentBytes = progress.inflightBytes;
   progress.retransmitMs = retransmitBase(state, progress);
@@ -42,14 +42,27 @@ export function noteReply(state: State, progress: Progress, hasAdvanced: boolean
 }
 
 /**
+ * A follower that was read-only counts for commits again. What it has refused is sent at once, and
+ * it has the usual time to take it.
+ */
+export function expectWrites(state: State, progress: Progress): void {
+  loseInflight(progress);
+  progress.readOnly = false;
+  progress.advancedAt = state.now;
+  progress.waitingSince = null;
+  progress.retransmitAt = null;
+  progress.retransmitMs = retransmitBase(state, progress);
+}
+
+/**
  * Measures from the first sending to the first reply. After a retransmission the reply may belong
  * to either message, so the estimate at most doubles with each exchange. So a distant follower is
  * recognised in a few exchanges and does not get everything twice, and a follower that was away for
  * a while is not taken for a distant one.
  */
-function measureRoundTrip(state: State, progress: Progress): void {
+export function measureRoundTrip(state: State, progress: Progress): void {
   const { timed, roundTripMs } = progress;
-  if (timed === null || !isAnswered(progress, timed)) return;
+  if (timed === null) return;
   const cap = Math.max(state.settings.retransmitMs, 2 * roundTripMs);
   const sample = Math.min(state.now - timed.at, cap);
   progress.timed = null;
@@ -140,14 +153,20 @@ export function retransmit(state: State, role: Leader): void {
   const { settings } = state;
   for (const progress of role.progress.values()) {
     if (progress.retransmitAt === null || state.now < progress.retransmitAt) continue;
+    // Only a follower that still replies is excused for being read-only (consensus-rules.md 9).
+    const repliesWithinMs = settings.retransmitMaxMs + patience(state, progress);
+    if (progress.readOnly && state.now - progress.repliedAt > repliesWithinMs) {
+      expectWrites(state, progress);
+      continue;
+    }
     loseInflight(progress);
-    progress.readOnly = false;
     progress.retransmitAt = null;
     progress.retransmitMs = Math.min(progress.retransmitMs * 2, settings.retransmitMaxMs);
     const silentMs = state.now - (progress.waitingSince ?? state.now);
     // Work that came during this attempt gets another one, and a quorum may need a follower that is
-    // far away.
-    const isSilent = silentMs >= Math.max(settings.repairAfterMs, patience(state, progress));
+    // far away. A read-only follower has said that it will take nothing soon.
+    const triesForMs = progress.readOnly ? settings.retransmitMaxMs : settings.repairAfterMs;
+    const isSilent = silentMs >= Math.max(triesForMs, patience(state, progress));
     if (isSilent && !progress.neededSinceSent) progress.onRepairList = true;
   }
 }

@@ -8,6 +8,7 @@ import { DeleteRangeRequestSchema, RangeResponseSchema } from '../../src/api/gen
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { Cluster } from './cluster.ts';
 import { groupOf } from './simulator/oracle.ts';
+import { refuseAfter } from './storage-refusals.ts';
 import {
   born,
   get,
@@ -27,39 +28,12 @@ const spillsEarly = {
   storage: { packed: { ...defaultPackedLimits, freshVersionsMax: 100, historyRowBytesMax: 200 } },
 };
 
-const dailyLimit = 'Exceeded allowed rows written in Durable Objects free tier.';
-
 /** Reads at a follower without its leader. Returns the revision and the value. */
 async function readOwn(cluster: Cluster, place: number, terms: Partial<MemberRequest> = {}) {
   const options = { serializable: true, timeoutMs: 10_000, ...terms };
   const reply = await cluster.world.settle(cluster.ask(place, getOp('a'), options));
   const { header } = fromBinary(RangeResponseSchema, responseOf(reply));
   return { revision: Number(header?.revision), value: valueIn(reply) };
-}
-
-/** After `rows` more rows, of all places together, nothing is written until the returned function is called. */
-function refuseAfter(
-  cluster: Cluster,
-  rows: number,
-  places: readonly number[],
-  text = dailyLimit,
-): () => void {
-  let left = rows;
-  const undo = places.map((place) => {
-    const sql = cluster.sql(place);
-    const { run } = sql;
-    sql.run = (query, ...bindings) => {
-      left -= 1;
-      if (left < 0) throw new Error(text);
-      run.call(sql, query, ...bindings);
-    };
-    return () => {
-      sql.run = run;
-    };
-  });
-  return () => {
-    for (const back of undo) back();
-  };
 }
 
 function deleteOp(from: string, to: string) {
@@ -266,7 +240,7 @@ describe('a member with unsaved changes whose storage refuses writes', () => {
   });
 });
 
-describe('a member whose object is full tries about once a second, and not all the time, to apply', () => {
+describe('a member whose object is full pauses between its attempts to apply', () => {
   /** Counts what is tried at `place` within ten seconds, and then lets it succeed. */
   async function triesOf(cluster: Cluster, place: number, allow: () => void): Promise<number> {
     const sql = cluster.sql(place);

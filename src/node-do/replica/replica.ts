@@ -69,9 +69,6 @@ const answersWithinMs = 1_000;
  */
 const awayAfterMs = 1_000;
 
-/** How often a member whose object is full tries by itself to write what is due. */
-const fullAgainMs = 1_000;
-
 export class Replica implements Group {
   readonly self: MemberId;
   readonly birth: BirthRecord;
@@ -185,7 +182,7 @@ export class Replica implements Group {
     ];
     this.schedule = new Schedule(platform, this, this.parts, alarms, this.leavers, this.chores);
     // The storage has just refused the writes that are due. An event tries them sooner than this timer.
-    if (before && !this.refusal) platform.setTimer(platform.now() + fullAgainMs);
+    if (before && !this.refusal) platform.setTimer(before.retryAt);
     else this.setTimer();
     if (before && this.refusal) this.setAlarmForWrites(before);
     // An earlier life may have left something to delete.
@@ -455,10 +452,10 @@ export class Replica implements Group {
     this.proposals.refuse(this.storage.log.boot().last.index, refusal);
     for (const part of this.parts) part.stop?.();
     const { isBootSaved } = this.storage;
-    const { waitMs, readOnlyUntil } = nextAttempt(refusal, this.before, this.platform.now());
+    const attempt = nextAttempt(refusal, this.before, this.platform.now());
     const { said: core, lastLife } = this;
     const shownTo = lastLife.missing ?? core.applied;
-    this.home.succeed({ refusal, readOnlyUntil, waitMs, core, isBootSaved, shownTo });
+    this.home.succeed({ refusal, ...attempt, core, isBootSaved, shownTo });
   }
 
   wrote(): void {

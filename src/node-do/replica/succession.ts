@@ -15,6 +15,8 @@ export interface Predecessor {
   readonly refusal: WriteRefusal;
   /** Nothing is written before this time of this life. */
   readonly readOnlyUntil: number;
+  /** When the member tries by itself to write what is due. */
+  readonly retryAt: number;
   /** How long that was from the refusal on. */
   readonly waitMs: number;
   /** As of the last turn that was carried out. */
@@ -35,13 +37,13 @@ export function nextAttempt(
   refusal: WriteRefusal,
   before: Predecessor | null,
   now: number,
-): Pick<Predecessor, 'waitMs' | 'readOnlyUntil'> {
-  // A full object may still take what makes room.
-  if (refusal === 'NoSpace') return { waitMs: 0, readOnlyUntil: now };
+): Pick<Predecessor, 'waitMs' | 'retryAt' | 'readOnlyUntil'> {
   // Something had to be written although this member waits.
-  if (before && now < before.readOnlyUntil) return before;
-  const waitMs = Math.min(waitMaxMs, Math.max(waitFirstMs, 2 * (before?.waitMs ?? 0)));
-  return { waitMs, readOnlyUntil: now + waitMs };
+  const isEarly = before !== null && now < before.retryAt;
+  const longerMs = Math.min(waitMaxMs, Math.max(waitFirstMs, 2 * (before?.waitMs ?? 0)));
+  const { waitMs, retryAt } = isEarly ? before : { waitMs: longerMs, retryAt: now + longerMs };
+  // A full object may still take what makes room, so any event tries to write.
+  return { waitMs, retryAt, readOnlyUntil: refusal === 'NoSpace' ? now : retryAt };
 }
 
 interface Guarded {

@@ -21,6 +21,7 @@ import { groupOf } from './oracle.ts';
 import type { Life } from './place.ts';
 import { type ClientOp, placesMax } from './plan.ts';
 import { preferredLeads } from './preference.ts';
+import { isQuietWhileRefusing } from './refusing-storage.ts';
 import { judgeLog } from './replay.ts';
 import { outcomeOf, requestOf } from './requests.ts';
 import type { Simulation } from './simulation.ts';
@@ -84,6 +85,7 @@ export function recover(simulation: Simulation): boolean {
   if (!preferredLeads(simulation, client)) return false;
   if (!refusesRecovery(simulation)) return false;
   if (!watchFailsOver(simulation, client, members(simulation))) return false;
+  if (!isQuietWhileRefusing(simulation, client, members(simulation))) return false;
   finalRead(simulation, client);
   const { groups, leases, locks, watcher, writes } = simulation;
   // What a survivor did not hold is lost: a lease may have been granted again, or its expiry.

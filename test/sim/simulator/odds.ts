@@ -35,6 +35,8 @@ export interface Odds {
   readonly staysDown: number;
   readonly alarmsLost: number;
   readonly brokenLink: number;
+  /** Some storages refuse writes for hours at the end. */
+  readonly longRefusal: number;
 }
 
 const usual: Odds = {
@@ -62,6 +64,7 @@ const usual: Odds = {
   staysDown: 0.7,
   alarmsLost: 0.25,
   brokenLink: 1 / 3,
+  longRefusal: 1 / 4,
 };
 
 const harsh: Odds = {
@@ -89,6 +92,7 @@ const harsh: Odds = {
   staysDown: 1,
   alarmsLost: 0.5,
   brokenLink: 2 / 3,
+  longRefusal: 1 / 2,
 };
 
 /** Seeds from here on are harsh. */

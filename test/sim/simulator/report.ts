@@ -17,6 +17,7 @@ const expected = [
   'writes with a key',
   'watch: events',
   'watch: compacted',
+  'quiet while storages refuse writes',
   'watch: hibernated',
   ...['leader', 'follower'].flatMap((role) => [
     `watch: its ${role} froze`,

@@ -73,6 +73,7 @@ export class Simulation {
   private answersBetween = 0;
   private incompleteLives = 0;
   events = 0;
+  callsBetweenMembers = 0;
   /** Chunks of snapshots, and entries by whoever follows. */
   stateTaken = 0;
 
@@ -305,6 +306,7 @@ export class Simulation {
     if (life.ended) return new Promise(() => {});
     this.groups.sends(life);
     this.callsUnderWay += 1;
+    this.callsBetweenMembers += 1;
     return new Promise((resolve, reject) => {
       let isOver = false;
       const finish = (settle: () => void) => {

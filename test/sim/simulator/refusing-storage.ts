@@ -1,0 +1,63 @@
+/**
+ * Some storages refuse writes for hours, as under a spending limit, and no client asks for anything.
+ * The group has to be quiet meanwhile, whatever it has left unfinished, and to take writes afterwards.
+ */
+import { put } from '../../../src/cli/linearizability/history.ts';
+import { placeOf } from '../../../src/node-do/ids.ts';
+import type { MemberId } from '../../../src/raft/types.ts';
+import { Random } from '../../support/random.ts';
+import type { Client } from './clients.ts';
+import { comesToRest, writeSomething } from './demands.ts';
+import { oddsOf } from './odds.ts';
+import type { Simulation } from './simulation.ts';
+
+const hourMs = 3_600_000;
+/** After this time the repair alarm has reached its longest interval. */
+const settlesWithinMs = hourMs + 600_000;
+/** The longest pause of a member before it tries to write again (replica/succession.ts). */
+const writesAgainWithinMs = 300_000;
+/**
+ * Calls per member in an idle hour. Each repair alarm costs more if checks of a distant leader time
+ * out and are repeated, or if members look for a leader that nobody can elect.
+ */
+const callsMax = { near: 300, farOrLeaderless: 3_000 };
+const nearMs = 10;
+
+/** Returns false if it found a violation. */
+export function isQuietWhileRefusing(
+  simulation: Simulation,
+  client: Client,
+  members: readonly MemberId[],
+): boolean {
+  const { seed, latencyMs } = simulation.plan.shape;
+  const random = new Random(seed * 47);
+  if (members.length < 2 || random.next() >= oddsOf(seed).longRefusal) return true;
+  if (!writeSomething(simulation, client) || !comesToRest(simulation, 'everybody')) return false;
+  const places = members.map(placeOf);
+  const leader = simulation.leaderPlace ?? random.pick(places);
+  const followers = places.filter((place) => place !== leader);
+  const follower = random.pick(followers);
+  const refusing = random.pick([[follower], [follower], followers, places]);
+  // Each storage stops at its own moment, so some hold the entry and others do not.
+  for (const place of refusing)
+    simulation.world.schedule(random.next() * 6 * latencyMs, () => {
+      simulation.place(place).refusals = 1;
+    });
+  const isChange = random.next() < 0.5;
+  simulation.trace(() => `*** ${refusing.join()} refuse writes`);
+  if (isChange) {
+    const learners = followers.filter((place) => place !== follower);
+    simulation.admin.know([leader, ...followers]);
+    void simulation.admin.change('demote', { voters: [leader, follower], learners });
+  } else void client.record(put('z', 'refused'), 'router', leader);
+  if (!simulation.pass(settlesWithinMs)) return false;
+  const before = simulation.callsBetweenMembers;
+  if (!simulation.pass(hourMs)) return false;
+  const calls = simulation.callsBetweenMembers - before;
+  const isNear = latencyMs <= nearMs && simulation.leaderPlace === leader;
+  if (calls > places.length * (isNear ? callsMax.near : callsMax.farOrLeaderless))
+    simulation.fail(`${calls} calls in an idle hour while ${refusing.join()} refuse writes`);
+  simulation.count('quiet while storages refuse writes');
+  for (const place of refusing) simulation.place(place).refusals = 0;
+  return simulation.pass(writesAgainWithinMs) && writeSomething(simulation, client);
+}
