@@ -1,5 +1,6 @@
 /**
- * `--forms`: the time that packed rows take, beside that of tables with a row for each version.
+ * `--forms`: the time that packed rows take, compared with a checkout of version 0.1.0, whose tables have a row
+ * for each version.
  *
  * Two services have the same tenants. Each task runs at one directly after the other, and the median of
  * these pairs is the ratio, so that a drift of the machine meets both.
@@ -43,8 +44,8 @@ export async function measureForms(comparison: Comparison): Promise<FormsLine[]>
   const CHAOS = 'true';
   const checkout = beside === null ? undefined : resolve(beside);
   const services = [
-    await startQuorate(join(directory, 'tables'), { CHAOS, PACKED_ROWS: 'false' }, checkout),
-    await startQuorate(join(directory, 'packed'), { CHAOS, PACKED_ROWS: 'true' }),
+    await startQuorate(join(directory, 'tables'), { CHAOS }, checkout),
+    await startQuorate(join(directory, 'packed'), { CHAOS }),
   ];
   const lines: FormsLine[] = [];
   for (const keys of sizes) {

@@ -40,9 +40,9 @@ export const usage = `npm run bench -- [options]
   --idle 30                  seconds of rest in the cost ledger (0: leave it out)
   --no-ledger                throughput only
   --ledger-only              cost ledger only
-  --ledger                   only the rows that a put writes in its whole life, in both storage forms
-  --forms                    only the time that packed rows take, beside that of tables
-  --beside DIR               with --forms: the tables are those of another checkout, after its npm ci
+  --ledger                   only the rows that a put writes in its whole life
+  --forms                    only the time of reads and writes, compared with another checkout
+  --beside DIR               with --forms: that checkout, after its npm ci; default: this one, to show the noise
   --tasks REGEX              with --forms: only the tasks of that name
   --watchers 1,100,1000,10000  watchers that hear of one put (0: leave it out)
   --rate 1000                requests a second that leave whatever is answered (0: leave it out)

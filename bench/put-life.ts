@@ -1,6 +1,5 @@
 /**
- * `--ledger`: the rows that a put writes in its whole life, in today's tables and in packed rows
- * (src/kv/storage/version-store.ts), beside each other.
+ * `--ledger`: the rows that a put writes in its whole life.
  *
  * After the puts, the log is cut and the history compacted, so what the puts leave behind is counted, too.
  */
@@ -13,12 +12,8 @@ import { preload } from './preload.ts';
 import { type Quorate, startQuorate } from './quorate.ts';
 import { keyCount, keyOf, operationPath, randomValue } from './workload.ts';
 
-const forms = ['tables', 'packed'] as const;
-type Form = (typeof forms)[number];
-
 export interface PutLifeLine {
   readonly bench: 'put life';
-  readonly form: Form;
   readonly task: string;
   /** Rows for each put, at one member on average. Of the tenant that sleeps: at all members together. */
   readonly atOnce: number;
@@ -50,35 +45,23 @@ export async function measurePutLives(
   log: (text: string) => void,
 ): Promise<PutLifeLine[]> {
   // Rows do not depend on time, so everything runs at once.
-  const lines = await Promise.all(
-    forms.map(async (form) => {
-      const PACKED_ROWS = String(form === 'packed');
-      const awake = await startQuorate(join(directory, form), { PACKED_ROWS });
-      const sleeper = await startQuorate(join(directory, `${form}-sleeper`), {
-        ...{ PACKED_ROWS, EVICT_IDLE: 'true' },
-      });
-      const [ofSleeper, ofTasks] = await Promise.all([
-        measureSleeper(sleeper, form),
-        measureTasks(awake, form, log),
-      ]);
-      await Promise.all([awake.stop(), sleeper.stop()]);
-      return [...ofTasks, ofSleeper];
-    }),
-  );
-  return lines.flat();
+  const awake = await startQuorate(join(directory, 'awake'), {});
+  const sleeper = await startQuorate(join(directory, 'sleeper'), { EVICT_IDLE: 'true' });
+  const [ofSleeper, ofTasks] = await Promise.all([
+    measureSleeper(sleeper),
+    measureTasks(awake, log),
+  ]);
+  await Promise.all([awake.stop(), sleeper.stop()]);
+  return [...ofTasks, ofSleeper];
 }
 
-async function measureTasks(
-  quorate: Quorate,
-  form: Form,
-  log: (text: string) => void,
-): Promise<PutLifeLine[]> {
+async function measureTasks(quorate: Quorate, log: (text: string) => void): Promise<PutLifeLine[]> {
   await preload(quorate);
   await leaveNothing(quorate);
   const rowsOfRest = await rowsOf(quorate, () => leaveNothing(quorate));
   const lines: PutLifeLine[] = [];
   for (const { name, count, clients, keys } of tasks) {
-    log(`${form}: ${name}`);
+    log(name);
     // In an order that has nothing to do with that of the keys.
     const put = (n: number) => putKey(quorate, (n * 7_919) % keys);
     const atOnce = await rowsOf(quorate, () => inParallel(count, clients, put));
@@ -86,12 +69,12 @@ async function measureTasks(
     const members = (await readStatuses(quorate)).length;
     const each = (rows: number) => Number((rows / count / members).toFixed(2));
     const rows = { atOnce: each(atOnce), inAll: each(atOnce + later - rowsOfRest) };
-    lines.push({ bench: 'put life', form, task: name, ...rows });
+    lines.push({ bench: 'put life', task: name, ...rows });
   }
   return lines;
 }
 
-async function measureSleeper(quorate: Quorate, form: Form): Promise<PutLifeLine> {
+async function measureSleeper(quorate: Quorate): Promise<PutLifeLine> {
   await putKey(quorate, 0);
   let before = await settled(quorate);
   let rows = 0;
@@ -103,7 +86,7 @@ async function measureSleeper(quorate: Quorate, form: Form): Promise<PutLifeLine
     before = after;
   }
   const task = 'a put after a sleep, all members together';
-  return { bench: 'put life', form, task, atOnce: rows / writesAfterSleep, inAll: null };
+  return { bench: 'put life', task, atOnce: rows / writesAfterSleep, inAll: null };
 }
 
 /** Cuts the log and compacts the history, up to the present. */

@@ -127,14 +127,12 @@ export function ledgerTable(lines: readonly LedgerLine[]): string {
 }
 
 export function putLifeTable(lines: readonly PutLifeLine[]): string {
-  const tasks = [...new Set(lines.map(({ task }) => task))];
-  const rows = tasks.map((task) => {
-    const ofTask = lines.filter((line) => line.task === task);
-    const inAll = ofTask.map((line) => line.inAll?.toFixed(2) ?? '-');
-    return [task, ...ofTask.map(({ atOnce }) => twoDigits(atOnce)), ...inAll];
-  });
-  const head = ['rows for each put', 'at once: tables', 'packed', 'whole life: tables', 'packed'];
-  return table(head, rows);
+  const rows = lines.map(({ task, atOnce, inAll }) => [
+    task,
+    twoDigits(atOnce),
+    inAll?.toFixed(2) ?? '-',
+  ]);
+  return table(['rows for each put', 'at once', 'whole life'], rows);
 }
 
 export function formsTable(lines: readonly FormsLine[]): string {
