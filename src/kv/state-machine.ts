@@ -278,7 +278,7 @@ export class StateMachine extends StateReader {
     return this.store.versions.isSavingDue;
   }
 
-  /** Whether a turn that applies only usual commands may break off anywhere, and so needs no transaction. */
+  /** Whether a turn that applies only fast-path commands may break off anywhere, and so needs no transaction. */
   get mayBreakOff(): boolean {
     return takesRuns(this.store);
   }

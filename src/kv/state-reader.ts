@@ -121,7 +121,7 @@ export class StateReader {
     return versionsLookedAt(this.store, command, atMost);
   }
 
-  /** The same for a usual command, which reads nothing but the values that it answers. */
+  /** The same for a fast-path command, which reads nothing but the values that it answers. */
   versionsReadBy(command: FastPathCommand): number {
     return versionsReadBy(this.store, command);
   }

@@ -53,6 +53,8 @@ describe('where keep-alives are many', () => {
   it('one that is confirmed late writes a row: the next life may have begun', async () => {
     const cluster = await born(busy);
     await grant(cluster, 1, 7n, 60);
+    // The leader comes to rest, and notes its commit index.
+    await cluster.world.pass(1_000);
     await keepAlive(cluster, 1, 7n);
     const rowsWhenFrozenFor = async (ms: number) => {
       const before = rowsAt(cluster);

@@ -294,7 +294,8 @@ describe('what leases cost at rest', () => {
     cluster.end(1);
     await get(cluster, 1, 'a');
     await cluster.world.pass(60_000);
-    expect(cluster.sql(1).counters.rowsRead - read).toBeLessThan(20);
+    // This includes the log entries that are applied again.
+    expect(cluster.sql(1).counters.rowsRead - read).toBeLessThan(24);
     expect([1, 2, 3].map((place) => cluster.alarms(place).set)).toEqual([[], [], []]);
   });
 });

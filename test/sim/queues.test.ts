@@ -291,6 +291,7 @@ describe('rows to delete', () => {
     const machine = {
       compactionPending: () => steps < 5,
       clearPending: () => false,
+      isPacked: true,
       compactStep: () => {
         steps += 1;
       },
@@ -319,6 +320,7 @@ describe('rows to delete', () => {
     const machine = {
       compactionPending: () => left > 0,
       clearPending: () => false,
+      isPacked: true,
       compactStep: () => {
         left -= 1;
       },

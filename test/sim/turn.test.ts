@@ -44,6 +44,8 @@ describe('a turn', () => {
         expect([`${n}`, null]).toContain(acknowledged);
         await persist(cluster, putOp('c', 'after'));
         await cluster.world.pass(60_000);
+        // A member that crashed as it came to rest has to ask whether its last entry is committed.
+        expect(await get(cluster, place, 'c', { serializable: true })).toBe('after');
         expect(new Set([1, 2, 3].map((at) => hashAt(cluster, at))).size).toBe(1);
         expect(cluster.aborts.length).toBeLessThanOrEqual(1);
       }

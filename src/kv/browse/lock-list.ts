@@ -108,7 +108,7 @@ function* namesOf(
   return names;
 }
 
-/** Null: nobody holds it. Its rows are left from another time. */
+/** Returns null if nobody holds the lock and its rows are only left over. */
 function* lockOf(
   store: Store,
   browse: Browse,

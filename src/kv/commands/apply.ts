@@ -138,7 +138,7 @@ export function* applyCommands(
 }
 
 /**
- * Usual commands are applied together only if their callers do not matter and no alarm refuses them.
+ * Fast-path commands are applied together only if their callers do not matter and no alarm refuses them.
  */
 export function takesRuns({ auth, settings, alarms }: Store): boolean {
   return !auth.enabled && settings.refusal === null && alarms.raised.length === 0;
@@ -409,16 +409,16 @@ function decodeCommand(data: Uint8Array, bytesMax: number): Outcome<Command> {
   }
 }
 
-/** The usual commands of one author that follow each other from `from` on. */
+/** The fast-path commands of one author that follow each other from `from` on. */
 function runAt(batch: DecodedBatch, from: number, bytesMax: number): FastPathCommand[] {
   const { commands } = batch;
   const byOperator = batch.isByOperator(from);
   const run: FastPathCommand[] = [];
   for (let at = from; at < commands.length && batch.isByOperator(at) === byOperator; at += 1) {
     const command = commands[at] as Uint8Array;
-    const usual = command.length <= bytesMax ? fastPathCommandIn(command) : null;
-    if (!usual) break;
-    run.push(usual);
+    const simple = command.length <= bytesMax ? fastPathCommandIn(command) : null;
+    if (!simple) break;
+    run.push(simple);
   }
   return run;
 }

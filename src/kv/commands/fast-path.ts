@@ -1,5 +1,5 @@
 /**
- * Reads a command that only puts or deletes a key, or a usual transaction. Nearly all commands of a busy tenant
+ * Reads a command that only puts or deletes a key, or a simple transaction. Nearly all commands of a busy tenant
  * are like that, and decoding them as protobuf takes longer than applying them.
  */
 import { fieldAt, tagOf } from '../../api/encoded-fields.ts';
@@ -31,13 +31,13 @@ export function hasOnlyFastPathCommands(data: Uint8Array): boolean {
 }
 
 /**
- * `command`: an encoded Command. Null: it is another command, or was encoded in an unusual way.
+ * `command`: an encoded Command. Returns null for any other command, or one with another encoding.
  */
 export function fastPathCommandIn(command: Uint8Array): FastPathCommand | null {
   const tag = command[0] ?? 0;
   const reader = readers.get(tag);
   const op = reader ? fieldAt(command, 0, tag) : null;
   if (!reader || op?.end !== command.length) return null;
-  const usual = reader.read(command.subarray(op.from));
-  return usual && { kind: reader.kind, ...usual };
+  const simple = reader.read(command.subarray(op.from));
+  return simple && { kind: reader.kind, ...simple };
 }

@@ -100,7 +100,7 @@ function wantsAnotherEntry(store: Store, lease: Lease, entry: EntryBudget): bool
   return entry.visitsLeft < 0 || (count > entry.changesLeft && count <= limits.changes);
 }
 
-/** Deletes as many keys of the lease as the entry may still change. True: some are left. */
+/** Deletes as many keys of the lease as the entry may still change. Returns whether any are left. */
 function* endLease(
   store: Store,
   lease: Lease,

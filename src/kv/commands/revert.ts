@@ -45,12 +45,12 @@ class Keys {
     this.scan = scan;
   }
 
-  /** Null: another page has to be read first, or there is no more. */
+  /** The next key of the page that has been read, if it has one. */
   get next(): LiveVersion | null {
     return this.page[this.at] ?? null;
   }
 
-  /** False: there was nothing to read yet. */
+  /** Reads the next page if the last one is used up, and returns whether it did. */
   readPage(): boolean {
     if (this.next || this.scan.done) return false;
     this.page = this.scan.indexPage();
@@ -116,7 +116,7 @@ class Comparison {
     }
   }
 
-  /** Null: the key stays as it is. */
+  /** Returns null if the key stays as it is. */
   private wantedOf({ past, now }: Versions): Versions | null {
     if (past?.rev === now?.rev) return null;
     const back = past && this.isAlive(past.lease) ? past : null;

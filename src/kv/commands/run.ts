@@ -1,5 +1,5 @@
 /**
- * Runs of usual commands, applied together. Versions, revisions and responses are the same as one by one. Most of
+ * Runs of fast-path commands, applied together. Versions, revisions and responses are the same as one by one. Most of
  * a busy leader's log entries are such runs.
  *
  * The newest version of each key is read first. Then the commands are evaluated in memory, each against what
@@ -36,7 +36,7 @@ interface Slot {
   readonly name: string;
   readonly key: Uint8Array;
   newest: Newest;
-  /** What the run has put last; null: it has deleted the key. Undefined: it has written nothing. */
+  /** The value that the run has put last: null after a delete, and undefined before any write. */
   value: Uint8Array | null | undefined;
 }
 
@@ -88,7 +88,7 @@ class Run {
   private readonly added: Added[] = [];
   private addedBytes = 0;
   private readonly attached: Attachment[] = [];
-  /** As text. Null: clients see no such lease. */
+  /** Each lease as text, or null if it does not exist for clients. */
   private readonly leases = new Map<bigint, string | null>([[0n, '']]);
   /** The revision that the present command makes, and how many rows it has written. */
   private rev = 0;
@@ -211,7 +211,7 @@ class Run {
     for (const op of ops) {
       const response = this.respond(op, slots[op.at] as Slot);
       // Nothing was written, because the operation is the only one (api/fast-path-txn.ts).
-      if (response === null) return failure(replyFault(this.store, this.entry));
+      if (response === 'tooLarge') return failure(replyFault(this.store, this.entry));
       responses.push({ $typeName: 'etcdserverpb.ResponseOp', response });
     }
     const value: TxnResponse = {
@@ -223,8 +223,7 @@ class Run {
     return { ok: true, response: { case: 'txn', value } };
   }
 
-  /** Null: the answer is too large. */
-  private respond(op: FastPathOp, slot: Slot): ResponseOp['response'] | null {
+  private respond(op: FastPathOp, slot: Slot): ResponseOp['response'] | 'tooLarge' {
     switch (op.kind) {
       case 'put':
         return { case: 'responsePut', value: this.put(slot, op) };
@@ -234,7 +233,9 @@ class Run {
         return { case: 'responseRange', value: this.found(slot, null) };
       default: {
         const kv = this.recordOf(slot, op.kind === 'read');
-        return kv && !this.fits(kv) ? null : { case: 'responseRange', value: this.found(slot, kv) };
+        return kv && !this.fits(kv)
+          ? 'tooLarge'
+          : { case: 'responseRange', value: this.found(slot, kv) };
       }
     }
   }
@@ -284,7 +285,6 @@ class Run {
     slot.value = value;
   }
 
-  /** Null: there is none. */
   private recordOf(slot: Slot, withValue: boolean): KeyValue | null {
     const { key, newest } = slot;
     if (newest.version === 0) return null;

@@ -45,7 +45,7 @@ class Page {
     this.began = store.sql.work;
   }
 
-  /** True: the caller yields, and the next page begins. */
+  /** Whether the caller should yield. The next page begins then. */
   get isFull(): boolean {
     const { sql, limits } = this.store;
     const read = (sql.work - this.began) * valueBytesPerVersion;

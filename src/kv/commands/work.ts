@@ -72,7 +72,7 @@ export function* versionsLookedAt(
   return Math.ceil(versions);
 }
 
-/** The same for a usual command. Values are measured only if they are not in memory. */
+/** The same for a fast-path command. Values are measured only if they are not in memory. */
 export function versionsReadBy(store: Store, { keys, success, failure }: FastPathCommand): number {
   const { progress, recent } = store;
   let bytes = 0;

@@ -107,7 +107,7 @@ export function encodeBatch(
   return bytes;
 }
 
-/** The lowest bit of the first byte comes first. Null: none is set. */
+/** The lowest bit of the first byte comes first. Returns null if no bit is set. */
 function bitsOf(count: number, isSet: (at: number) => boolean): Uint8Array | null {
   let bits: Uint8Array | null = null;
   for (let at = 0; at < count; at += 1) {
@@ -138,7 +138,7 @@ export function decodeBatch(data: Uint8Array): DecodedBatch {
   return (rulesVersion > 0 ? fastPathBatch(data, rulesVersion) : null) ?? decodeOther(data);
 }
 
-/** Null: `encodeBatch` has not made the data. */
+/** Returns null for data that `encodeBatch` would not have written. */
 function fastPathBatch(data: Uint8Array, rulesVersion: number): DecodedBatch | null {
   const time = data[2] === timeTag ? readVarint(data, 3) : { value: 0, end: 2 };
   const commands: Uint8Array[] = [];

@@ -28,39 +28,41 @@ export function* logicalHash(store: Store): Generator<void, string> {
   }
 }
 
+/** A pass is void if what it reads has changed between two pages. */
+type Pass = 'done' | 'changed';
+
 function* hashNow(store: Store): Generator<void, string | null> {
   const { progress } = store;
   const hash = new Fnv64();
-  if (!(yield* addLeases(hash, store))) return null;
+  if ((yield* addLeases(hash, store)) === 'changed') return null;
   const { revision, compactRevision, onceFirst, onceLast } = progress;
   hash.addText(`${revision} ${compactRevision}`);
   if ((yield* addKeys(hash, store, revision, compactRevision)) === 'compacted') return null;
-  if (!(yield* addOnces(hash, store, onceFirst, onceLast))) return null;
-  return (yield* addRecords(hash, store)) ? hash.digest() : null;
+  if ((yield* addOnces(hash, store, onceFirst, onceLast)) === 'changed') return null;
+  return (yield* addRecords(hash, store)) === 'done' ? hash.digest() : null;
 }
 
-/** False: a lease has changed between two pages. */
-function* addLeases(hash: Fnv64, { leases, limits }: Store): Generator<void, boolean> {
+function* addLeases(hash: Fnv64, { leases, limits }: Store): Generator<void, Pass> {
   const { changeCount } = leases;
   for (let after: bigint | null = null; ; ) {
     const page: Lease[] = leases.page(after, limits.pages.rowsMax);
     for (const { id, grant, ttl } of page) hash.addText(`|lease ${id} ${grant} ${ttl} `);
-    if (page.length < limits.pages.rowsMax) return true;
+    if (page.length < limits.pages.rowsMax) return 'done';
     after = (page[page.length - 1] as Lease).id;
     yield;
-    if (leases.changeCount !== changeCount) return false;
+    if (leases.changeCount !== changeCount) return 'changed';
   }
 }
 
-/** False: one of them was removed meanwhile. Their order counts, but not their numbers. */
+/** Their order counts, but not their numbers. */
 function* addOnces(
   hash: Fnv64,
   { sql, progress, limits }: Store,
   first: number,
   last: number,
-): Generator<void, boolean> {
+): Generator<void, Pass> {
   for (let seq = first; seq <= last; ) {
-    if (progress.onceFirst > seq) return false;
+    if (progress.onceFirst > seq) return 'changed';
     const page = oncePage(sql, seq, last, limits.pages.rowsMax);
     if (page[0]?.seq !== seq) throw new Error(`kv: answer ${seq} is missing`);
     for (const { key, request, time, result } of page) {
@@ -70,11 +72,10 @@ function* addOnces(
     seq += page.length;
     yield;
   }
-  return true;
+  return 'done';
 }
 
-/** False: one of them has changed between two pages. */
-function* addRecords(hash: Fnv64, { auth, records, limits }: Store): Generator<void, boolean> {
+function* addRecords(hash: Fnv64, { auth, records, limits }: Store): Generator<void, Pass> {
   const { revision, enabled } = auth;
   const { changeCount } = records;
   if (revision > 1) hash.addText(`|auth ${revision} ${enabled} `);
@@ -86,10 +87,10 @@ function* addRecords(hash: Fnv64, { auth, records, limits }: Store): Generator<v
       for (const part of [bytes, data]) hash.addBytes(part);
     }
     const last = page[limits.pages.rowsMax - 1];
-    if (!last) return true;
+    if (!last) return 'done';
     after = last;
     yield;
-    if (records.changeCount !== changeCount) return false;
+    if (records.changeCount !== changeCount) return 'changed';
   }
 }
 

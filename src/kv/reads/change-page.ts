@@ -40,11 +40,11 @@ export function changePage(
   bounds: Bounds | null = null,
 ): ChangePage {
   const changes: Change[] = [];
-  const ofKey = bounds?.single ? versions.changesOf(bounds.start, after) : null;
+  const ofKey = bounds?.single ? versions.changesOf(bounds.start, after) : 'unlisted';
   let bytes = 0;
   let count = 0;
   let passedBytes = 0;
-  for (const version of ofKey ?? versions.after(after, to)) {
+  for (const version of ofKey === 'unlisted' ? versions.after(after, to) : ofKey) {
     const { rev, sub, key, value } = version;
     if (rev > to) break;
     count += 1;

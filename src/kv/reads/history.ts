@@ -33,7 +33,7 @@ export function ofOneKey(
   if (order === 'descending') return backwards(versions, key, stretch);
   const { first, last } = stretch;
   const found = versions.changesOf(key, { rev: first.rev, sub: first.sub - 1 });
-  return found ? upTo(found, last) : undefined;
+  return found === 'unlisted' ? undefined : upTo(found, last);
 }
 
 /** Returns undefined for a version that no read of the interval sees. */

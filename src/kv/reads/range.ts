@@ -49,7 +49,7 @@ interface Read {
   readonly limit: number;
   readonly budget: ReplyBudget;
   readonly visits: Visits;
-  /** False: nobody asks how many keys follow the page. */
+  /** Whether the keys after the page are counted, too. */
   readonly withCount: boolean;
   /** Gets the position of each version that is returned; null: nobody asks. */
   readonly places: ValuePlace[] | null;
@@ -71,7 +71,7 @@ export interface Visits {
 /**
  * Counts a value that is read but not returned as one key for each KiB, because the size of the
  * reply does not bound it. The leader counts such values before the log has the write (work.ts),
- * but larger ones may be put in the meantime. False: too much.
+ * but larger ones may be put in the meantime. Returns whether the budget allows it.
  */
 export function chargeValue(
   { progress }: Store,

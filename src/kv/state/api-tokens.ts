@@ -47,7 +47,7 @@ export class Tokens {
     this.records = records;
   }
 
-  /** Null: there is no such token, or it was revoked. */
+  /** Returns null for a token that is unknown or revoked. */
   rightsOf({
     id,
     hash,

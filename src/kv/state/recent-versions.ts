@@ -17,7 +17,7 @@ export interface Newest extends Position {
   readonly version: number;
   /** As text; empty: none. */
   readonly lease: string;
-  /** Null: it has not been measured. */
+  /** The length of the value, if it is known. */
   readonly valueBytes: number | null;
 }
 
@@ -43,7 +43,7 @@ export class RecentVersions {
   private young = new Map<string, Newest>();
   private old = new Map<string, Newest>();
 
-  /** Undefined: it has to be read. `name`: the key as a binary string. */
+  /** Returns undefined on a cache miss. `name`: the key as a binary string. */
   find(name: string): Newest | undefined {
     return this.young.get(name) ?? this.old.get(name);
   }

@@ -161,7 +161,7 @@ export class Records {
     return this.sql.all(selectNames, kind).map(([name]) => name as string);
   }
 
-  /** Null: there is none of this kind. */
+  /** The last name of this kind, if there is any record. */
   lastName(kind: Kind): string | null {
     return (this.sql.first(selectLastName, kind)?.[0] as string | undefined) ?? null;
   }

@@ -36,7 +36,7 @@ export class Settings {
     this.cached = this.read();
   }
 
-  /** Null: none were ever applied. */
+  /** The settings that were applied last, if any. */
   get current(): TenantSettings | null {
     const changeCount = this.records.changeCountOf(kinds.settings);
     if (this.cachedAt !== changeCount) this.cached = this.read();

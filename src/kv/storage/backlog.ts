@@ -43,7 +43,7 @@ export class Backlog {
   bytes = 0;
   /** The size of the pages, up to 16 MB. They repeat what the history has, so the quota leaves them out. */
   pageBytes = 0;
-  /** Null: this life has not read it. */
+  /** Read on first use. */
   private list: Uint8Array | null = null;
 
   private constructor(sql: Sql | null, head: Head) {

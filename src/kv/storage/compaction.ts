@@ -39,7 +39,7 @@ export function startCompaction(progress: Progress, revision: number): void {
 
 export class Compaction {
   private readonly store: VersionStore;
-  /** Versions to delete, in their order. Null: they have to be found. */
+  /** Versions to delete, in their order. The next step finds them if there is no list. */
   private places: Position[] | null = null;
   /** Keys of which nothing is left, in their order. */
   private gone: Gone[] = [];

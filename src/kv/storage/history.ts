@@ -78,7 +78,7 @@ export class History implements HistoryTable {
     return { rev: reader.rev, sub: reader.sub };
   }
 
-  /** Undefined: it is compacted. */
+  /** Returns undefined for a version that is compacted. */
   find(place: Position): Version | undefined {
     const { found } = this;
     const inRow = found && comparePositions(found, place) >= 0 ? new RowReader(found.row) : found;
@@ -261,7 +261,7 @@ function isTurn({ rev, created, version, isReplaced }: Version): boolean {
   return version <= 1 || created === rev || isReplaced;
 }
 
-/** Goes on to the place. False: the rest of the row has no such version. */
+/** Advances the reader to the position, and returns whether the row has a version there. */
 function isAt(reader: RowReader, place: Position): boolean {
   while (reader.next()) {
     const order = comparePositions(reader, place);

@@ -24,7 +24,7 @@ export class OlderReader implements Position {
     this.sub = sub;
   }
 
-  /** False: no further version is known. */
+  /** Advances to the previous version, and returns whether the list has one. */
   next(): boolean {
     const { reader } = this;
     if (reader.isAtEnd) return false;

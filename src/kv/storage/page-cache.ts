@@ -19,7 +19,7 @@ let cached = new WeakMap<PageCache, Page[]>();
 let bytes = 0;
 
 export class PageCache {
-  /** The page that the key belongs to. Undefined: it has to be read. */
+  /** The page that the key belongs to. Returns undefined on a cache miss. */
   holding(key: Uint8Array): Page | undefined {
     const pages = cached.get(this) ?? [];
     const page = pages[countUpTo(pages, key) - 1];

@@ -37,7 +37,7 @@ export class KeyReader {
     return this.end >= this.rest.bytes.length;
   }
 
-  /** False: there is no further entry. */
+  /** Advances to the next entry, and returns whether there is one. */
   next(): boolean {
     const { rest } = this;
     if (this.isAtEnd) return false;

@@ -25,7 +25,7 @@ export interface Latest extends Position {
   /** 0: a tombstone. */
   readonly version: number;
   readonly lease: string;
-  /** A number: so long is the value, which only the history has. Null: a tombstone. */
+  /** The value, or its length if only the history has it, or null in a tombstone. */
   readonly value: Uint8Array | number | null;
 }
 
@@ -62,7 +62,7 @@ export interface Page extends PageHead {
   readonly end: Uint8Array | null;
 }
 
-/** A page as it is stored, and what it holds from now on. Undefined: there is no page yet. */
+/** A page as it is stored, if there is one yet, and its new data. */
 interface Changed {
   readonly page: Page | undefined;
   readonly data: Uint8Array;
@@ -109,7 +109,7 @@ export class KeyPages implements KeyIndex {
   private readonly limits: PackedLimits;
   private readonly overflow: Overflow;
   private readonly cache = new PageCache();
-  /** Null: the pages have changed since it was read. */
+  /** Cached until the pages change. */
   private knownLastId: number | null = null;
 
   constructor(sql: Sql, limits: PackedLimits) {
@@ -206,7 +206,7 @@ export class KeyPages implements KeyIndex {
     if (held) this.write(held, bytesMax);
   }
 
-  /** Makes one page of neighbours that have lost keys or values. Null: they are no neighbours, or too long. */
+  /** Makes one page of neighbours that have lost keys or values. Returns null if they cannot be joined. */
   private join(one: Changed, next: Changed, bytesMax: number): Changed | null {
     if (!one.page?.end || !next.page || one.data.length + next.data.length > bytesMax) return null;
     if (compareBytes(one.page.end, next.page.first) !== 0) return null;

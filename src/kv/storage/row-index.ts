@@ -25,7 +25,7 @@ const selectVersions = `SELECT CAST(group_concat(coalesce((
       FROM kv_history WHERE position <= j.value ORDER BY position DESC LIMIT 1)
   ), x'00'), '') AS BLOB) FROM json_each(?) j`;
 
-/** `first`: the position of the row. Null: the row is too long. */
+/** `first`: the position of the row. A row that is too long has no index. */
 export function indexOfRow(row: Uint8Array, first: Position): string | null {
   if (row.length >= longRowBytes) return null;
   // A recovery raises the revision by more than a number could hold here.
@@ -38,7 +38,7 @@ export function indexOfRow(row: Uint8Array, first: Position): string | null {
   return index;
 }
 
-/** Up to `cutAtOnce` versions. Undefined: the version is compacted, or its row has no index. */
+/** Up to `cutAtOnce` versions. A version is missing if it is compacted, or if its row has no index. */
 export function cutVersions(sql: Sql, places: readonly Position[]): (Latest | undefined)[] {
   const [versions] = sql.first(selectVersions, `[${places.map(integerOf).join()}]`) ?? [];
   const reader = new ByteReader(versions as Uint8Array);

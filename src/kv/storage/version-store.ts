@@ -251,8 +251,8 @@ export class VersionStore {
     }
   }
 
-  /** The versions of a key after the place, in their order. Null: only the whole history has them. */
-  changesOf(key: Uint8Array, after: Position): Iterable<Version> | null {
+  /** The versions of a key after the position, in their order, unless its page does not list them all. */
+  changesOf(key: Uint8Array, after: Position): Iterable<Version> | 'unlisted' {
     const isLater = (place: Position) => comparePositions(place, after) > 0;
     const name = binaryString(key);
     const places = [...this.listed(key).reverse(), ...this.memtable.ofKey(name)].filter(isLater);
@@ -261,7 +261,7 @@ export class VersionStore {
     const older = [placeOf(entry)];
     const reader = new OlderReader(entry);
     while (reader.next() && isLater(reader)) older.push(placeOf(reader));
-    if (isLater(reader) && entry.isCut) return null;
+    if (isLater(reader) && entry.isCut) return 'unlisted';
     return this.found(key, [...older.reverse(), ...places]);
   }
 
@@ -272,7 +272,7 @@ export class VersionStore {
     }
   }
 
-  /** Undefined: it is compacted. */
+  /** Returns undefined for a version that is compacted. */
   find(place: Position): Version | undefined {
     const spilled = this.spill?.rev === place.rev ? this.spill.at(place.sub) : undefined;
     return spilled ?? this.memtable.at(place) ?? this.history.find(place);

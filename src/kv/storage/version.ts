@@ -10,18 +10,18 @@ import { ByteReader, ByteWriter } from './bytes.ts';
 
 export interface Version extends Position {
   readonly key: Uint8Array;
-  /** Null: a tombstone. */
+  /** A tombstone has no value. */
   readonly value: Uint8Array | null;
   /** 0 in a tombstone, as `version` is. */
   readonly created: number;
   readonly version: number;
   /** As decimal text; empty: none. */
   readonly lease: string;
-  /** Null: its log entry had no time. */
+  /** Log entries of the earliest builds have no time. */
   readonly time: number | null;
   readonly who: string;
   /**
-   * The version of the key that this one has replaced, a tombstone too. Null: there was none. It may have
+   * The version of the key that this one has replaced, if any, even a tombstone. It may have
    * been compacted since.
    */
   readonly before: Position | null;
@@ -142,7 +142,7 @@ export class RowReader implements Position {
     this.end = this.reader.at;
   }
 
-  /** False: there is no further version. */
+  /** Advances to the next version, and returns whether there is one. */
   next(): boolean {
     const { reader } = this;
     if (this.end >= this.row.length) return false;
@@ -170,7 +170,7 @@ export class RowReader implements Position {
   }
 }
 
-/** Reads a version that was cut out of its row, which alone knows its time. Undefined: it is empty. */
+/** Reads a version that was cut out of its row, which alone knows its time. Returns undefined for an empty one. */
 export function cutVersion(reader: ByteReader, place: Position): Omit<Version, 'time'> | undefined {
   if (reader.number() === 0) return undefined;
   // Its revision within the row, and its `sub`.

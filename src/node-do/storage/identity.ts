@@ -47,7 +47,7 @@ export interface AlarmPlan {
 
 export const noPlan: AlarmPlan = { repairMs: 0, repairAt: 0, watchMs: 0, watchAt: 0 };
 
-/** Null: nobody has ever asked this place for anything. Reads two rows, writes nothing. */
+/** Returns null before this place's first request. Reads two rows, writes nothing. */
 export function loadIdentity(sql: Sql): Identity | null {
   if (!hasSchema(sql)) return null;
   checkSchema(sql);
@@ -80,7 +80,7 @@ export function createIdentity(sql: Sql, incarnation: string, region: string | n
   return { incarnation, boot: 0, birth: null, tombstone: null, plan: noPlan, leaderLife: null };
 }
 
-/** Null: nobody has said it. Reads two rows. */
+/** Returns null if no region was stored. Reads two rows. */
 export function loadRegion(sql: Sql): string | null {
   if (!sql.first(regionTable.find)) return null;
   return (sql.first('SELECT name FROM member_region')?.[0] ?? null) as string | null;

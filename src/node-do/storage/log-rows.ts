@@ -78,7 +78,7 @@ interface LastRow extends LogRow {
 export class LogRows implements LogReader {
   private readonly sql: Sql;
   private readonly packedBytesMax: number;
-  /** Null: this life has not read it yet. */
+  /** Read on first use. */
   private lastRow: LastRow | null = null;
   private isPackingAllowed = false;
   /** What new rows note. */

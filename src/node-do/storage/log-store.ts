@@ -179,7 +179,7 @@ export class LogStore {
       if (payload.type === 'configuration') this.saveConfiguration(index, payload.configuration);
   }
 
-  /** Null: more than the life of the term's leader is new, or nothing. */
+  /** Returns the leader's new life if nothing else in the hard state has changed. */
   newLifeIn(hardState: HardState | null): LeaderLife | null {
     if (!hardState) return null;
     const { term, vote, termLeader: leader, termLeaderBoot: boot } = hardState;

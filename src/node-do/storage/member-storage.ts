@@ -133,6 +133,8 @@ export class MemberStorage {
   /** The boot number of this life is durable, so that messages may leave. */
   isBootSaved = false;
   private cutCheckedAt = 0;
+  /** Up to this entry, the member applies its log again after a restart without asking a leader. */
+  private notedCommit: LogIndex;
   /** At the last check the log was longer than a leader's may be. */
   isLogTooLong: boolean;
   /** An open snapshot that was old already when this life began. */
@@ -142,7 +144,7 @@ export class MemberStorage {
   /** The rules version of the last entry in the log that has one; 0: none has. */
   private tailVersion: number;
   /**
-   * Later entries have only usual commands (src/kv/commands/run.ts). This life has not looked at the entries
+   * Later entries have only fast-path commands (src/kv/commands/run.ts). This life has not looked at the entries
    * that it found, so they count as others.
    */
   private lastOther: LogIndex = Number.POSITIVE_INFINITY;
@@ -162,6 +164,7 @@ export class MemberStorage {
     this.newestRules = code.rules;
     const { pages, packed } = this.limits;
     this.machine = openMachine(platform.sql, { pages, packed }, code.rules, applied);
+    this.notedCommit = this.machine.appliedIndex;
     this.log = new LogStore(platform.sql, this.limits.packedRowBytes);
     this.tailVersion = this.readTailVersion();
     this.isLogTooLong = this.log.rows.bytes() > this.limits.leadersLogBytesMax;
@@ -212,7 +215,7 @@ export class MemberStorage {
     return Math.max(1, this.machine.rulesVersion, this.tailVersion);
   }
 
-  /** An entry that is yet to be applied has other than usual commands. */
+  /** An entry that is yet to be applied has commands outside the fast path. */
   get isUrgent(): boolean {
     return this.machine.appliedIndex < this.lastOther;
   }
@@ -248,6 +251,7 @@ export class MemberStorage {
     else this.platform.transaction(work);
     if (this.machine.isSavingDue) this.platform.transaction(() => this.machine.saveProgress());
     if (savesBoot) this.isBootSaved = true;
+    if (effects.append.length > 0) this.notedCommit = committed;
     this.judgeTail(effects);
     this.counters.commits += 1;
     return applied;
@@ -255,7 +259,7 @@ export class MemberStorage {
 
   /**
    * The storage may refuse a write halfway through a turn, and the next replica of this life starts
-   * from what is there. It copes with new entries in the log that were not sent, and usual commands
+   * from what is there. It copes with new entries in the log that were not sent, and fast-path commands
    * are applied in memory. So a turn that writes nothing else needs no undo.
    */
   private mayBreakOff(effects: Effects): boolean {
@@ -320,7 +324,7 @@ export class MemberStorage {
     return { results, left, busyMs: work / workPerMs };
   }
 
-  /** The next life applies only usual commands again before it knows what is committed. */
+  /** The next life applies only fast-path commands again before it knows what is committed. */
   private saveProgress(applied: readonly Entry[]): void {
     const { machine } = this;
     const first = applied[0]?.index ?? Number.POSITIVE_INFINITY;
@@ -336,12 +340,12 @@ export class MemberStorage {
 
   /** Whether the member would lack applied changes after a restart, until a leader confirms them. */
   get lacksCommitNote(): boolean {
-    const { machine, log } = this;
-    return machine.unsaved > 0 && log.rows.committedThen < machine.appliedIndex;
+    return this.notedCommit < this.machine.appliedIndex && this.machine.unsaved > 0;
   }
 
   saveCommitNote(): void {
     this.platform.transaction(() => this.log.rows.noteCommitted(this.machine.appliedIndex));
+    this.notedCommit = this.machine.appliedIndex;
     this.counters.commits += 1;
   }
 
@@ -406,7 +410,7 @@ export class MemberStorage {
     );
   }
 
-  /** Null: the snapshot is closed. */
+  /** Returns null if the snapshot is closed. */
   readChunk(id: string, cursor: string): Chunk | null {
     return this.machine.readChunk(id, cursor, this.limits.chunkBytesMax);
   }

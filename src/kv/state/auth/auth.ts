@@ -163,7 +163,7 @@ export class Auth {
   }
 
   /**
-   * `index`: of the log entry, here and below. False: there is no room, and nothing was written.
+   * `index`: of the log entry, here and below. Returns whether there was room. If not, nothing is written.
    */
   putUser(name: string, user: Omit<UserRecord, '$typeName' | '$unknown'>, index: number): boolean {
     const data = toBinary(UserRecordSchema, create(UserRecordSchema, user));

@@ -39,7 +39,7 @@ export class Room {
     this.progress = progress;
   }
 
-  /** False: nothing was written. A change that does not make the record larger always fits. */
+  /** Returns whether the record fits, and writes it only then. A change that does not make the record larger always fits. */
   put(kind: AuthKind, name: string, data: Uint8Array, index: number): boolean {
     const addedBytes = bytesOf(name, data) - this.bytesNow(kind, name);
     if (addedBytes > 0 && !this.has(kind, name, addedBytes, this.progress.rulesVersion))
