@@ -79,7 +79,7 @@ export const etcdErrors = {
   ReplyTooLarge: {
     // Released bridges recognize this error by its message.
     code: ResourceExhausted,
-    message: 'quorate: the reply is too large; use limit and read in pages',
+    message: 'quorate: the response is too large; set a limit and read the range in pages',
   },
   /** Ours: one command would change more keys than `maxChangesPerEntry`. */
   TooManyChanges: {
@@ -91,7 +91,7 @@ export const etcdErrors = {
     // Released bridges recognize this error by its message.
     code: ResourceExhausted,
     message:
-      'quorate: the transaction looks at too many keys, or too large values; use smaller ranges',
+      'quorate: the transaction reads too many keys or too much data; use smaller ranges',
   },
   /** Ours: what is not compacted yet makes a write look at more versions than `maxVersionsPerEntry`. */
   TooMuchHistory: {

@@ -29,7 +29,7 @@ export async function* framesOfChain(
   chain: readonly Parts[],
 ): AsyncGenerator<Uint8Array, void> {
   const [first, ...changes] = chain;
-  if (first === undefined) throw new BadSnapshot('there is no backup');
+  if (first === undefined) throw new BadSnapshot('no backup file was given');
   if (changes.length === 0) {
     yield* framesOf(contentOf(files, first));
     return;
@@ -85,7 +85,7 @@ async function lookAt(files: Readable, first: Parts, changes: readonly Parts[]) 
     });
     before = (await frames.next()).value as Uint8Array;
   }
-  if (newest === undefined) throw new BadSnapshot('the backup has no beginning');
+  if (newest === undefined) throw new BadSnapshot('the backup is corrupt: its header is missing');
   return { newest, attached };
 }
 
@@ -104,7 +104,7 @@ async function headerOf(files: Readable, backup: Parts): Promise<SnapshotHeader>
     const { done, value } = await framesOf(content).next();
     const header = done ? undefined : fromBinary(SnapshotChunkSchema, value).header;
     if (header) return header;
-    throw new BadSnapshot('the backup has no beginning');
+    throw new BadSnapshot('the backup is corrupt: its header is missing');
   } finally {
     await content.return(undefined);
   }

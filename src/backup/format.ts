@@ -47,7 +47,7 @@ export class SnapshotWriter {
 
   frame(data: Uint8Array): Uint8Array {
     if (data.length === 0 || data.length > frameBytesMax)
-      throw new Error(`a chunk of ${data.length} bytes is no frame`);
+      throw new Error(`invalid snapshot chunk size: ${data.length} bytes`);
     const bytes = new Uint8Array(lengthBytes + data.length);
     view(bytes).setUint32(0, data.length);
     bytes.set(data, lengthBytes);
@@ -121,15 +121,15 @@ export async function* framesOf(
       const length = view(await input.take(lengthBytes)).getUint32(0);
       if (length === 0) break;
       if (length > frameBytesMax)
-        throw new BadSnapshot(`a chunk of ${length} bytes: at most ${frameBytesMax} are taken`);
+        throw new BadSnapshot(`the snapshot is corrupt: a chunk of ${length} bytes exceeds the limit of ${frameBytesMax}`);
       yield await input.take(length);
     }
     await input.take(paddingAfter(input.takenOfPart));
     before = input.checksum();
     if (!equal(await input.take(checksumBytes), before))
-      throw new BadSnapshot('the checksum is not that of the content');
+      throw new BadSnapshot('the snapshot is corrupt: its checksum does not match');
   }
-  if (!(await input.isOver())) throw new BadSnapshot('something follows the checksum');
+  if (!(await input.isOver())) throw new BadSnapshot('the snapshot is corrupt: extra data follows its checksum');
   return before;
 }
 
@@ -137,13 +137,13 @@ export async function* framesOf(
 function isLastPart(prefix: Uint8Array): boolean {
   if (equal(prefix.subarray(magic.length), etcdMagic))
     throw new BadSnapshot(
-      'this is a snapshot of etcd; to copy the keys of an etcd that runs, use etcdctl make-mirror',
+      'this is an etcd snapshot, which Quorate cannot read; to copy keys from a running etcd, use etcdctl make-mirror',
     );
-  if (!equal(prefix.subarray(0, magic.length), magic)) throw new BadSnapshot('this is no snapshot');
+  if (!equal(prefix.subarray(0, magic.length), magic)) throw new BadSnapshot('the file is not a Quorate snapshot');
   const version = view(prefix).getUint32(magic.length);
   if (version !== versions.last && version !== versions.more)
     throw new BadSnapshot(
-      `the form of the snapshot is ${version}; only ${versions.last} and ${versions.more} are known`,
+      `the snapshot has format version ${version}, but this version of Quorate reads only formats ${versions.last} and ${versions.more}`,
     );
   return version === versions.last;
 }
@@ -203,7 +203,7 @@ class Input {
 
   private async refill(): Promise<void> {
     if (await this.isOver())
-      throw new BadSnapshot(`the snapshot is cut off: nothing whole follows byte ${this.taken}`);
+      throw new BadSnapshot(`the snapshot is truncated after byte ${this.taken}; download or copy it again`);
   }
 }
 

@@ -254,7 +254,9 @@ export class Calls {
       target || status === 0 ? `; it redirects to ${address}, so use that URL instead` : '';
     if (!response.ok && fits(body, problemShape)) {
       const { code, detail, retryable, outcome, ...details } = body as Problem;
-      const message = `${code}: ${detail}${advice[code] ?? ''}${hint}`;
+      // The client sets the header itself, so its users need the name of the option instead.
+      const reason = detail.replace(' in the header Authorization: Bearer', '');
+      const message = `${code}: ${reason}${advice[code] ?? ''}${hint}`;
       return { failure: { code, message, status, retryable, outcome, details }, retryAfterMs };
     }
     // Cloudflare's edge replaces the body of a 504, which would have said whether a write was applied.

@@ -163,7 +163,7 @@ async function refuseReplaced(
   if (revision >= known) return;
   throw new QuorateError({
     code: 'history-replaced',
-    message: `the tenant went back from revision ${known} to ${revision}; list the keys again`,
+    message: `the tenant was rolled back from revision ${known} to ${revision}; list the keys again`,
     details: { revision },
   });
 }

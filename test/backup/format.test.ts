@@ -63,7 +63,7 @@ describe('a snapshot as a file', () => {
   it('is refused when it is cut, wherever', async () => {
     const file = written(chunks);
     for (let length = 0; length < file.length; length += 1)
-      expect(await fault(file.subarray(0, length), 100)).toContain('cut off');
+      expect(await fault(file.subarray(0, length), 100)).toContain('truncated');
   });
 
   it('is refused when one bit of it is another, wherever', async () => {
@@ -82,14 +82,14 @@ describe('a snapshot as a file', () => {
   });
 
   it('is refused when it is of another kind, or of a form to come', async () => {
-    expect(await fault(Buffer.alloc(4_096))).toBe('this is no snapshot');
+    expect(await fault(Buffer.alloc(4_096))).toBe('the file is not a Quorate snapshot');
     expect(await fault(encoder.encode('{"code":"no-leader","detail":"..."}'))).toBe(
-      'this is no snapshot',
+      'the file is not a Quorate snapshot',
     );
     const ofEtcd = Buffer.alloc(4_096);
     ofEtcd.writeUInt32LE(0xed0cdaed, 16);
     expect(await fault(ofEtcd)).toContain('use etcdctl make-mirror');
-    expect(await fault(withNumber(written(chunks), 16, 3))).toContain('form of the snapshot is 3');
+    expect(await fault(withNumber(written(chunks), 16, 3))).toContain('format version 3');
   });
 
   it('is refused when a length is beyond what a chunk may have, before anything of it is held', async () => {
@@ -152,7 +152,7 @@ describe('a snapshot in parts', async () => {
   });
 
   it('is refused unless all parts are there in their order', async () => {
-    expect(await fault(Buffer.concat([first, second]))).toContain('cut off');
+    expect(await fault(Buffer.concat([first, second]))).toContain('truncated');
     for (const parts of [[first, last], [second, last], [last], [second, first, last]])
       expect(await fault(Buffer.concat(parts))).toContain('checksum');
   });

@@ -72,7 +72,7 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
         await page.keyboard.press('n');
         await page.getByLabel('Name', { exact: true }).fill('begun');
         await page.keyboard.press('Enter');
-        await page.getByText('begun has data already').waitFor();
+        await page.getByText('begun already has data').waitFor();
         await page.getByLabel('Adopt an existing tenant').check();
         await page.getByRole('button', { name: 'Create' }).click();
         await page.getByRole('link', { name: 'begun' }).waitFor();

@@ -27,7 +27,7 @@ export function defineCheck(program: Command): void {
       .command('check')
       .description('probe the service, and fail if it is too slow or returns too many errors')
       .option('--for <time>', 'how long to run (default: 10s, or 1m with --deep)', duration)
-      .option('--errors <share>', 'share of requests that may fail, like 1%', share, 0)
+      .option('--errors <percent>', 'percentage of requests that may fail, like 1%', share, 0)
       .option('--p99 <time>', 'highest acceptable 99th percentile latency', duration)
       .option('--every <time>', 'interval between requests', duration, '200ms')
       .option(
@@ -37,7 +37,7 @@ export function defineCheck(program: Command): void {
       .addHelpText(
         'after',
         '\nExits with 0 if the check passes, and with 1 if it fails.' +
-          '\n\nBy default, only the Worker is probed, so no tenant wakes up. With --tenant,\neach probe reads a key from that tenant.' +
+          '\n\nBy default, only the router is probed, so no tenant wakes up. With --tenant,\neach probe reads a key from that tenant.' +
           '\n\n--deep wakes the tenant and writes temporary keys. It also fails if a read\nwas stale or an acknowledged write was lost.',
       ),
     'quorate check --for 5m --errors 1% --p99 200ms',
@@ -52,7 +52,7 @@ export function defineCheck(program: Command): void {
 function share(text: string): number {
   const value = Number(text.replace(/%$/, '') || Number.NaN) / (text.endsWith('%') ? 100 : 1);
   if (!(value >= 0 && value <= 1))
-    throw new InvalidArgumentError('Expected a share from 0% to 100%, like 1%.');
+    throw new InvalidArgumentError('Expected a percentage from 0% to 100%, like 1%.');
   return value;
 }
 

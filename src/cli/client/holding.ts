@@ -111,6 +111,7 @@ async function leader({ db, isJson }: Connection, name: string): Promise<number>
   const now = await db.elect(name, '').leader();
   if (isJson) console.log(JSON.stringify(now));
   else if (now !== null) console.log(now.value);
+  else console.error(`the election ${name} has no leader`);
   return now === null ? 1 : 0;
 }
 

@@ -75,7 +75,7 @@ async function rebalanceAll(context: ControlContext): Promise<Outcome> {
   if (left.size === 0) return { status: 'done' };
   return {
     status: 'retry',
-    error: `${left.size} of ${tenants.length} tenants are left: ${lastError}`,
+    error: `${left.size} of ${tenants.length} tenants have not been rebalanced yet: ${lastError}`,
   };
 }
 

@@ -152,7 +152,7 @@ export async function newTenant(
   if (adopt && voters === 0)
     throw new TenantError('not-found', `adopt: no tenant named ${name} has any data`);
   if (!adopt && voters > 0)
-    throw new TenantError('exists', `${name} has data already; to keep it, send "adopt": true`);
+    throw new TenantError('exists', `${name} already has data; to keep it, send "adopt": true`);
   return adopt ? { ...tenant, size: voters } : tenant;
 }
 

@@ -19,7 +19,7 @@ export async function undeleteTenant(
       throw new TenantError('exists', `another tenant is now named ${name}`, present.tenant);
     const deleted = await readRecord(context, deletedKey(id));
     if (deleted?.tenant.name !== name || deleted.tenant.state !== 'deleted')
-      throw new TenantError('not-found', `there is no deleted tenant ${name} with the id ${id}`);
+      throw new TenantError('not-found', `there is no deleted tenant ${name} with the ID ${id}`);
     return reclaimName(context, deleted);
   });
   const { tenant, due } = record;

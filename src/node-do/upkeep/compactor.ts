@@ -20,8 +20,8 @@ const droppedBytesMax = 1_024 * 1_024 * 1_024;
 
 const failures: Readonly<Record<ConversionError, string>> = {
   NoSpace: 'the database has no room for the copy; compact the history or delete keys',
-  WritesRefused: 'the storage refuses writes',
-  StepFailed: 'a step has failed',
+  WritesRefused: 'the storage is rejecting writes',
+  StepFailed: 'a conversion step failed',
   CopyMismatch: 'the copy differs from the old rows',
 };
 

@@ -231,7 +231,7 @@ await db.put('session', 'me', { lease });`,
     text: 'Campaign in an election. With `wait`, the request blocks until you are the leader or that time has passed.',
     problems: ['space-quota', 'lock-held'],
     client: `for await (const term of db.elect('boss', 'a'))
-  console.log('leads until this turn ends');`,
+  console.log('leader until this iteration ends');`,
     ...{ path: '/v1/elections/boss/campaign', body: { ttl: '60s', value: 'a' }, answer: holding },
   },
   'GET /v1/elections/{+name}': {

@@ -33,10 +33,21 @@ function validate<Output>(json: unknown, schema: v.GenericSchema<unknown, Output
   throw new Refusal('bad-request', `${at === null ? '' : `${at}: `}${faultOf(issue)}`);
 }
 
-/** valibot names a field that is unknown or missing in its own terms, "Expected never". */
+const typeNames: Readonly<Record<string, string>> = {
+  string: 'a string',
+  number: 'a number',
+  boolean: 'true or false',
+  Object: 'an object',
+  Array: 'an array',
+};
+
+/** Rewords valibot's default messages, such as "Invalid type: Expected never". */
 function faultOf({ expected, received, message }: v.BaseIssue<unknown>): string {
   if (expected === 'never') return 'unknown field';
-  return expected?.startsWith('"') && received === 'undefined' ? 'is missing' : message;
+  if (expected?.startsWith('"') && received === 'undefined') return 'is missing';
+  if (!expected || !message.startsWith('Invalid type')) return message;
+  const choices = expected.replace(/^\((.*)\)$/, '$1').split(' | ');
+  return `must be ${choices.map((choice) => typeNames[choice] ?? choice).join(' or ')}, not ${received}`;
 }
 
 function parse(text: string): unknown {

@@ -67,7 +67,7 @@ const listMax = 2 * maxTxnOps;
 const operations = v.optional(v.pipe(v.array(operation), v.maxLength(listMax)), []);
 
 /** valibot accepts an array as an object without fields. */
-const noArray = v.check((body: unknown) => !Array.isArray(body), 'Expected an object');
+const noArray = v.check((body: unknown) => !Array.isArray(body), 'must be an object');
 
 const txnObject = v.strictObject({
   compare: v.optional(v.pipe(v.array(compare), v.maxLength(listMax)), []),

@@ -37,9 +37,9 @@ const reasons = {
   ],
   full: [
     'full',
-    'The quota is used up, so writes that add data are rejected. Raise the quota or delete keys.',
+    'The quota is used up, so writes that add data are rejected. Raise the quota, or delete keys and compact the history.',
   ],
-  'nearly-full': ['nearly full', 'The quota is almost used up. Raise it or delete keys.'],
+  'nearly-full': ['nearly full', 'The quota is almost used up. Raise it, or delete keys and compact the history.'],
   'silent-member': ['member unreachable', 'One member is not responding to the others.'],
   'no-leader': [
     'no leader',
@@ -50,7 +50,7 @@ const reasons = {
     'not backed up',
     'The tenant has no current backup. Run "quorate tenants backups" to see why.',
   ],
-  members: ['members missing', 'The current members do not match the configured members.'],
+  members: ['member mismatch', 'The number of members differs from the tenant’s configured size.'],
   'token-expiring': [
     'token expiring',
     'A token that is in use expires within 14 days. Create a replacement on the Access page.',
