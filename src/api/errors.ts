@@ -90,8 +90,7 @@ export const etcdErrors = {
   TooManyVisits: {
     // Released bridges recognize this error by its message.
     code: ResourceExhausted,
-    message:
-      'quorate: the transaction reads too many keys or too much data; use smaller ranges',
+    message: 'quorate: the transaction reads too many keys or too much data; use smaller ranges',
   },
   /** Ours: what is not compacted yet makes a write look at more versions than `maxVersionsPerEntry`. */
   TooMuchHistory: {

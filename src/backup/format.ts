@@ -121,7 +121,9 @@ export async function* framesOf(
       const length = view(await input.take(lengthBytes)).getUint32(0);
       if (length === 0) break;
       if (length > frameBytesMax)
-        throw new BadSnapshot(`the snapshot is corrupt: a chunk of ${length} bytes exceeds the limit of ${frameBytesMax}`);
+        throw new BadSnapshot(
+          `the snapshot is corrupt: a chunk of ${length} bytes exceeds the limit of ${frameBytesMax}`,
+        );
       yield await input.take(length);
     }
     await input.take(paddingAfter(input.takenOfPart));
@@ -129,7 +131,8 @@ export async function* framesOf(
     if (!equal(await input.take(checksumBytes), before))
       throw new BadSnapshot('the snapshot is corrupt: its checksum does not match');
   }
-  if (!(await input.isOver())) throw new BadSnapshot('the snapshot is corrupt: extra data follows its checksum');
+  if (!(await input.isOver()))
+    throw new BadSnapshot('the snapshot is corrupt: extra data follows its checksum');
   return before;
 }
 
@@ -139,7 +142,8 @@ function isLastPart(prefix: Uint8Array): boolean {
     throw new BadSnapshot(
       'this is an etcd snapshot, which Quorate cannot read; to copy keys from a running etcd, use etcdctl make-mirror',
     );
-  if (!equal(prefix.subarray(0, magic.length), magic)) throw new BadSnapshot('the file is not a Quorate snapshot');
+  if (!equal(prefix.subarray(0, magic.length), magic))
+    throw new BadSnapshot('the file is not a Quorate snapshot');
   const version = view(prefix).getUint32(magic.length);
   if (version !== versions.last && version !== versions.more)
     throw new BadSnapshot(
@@ -203,7 +207,9 @@ class Input {
 
   private async refill(): Promise<void> {
     if (await this.isOver())
-      throw new BadSnapshot(`the snapshot is truncated after byte ${this.taken}; download or copy it again`);
+      throw new BadSnapshot(
+        `the snapshot is truncated after byte ${this.taken}; download or copy it again`,
+      );
   }
 }
 

@@ -161,7 +161,7 @@ describe('a snapshot in parts', async () => {
 describe('a writer', () => {
   it('makes no frame that its reader would refuse', () => {
     const writer = new SnapshotWriter();
-    expect(() => writer.frame(new Uint8Array(frameBytesMax + 1))).toThrow('no frame');
-    expect(() => writer.frame(new Uint8Array())).toThrow('no frame');
+    expect(() => writer.frame(new Uint8Array(frameBytesMax + 1))).toThrow('chunk size');
+    expect(() => writer.frame(new Uint8Array())).toThrow('chunk size');
   });
 });

@@ -27,7 +27,7 @@ export function defineCheck(program: Command): void {
       .command('check')
       .description('probe the service, and fail if it is too slow or returns too many errors')
       .option('--for <time>', 'how long to run (default: 10s, or 1m with --deep)', duration)
-      .option('--errors <percent>', 'percentage of requests that may fail, like 1%', share, 0)
+      .option('--errors <rate>', 'highest acceptable error rate, like 1%', share, 0)
       .option('--p99 <time>', 'highest acceptable 99th percentile latency', duration)
       .option('--every <time>', 'interval between requests', duration, '200ms')
       .option(

@@ -65,7 +65,10 @@ export async function finish(
 export function explained(error: Error): string {
   const isDenied = error instanceof QuorateError && error.code === 'permission-denied';
   const advice = isDenied ? '; run `quorate whoami` to see your permissions' : '';
-  const message = error.message.replace('`token`', '--token').replace('`wait`', '--wait').replace('{ once: true }', '--once');
+  const message = error.message
+    .replace('`token`', '--token')
+    .replace('`wait`', '--wait')
+    .replace('{ once: true }', '--once');
   return message + advice;
 }
 

@@ -13,8 +13,7 @@ export class Unfinished extends Error {
 
 /** `env` decides whether the name may have data that the registry does not know of. */
 export function noSuchTenant(env: ControlEnv, name: string): TenantError {
-  const hint =
-    `, or was created implicitly and must be adopted first: PUT it with "adopt": true, or run quorate tenants create ${name} --adopt`;
+  const hint = `, or was created implicitly and must be adopted first: PUT it with "adopt": true, or run quorate tenants create ${name} --adopt`;
   const message = `tenant ${name} does not exist${env.OPEN_TENANTS === 'true' ? hint : ''}`;
   return new TenantError('not-found', message);
 }

@@ -182,10 +182,14 @@ async function heldRefusal(
   const holding = kv === null ? null : await describe(call, kv, called);
   const left = holding?.expires_in ?? 1;
   const retryAfter = String(Math.min(retryMaxSeconds, Math.max(1, left)));
-  return new Refusal('lock-held', 'another client holds the lock; retry later, or increase `wait`', {
-    headers: { ...headers, 'retry-after': retryAfter },
-    extras: { holder: holding },
-  });
+  return new Refusal(
+    'lock-held',
+    'another client holds the lock; retry later, or increase `wait`',
+    {
+      headers: { ...headers, 'retry-after': retryAfter },
+      extras: { holder: holding },
+    },
+  );
 }
 
 /** `expires_in` is null if the holder's key has no lease. */

@@ -26,7 +26,10 @@ export const membersBody = v.strictObject({ voters: places, learners: v.optional
 export const leaderBody = v.strictObject({ to: place });
 export const recoverBody = v.strictObject({
   place,
-  group: v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/, 'must be a group ID of 16 hexadecimal digits')),
+  group: v.pipe(
+    v.string(),
+    v.regex(/^[0-9a-f]{16}$/, 'must be a group ID of 16 hexadecimal digits'),
+  ),
   successor: v.optional(place),
 });
 

@@ -93,7 +93,7 @@ export function Locks({ tenant, caller }: PageProps): JSX.Element {
           />
           <Table
             name="locks"
-            heads={['Name', 'Holder', 'Held for', 'Expires in', 'Waiting', 'Token', '']}
+            heads={['Name', 'Holder', 'Held for', 'Expires in', 'Waiting', 'Fencing token', '']}
           >
             {locks.map((lock) => (
               <LockRow

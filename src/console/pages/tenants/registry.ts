@@ -39,7 +39,10 @@ const reasons = {
     'full',
     'The quota is used up, so writes that add data are rejected. Raise the quota, or delete keys and compact the history.',
   ],
-  'nearly-full': ['nearly full', 'The quota is almost used up. Raise it, or delete keys and compact the history.'],
+  'nearly-full': [
+    'nearly full',
+    'The quota is almost used up. Raise it, or delete keys and compact the history.',
+  ],
   'silent-member': ['member unreachable', 'One member is not responding to the others.'],
   'no-leader': [
     'no leader',
