@@ -24,7 +24,7 @@ const lengthMax = 100;
 /** Milliseconds of `30s`, `1.5h`, `1h30m` or `2 days`. NaN if the text is not a duration. */
 export function durationMs(text: string): number {
   if (text.length > lengthMax) return Number.NaN;
-  const parts = [...text.matchAll(/(\d{1,9}(?:\.\d+)?) ?([a-z]+) ?/giy)];
+  const parts = [...text.matchAll(/(\d{1,16}(?:\.\d+)?) ?([a-z]+) ?/giy)];
   if (text === '' || parts.map(([whole]) => whole).join('') !== text) return Number.NaN;
   const unitMs = (name = '') => units.find(([form]) => form.test(name))?.[1] ?? Number.NaN;
   return Math.round(parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs(unit), 0));

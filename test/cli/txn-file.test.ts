@@ -21,6 +21,12 @@ test.each([
   });
 });
 
+test('a list that is null is absent', () => {
+  expect(read('{"compare": null, "then": [{"value": 1}], "else": null}')).toEqual(
+    read('{"then": [{"value": "1"}]}'),
+  );
+});
+
 test.each([
   ['[]', 'is not a transaction'],
   ['null', 'is not a transaction'],

@@ -155,11 +155,19 @@ describe('keys', () => {
       ['get', 'a', '--revision', 'x'],
       ['check', '--errors', '200%'],
       ['del', '--prefix', 'x/', '--prefix', 'y/'],
-      ['del', 'a', '--tenant', ''],
       ['tenants', 'get', '..'],
       ['tokens', 'revoke', '.'],
     ])
       expect([wrong, (await run(wrong)).code]).toEqual([wrong, 2]);
+  });
+
+  it('accepts the empty and extreme values that 0.1.0 accepted, and warns about the empty ones', async () => {
+    const warned = (text: string) => ({ code: 0, errors: expect.stringContaining(text) });
+    const put = ['put', 'lenient', '1', '--ttl', '31536000000ms', '--tenant', '', '--server', ''];
+    expect(await run(put)).toMatchObject(warned('--tenant is empty'));
+    expect(await run(['log', '--limit', '0'])).toMatchObject(warned('--limit 0'));
+    const usage = ['tenants', 'usage', '--from', '', '--timeout', '0s'];
+    expect(await run(usage)).toMatchObject(warned('--from is empty'));
   });
 
   it('log, diff and reads of the past tell who changed what, and when', async () => {

@@ -12,7 +12,7 @@ import { Client, type ClientEvent } from '../../client/index.ts';
 import { type ConnectOptions, callsTo } from '../../client/options.ts';
 import { type Duration, msOf } from '../../client/time.ts';
 import { secretIn } from '../../serving/secrets.ts';
-import { duration, notEmpty, warn } from './flags.ts';
+import { duration, emptyIsDefault, warn } from './flags.ts';
 import { type Certificates, transportTo } from './transport.ts';
 
 export interface Login extends Certificates {
@@ -32,7 +32,7 @@ export interface Connection {
   readonly db: Client;
   /** Prints data as JSON, one document a line. */
   readonly isJson: boolean;
-  /** The value of --timeout, if it was given. */
+  /** The value of --timeout, if it was given and is not 0. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -46,7 +46,7 @@ export function withConnection(command: Command): Command {
       .option(
         '--server <url>',
         `URL of the service (env: QUORATE_URL, default: ${serverUnlessSaid})`,
-        notEmpty,
+        emptyIsDefault('--server'),
       ),
   )
     .option(
@@ -60,7 +60,7 @@ export function withConnection(command: Command): Command {
 /** What `quorate login` keeps, beside the server. */
 export function withLogin(command: Command): Command {
   return command
-    .option('--tenant <name>', 'tenant to use (env: QUORATE_TENANT)', notEmpty)
+    .option('--tenant <name>', 'tenant to use (env: QUORATE_TENANT)', emptyIsDefault('--tenant'))
     .option(
       '--token <token>',
       'API token (env: QUORATE_TOKEN, which keeps it out of the process list)',
@@ -90,7 +90,7 @@ export async function connectionOf(command: Command): Promise<Connection> {
       '--cacert, --cert and --key are ignored, because the server URL does not start with https:',
     );
   // Node fires a longer timer immediately.
-  const timeoutMs = flags.timeout && Math.min(msOf(flags.timeout), 2 ** 31 - 1);
+  const timeoutMs = Math.min(msOf(flags.timeout ?? '0s'), 2 ** 31 - 1) || undefined;
   return { login, calls, db: new Client(calls), isJson: flags.json === true, timeoutMs };
 }
 

@@ -17,16 +17,12 @@ export function integer(text: string): number {
   return Number(text);
 }
 
-export function positive(text: string): number {
-  if (integer(text) === 0) throw new InvalidArgumentError('Expected 1 or more.');
-  return Number(text);
-}
-
-/** An unset shell variable must not send the command to the default server or tenant. */
-export function notEmpty(text: string): string {
-  if (text.trim() === '')
-    throw new InvalidArgumentError('It is empty. Omit the flag to use the default.');
-  return text.trim();
+/** An empty value selects the default. It may come from an unset shell variable, hence the warning. */
+export function emptyIsDefault(name: string): (text: string) => string {
+  return (text) => {
+    if (text === '') warn(`${name} is empty, so the default is used`);
+    return text.trim() || text;
+  };
 }
 
 /** Commander would keep only the last --prefix. */

@@ -7,7 +7,7 @@ import { wirePart } from '../../client/txn.ts';
 import { bytesOf, textOf } from './arguments.ts';
 import { ask, type Json } from './ask.ts';
 import type { Connection } from './connection.ts';
-import { integer, onePrefix, positive } from './flags.ts';
+import { integer, onePrefix, warn } from './flags.ts';
 import { eventCells, print, printLine, table } from './output.ts';
 import { runs } from './run.ts';
 
@@ -27,7 +27,7 @@ export function defineHistory(program: Command): void {
       .option('--prefix <text>', 'include all keys with this prefix', onePrefix)
       .option('--from <time>', `start of the range: ${momentHelp}`)
       .option('--to <time>', toHelp)
-      .option('--limit <number>', 'maximum number of changes to show', positive)
+      .option('--limit <number>', 'maximum number of changes to show', integer)
       .option('--keys-only', 'omit the values')
       .addHelpText(
         'after',
@@ -83,6 +83,7 @@ async function log(
   key: Key | undefined,
   { prefix, ...options }: LogFlags,
 ): Promise<void> {
+  if (options.limit === 0) return warn('--limit 0 shows nothing; omit it to see all changes');
   const changes = db.changes({ ...rangeOf(key, prefix), ...options });
   let next = await changes.next();
   if (next.done) console.error(`no changes${describe(key ?? prefix, options)}`);

@@ -5,7 +5,7 @@ import { inPath } from '../../client/item.ts';
 import { answerMs, ask, type Json, ofOperator } from './ask.ts';
 import { backUp, keepRule } from './backup.ts';
 import { type Connection, flagsOf, withConnection } from './connection.ts';
-import { integer, repeated, warn } from './flags.ts';
+import { emptyIsDefault, integer, repeated, warn } from './flags.ts';
 import { momentHelp } from './history.ts';
 import { cell, print, table, written } from './output.ts';
 import { runs } from './run.ts';
@@ -170,12 +170,16 @@ export function defineTenants(program: Command): void {
     tenants
       .command('usage')
       .description('show the daily usage of each tenant, for billing (default: today)')
-      .option('--from <day>', 'first day to include, in UTC, like 2026-12-01')
-      .option('--to <day>', 'last day to include')
+      .option(
+        '--from <day>',
+        'first day to include, in UTC, like 2026-12-01',
+        emptyIsDefault('--from'),
+      )
+      .option('--to <day>', 'last day to include', emptyIsDefault('--to'))
       .option('--csv', 'print CSV'),
     'quorate tenants usage --from 2026-12-01 --to 2026-12-31 --csv',
     async (connection, { csv, from, to }: Billed) => {
-      const days = { ...(from !== undefined && { from }), ...(to !== undefined && { to }) };
+      const days = { ...(from && { from }), ...(to && { to }) };
       if (csv) return printCsv(connection, days);
       const items = await listOf(connection, days, '/admin/usage');
       if (items.length === 0) console.error('no usage was recorded for these days (UTC)');
@@ -189,7 +193,8 @@ export function defineTenants(program: Command): void {
       .option('--check', 'verify the backups by reading them (requires a tenant name)'),
     'quorate tenants backups acme --check',
     async (connection, name: string | undefined, { check }: { check?: true }) => {
-      const filter = { ...(name !== undefined && { tenant: name }), ...(check && { check: '1' }) };
+      if (name === '') warn('the name is empty, so all tenants are listed');
+      const filter = { ...(name && { tenant: name }), ...(check && { check: '1' }) };
       const items = await listOf(connection, filter, '/admin/backups');
       const fields = ['tenant', 'taken_at', 'revision', 'bytes', 'backup', 'fault', 'check'];
       print(connection.isJson, { items }, table(items, fields));

@@ -29,7 +29,10 @@ function parse(text: string, source: string): Record<string, Part[]> {
     throw new Error(`${source} is not JSON: ${(error as Error).message}`);
   }
   const isList = (list: unknown) => Array.isArray(list) && list.every(isObject);
-  if (isObject(txn) && Object.values(txn).every(isList)) return txn as Record<string, Part[]>;
+  // Go and Python write an absent list as null.
+  const lists = isObject(txn) ? Object.entries(txn).filter(([, list]) => list !== null) : null;
+  if (lists?.every(([, list]) => isList(list)))
+    return Object.fromEntries(lists) as Record<string, Part[]>;
   throw new Error(
     `${source} is not a transaction: expected an object whose "compare", "then" and "else" are arrays of objects`,
   );
