@@ -4,7 +4,7 @@ import { kindOf } from '../backup/destination.ts';
 import { reasonOf } from '../backup/files.ts';
 import { parseInterval, parseRule } from '../backup/rule.ts';
 import { S3Files, type S3Variables, s3Variables } from '../backup/s3.ts';
-import { certificatesIn, readPem } from '../serving/certificates.ts';
+import { authoritiesIn, extraAuthorities } from '../serving/certificates.ts';
 import type { BackupSettings } from '../serving/workerd-config.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -39,15 +39,5 @@ export function backupSettings(env: Environment): BackupSettings | null {
 
 /** The private CAs that may have signed the S3 endpoint's certificate, in PEM. */
 export function bucketAuthorities(env: Environment): string[] {
-  const read = (name: string) => {
-    const path = env[name]?.trim();
-    return path ? certificatesIn(name, path, readPem(name, path)).map(String) : [];
-  };
-  const own = read('AWS_CA_BUNDLE');
-  try {
-    return [...own, ...read('NODE_EXTRA_CA_CERTS')];
-  } catch {
-    // Node has already warned about this file, and runs without it.
-    return own;
-  }
+  return [...authoritiesIn(env, 'AWS_CA_BUNDLE'), ...extraAuthorities(env)];
 }

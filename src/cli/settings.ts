@@ -1,5 +1,6 @@
 /** Reads the settings of a service from the environment. An invalid value is an error. */
 import { settingsFault } from '../node-do/settings.ts';
+import { extraAuthorities } from '../serving/certificates.ts';
 import { secretIn } from '../serving/secrets.ts';
 import type { IdentityProvider, UpkeepVariables } from '../serving/workerd-config.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
@@ -38,7 +39,7 @@ Backups:
   BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d
   BACKUP_TO                    a directory, or s3://bucket/prefix with the usual AWS_* variables
   BACKUP_KEEP                  backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)
-  AWS_CA_BUNDLE              a PEM file with the private CA of the S3 endpoint; none
+  AWS_CA_BUNDLE                PEM file with the private CA of the S3 endpoint
 
 Monitoring:
   ALERT_URL                    webhook to notify when a tenant needs attention
@@ -84,6 +85,7 @@ export function settingsFromEnvironment(env: NodeJS.ProcessEnv): ServiceSettings
     backups: backupSettings(env),
     identityProvider: identityProvider(env),
     telemetry: telemetryIn(env),
+    authorities: extraAuthorities(env),
     apiToken,
     log: 'inherit',
   };

@@ -104,6 +104,24 @@ export function certificatesIn(option: string, path: string, pem: Buffer): X509C
   throw new BadFile(`${option} ${path} does not contain a PEM certificate`);
 }
 
+type Environment = Readonly<Record<string, string | undefined>>;
+
+/** The certificates, in PEM, in the file that the variable names. */
+export function authoritiesIn(env: Environment, name: string): string[] {
+  const path = env[name]?.trim();
+  return path ? certificatesIn(name, path, readPem(name, path)).map(String) : [];
+}
+
+/** The private CAs that Node trusts. workerd has to be told about them. */
+export function extraAuthorities(env: Environment): string[] {
+  try {
+    return authoritiesIn(env, 'NODE_EXTRA_CA_CERTS');
+  } catch {
+    // Node has already warned about this file, and runs without it.
+    return [];
+  }
+}
+
 const encrypted = /^(-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYPTED)/m;
 
 export function keyIn(option: string, path: string, pem: Buffer): KeyObject {

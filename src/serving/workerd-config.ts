@@ -86,6 +86,8 @@ export interface WorkerSettings {
   readonly identityProvider?: IdentityProvider | null;
   /** Absent or null: nothing is traced. */
   readonly telemetry?: Telemetry | null;
+  /** Private CAs that the webhook, the identity provider and the collector may use, in PEM. */
+  readonly authorities?: readonly string[];
   /** Absent: this process has all places of all tenants. */
   readonly node?: NodeSettings;
 }
@@ -156,7 +158,7 @@ const config :Workerd.Config = (
     (name = "notes", disk = (path = ${text(settings.notesDirectory)}, writable = true)),
     (name = "serving-time", external = (address = ${text(`unix:${settings.timeSocket}`)}, http = ())),
 ${externalServices(settings)}
-${asksOutside(settings) ? outside : ''}
+${asksOutside(settings) ? outsideService('outside', settings.authorities) : ''}
 ${backupService(settings)}
   ],
   sockets = [
@@ -184,18 +186,18 @@ ${variableBindings(settings)}
 }
 
 /**
- * The runtime's own `fetch` does not reach private addresses. Only spans, alerts and questions for
- * the keys of the identity provider are sent by this service.
+ * The runtime's own `fetch` does not reach private addresses. This service does, for spans, alerts,
+ * backups and the keys of the identity provider.
  */
-const outside = `    (name = "outside", network = (allow = ["public", "private"], tlsOptions = (trustBrowserCas = true))),`;
+function outsideService(name: string, authorities: readonly string[] = []): string {
+  const trusted = authorities.map((one) => JSON.stringify(one)).join(', ');
+  const tls = `(trustBrowserCas = true, trustedCertificates = [${trusted}])`;
+  return `    (name = "${name}", network = (allow = ["public", "private"], tlsOptions = ${tls})),`;
+}
 
 function backupService({ backups }: WorkerSettings): string {
   if (!backups) return '';
-  if (backups.directory === null) {
-    const trusted = (backups.authorities ?? []).map((one) => JSON.stringify(one)).join(', ');
-    const tls = `(trustBrowserCas = true, trustedCertificates = [${trusted}])`;
-    return `    (name = "backups", network = (allow = ["public", "private"], tlsOptions = ${tls})),`;
-  }
+  if (backups.directory === null) return outsideService('backups', backups.authorities);
   return `    (name = "backups", disk = (path = ${text(backups.directory, 'BACKUP_TO')}, writable = true)),`;
 }
 

@@ -2,13 +2,15 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import https from 'node:https';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Etcd3 } from 'etcd3';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { exportJWK, generateKeyPair, SignJWT } from 'jose';
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 import {
   WatchRequestSchema,
   type WatchResponse,
@@ -137,6 +139,34 @@ it('serves only HTTP with --listen-client-http-urls, and takes settings as files
   const headers = { authorization: 'Bearer sesame' };
   expect((await fetch(`${url}/v1/kv/a`, { method: 'PUT', headers })).status).toBe(201);
   expect((await fetch(`${url}/console/`, { headers })).status).toBe(404);
+});
+
+it('trusts NODE_EXTRA_CA_CERTS when it calls an identity provider', async () => {
+  const certs = join(root, 'test', 'support', 'certs');
+  const [key, cert] = ['server.key', 'server.pem'].map((name) => readFileSync(join(certs, name)));
+  const { publicKey, privateKey } = await generateKeyPair('ES256');
+  const jwks = JSON.stringify({ keys: [await exportJWK(publicKey)] });
+  const provider = https.createServer({ key, cert }, (_, response) => response.end(jwks));
+  await once(provider.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void provider.close());
+  const program = serve({
+    API_TOKEN: 'sesame',
+    NODE_EXTRA_CA_CERTS: join(certs, 'authority.pem'),
+    JWT_KEYS: `https://127.0.0.1:${(provider.address() as AddressInfo).port}/keys`,
+    JWT_ISSUER: 'login',
+    JWT_AUDIENCE: 'quorate',
+  });
+  const jwt = await new SignJWT({
+    iss: 'login',
+    aud: 'quorate',
+    sub: 'u1',
+    quorate: 'quorate:operator',
+  })
+    .setProtectedHeader({ alg: 'ES256' })
+    .setExpirationTime('1h')
+    .sign(privateKey);
+  const headers = { authorization: `Bearer ${jwt}` };
+  expect((await fetch(`${await urlOf(program)}/admin/me`, { headers })).status).toBe(200);
 });
 
 it('names a setting that has a line break in the middle', async () => {

@@ -81,7 +81,7 @@ function grantIn(payload: JWTPayload, path: string): Grant {
   const claim = claimAt(payload, path);
   if (claim === undefined || claim === null)
     throw new JwtRejected(`it has no claim "${path}" (JWT_CLAIM sets the claim to read)`);
-  const grants = [claim].flat().flatMap((value) => grantsOf(value, path));
+  const grants = valuesOf(claim, path).flatMap((value) => grantsOf(value, path));
   const [first] = grants;
   if (first === undefined)
     throw new JwtRejected(
@@ -97,6 +97,12 @@ function grantIn(payload: JWTPayload, path: string): Grant {
 
 const targetOf = (grant: Grant) => JSON.stringify({ ...grant, scope: undefined });
 const rankOf = ({ scope }: Grant) => [...tenantScopes, ...operatorScopes].indexOf(scope);
+
+/** A list may also be a string: as JSON, or with spaces between its roles, as in `scope` and `scp`. */
+function valuesOf(claim: unknown, path: string): unknown[] {
+  if (typeof claim !== 'string') return [claim].flat();
+  return /^\s*[[{]/.test(claim) ? [parsed(claim, path)].flat() : claim.split(/\s+/);
+}
 
 /** A value is a grant, a grant as a JSON string, or a role. Roles of other services grant nothing. */
 function grantsOf(value: unknown, path: string): Grant[] {
