@@ -4,6 +4,8 @@
 export interface Files {
   /** All files below the folder, or all files for ''. A missing folder is empty. */
   list(folder: string): Promise<File[]>;
+  /** All files in the top-level folders whose names start with `start`. */
+  listFolders(start: string): Promise<File[]>;
   /** A missing file is an error. */
   read(name: string): AsyncIterable<Uint8Array>;
   /** Creates or replaces the file. */

@@ -16,9 +16,12 @@ export class R2Files implements Files {
     this.bucket = bucket;
   }
 
-  async list(folder: string): Promise<File[]> {
+  list(folder: string): Promise<File[]> {
+    return this.listFolders(folder === '' ? '' : `${folder}/`);
+  }
+
+  async listFolders(prefix: string): Promise<File[]> {
     const found: File[] = [];
-    const prefix = folder === '' ? '' : `${folder}/`;
     for (let cursor: string | undefined; ; ) {
       const options = { prefix, ...(cursor && { cursor }) };
       const page = await call(`list ${prefix}`, () => this.bucket.list(options));

@@ -90,10 +90,14 @@ export class S3Files implements Files {
     });
   }
 
+  list(folder: string): Promise<File[]> {
+    return this.listFolders(folder === '' ? '' : `${folder}/`);
+  }
+
   /** Returns all files or throws, because retention must never act on a partial listing. */
-  async list(folder: string): Promise<File[]> {
+  async listFolders(start: string): Promise<File[]> {
     const { bucketUrl, prefix } = this.location;
-    const wanted = encodeURIComponent(folder === '' ? prefix : `${prefix}${folder}/`);
+    const wanted = encodeURIComponent(prefix + start);
     const first = `${bucketUrl}?list-type=2&prefix=${wanted}`;
     const found = new Map<string, File>();
     const requested = new Set<string>();

@@ -69,9 +69,9 @@ export function whyNoDestination(env: ControlEnv, tenant: TenantId): string {
 /** Where a tenant's backups may be found. The general destination may have some from earlier. */
 export function destinationsToRead(
   env: ControlEnv,
-  jurisdiction: Jurisdiction | null,
+  jurisdictions: readonly (Jurisdiction | null)[],
 ): Destination[] {
-  const all = [...new Set([jurisdiction, null])].map((one) => configured(env, one));
+  const all = [...new Set([...jurisdictions, null])].map((one) => configured(env, one));
   return all.filter((one) => one !== 'none');
 }
 

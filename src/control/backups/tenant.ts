@@ -167,7 +167,7 @@ class Folder {
   }
 
   list(): Promise<File[]> {
-    return listWithin(listMs, this.files, folderOf(this.tenant));
+    return listWithin(listMs, () => this.files.list(folderOf(this.tenant)));
   }
 
   /** A refused delete is logged, and does not make the backup fail. */
@@ -180,12 +180,12 @@ class Folder {
 }
 
 /** Throws StorageError if the destination does not respond in time. */
-export async function listWithin(ms: number, files: Files, folder: string): Promise<File[]> {
+export async function listWithin(ms: number, list: () => Promise<File[]>): Promise<File[]> {
   try {
-    return await within(ms, () => files.list(folder));
+    return await within(ms, list);
   } catch (error) {
     if (!(error instanceof TimeIsUp)) throw error;
     const seconds = Math.round(ms / 1_000);
-    throw new StorageError(`the backup destination did not list ${folder} in ${seconds} s`, true);
+    throw new StorageError(`the backup destination did not return a listing in ${seconds} s`, true);
   }
 }

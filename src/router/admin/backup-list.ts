@@ -1,6 +1,6 @@
 /** GET /admin/backups: the newest backup of each tenant, or all backups of one. It wakes no tenant. */
 import * as v from 'valibot';
-import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
+import { type Jurisdiction, jurisdictionOf, jurisdictions } from '../../api/jurisdiction.ts';
 import { type TenantId, tenantPattern } from '../../api/member.ts';
 import { framesOfChain } from '../../backup/chain.ts';
 import { type Files, reasonOf } from '../../backup/files.ts';
@@ -89,22 +89,27 @@ const shown = ({ name, atMs, group, revision, bytes }: Omit<Backup, 'parts' | 's
   ...{ revision, bytes, ...(group && { group }) },
 });
 
-/** Newest first within each folder. The backups of the first tenant with that name come last. */
+/**
+ * The current tenant's backups, then those of earlier tenants with its name, each newest first. The
+ * folders come from the destinations, because after a data loss the registry no longer knows their ids.
+ */
 async function allOf(call: Call, tenant: string, isChecked: boolean) {
-  const record = await readRecord(call, tenantKey(tenant));
-  const folders = new Set([folderOf(record?.tenant ?? { name: tenant, id: tenant }), tenant]);
-  const sources = [...folders].flatMap((folder) =>
-    destinationsOf(call.env, folder).map((one) => ({ files: one.open(), folder })),
-  );
-  if (sources.length === 0) throw new Refusal('bad-request', noDestination);
+  const current = (await readRecord(call, tenantKey(tenant)))?.tenant;
+  const possible = current
+    ? [current.jurisdiction]
+    : (Object.keys(jurisdictions) as Jurisdiction[]);
+  const destinations = destinationsToRead(call.env, possible);
+  if (destinations.length === 0) throw new Refusal('bad-request', noDestination);
   const leftMs = () => remainingMs(call.deadline) - reserveMs;
   const checksums: Checksums = new Map();
-  const listings = await Promise.all(
-    sources.map(async ({ files, folder }) => ({
-      files,
-      all: backupsIn(await listWithin(Math.max(reserveMs, leftMs()), files, folder)),
-    })),
+  const found = await Promise.all(
+    destinations.map((one) => foldersOf(one.open(), tenant, Math.max(reserveMs, leftMs()))),
   );
+  const isCurrent = ({ folder }: Listing) => Number(folder === (current && folderOf(current)));
+  const newestMs = ({ all }: Listing) => all[0]?.atMs ?? 0;
+  const listings = found
+    .flat()
+    .sort((a, b) => isCurrent(b) - isCurrent(a) || newestMs(b) - newestMs(a));
   const items = new Map<string, Item>();
   for (const { files, all } of listings)
     for (const backup of all.filter(({ name }) => !items.has(name))) {
@@ -115,6 +120,21 @@ async function allOf(call: Call, tenant: string, isChecked: boolean) {
       items.set(backup.name, { tenant, ...shown(backup), ...(check && { check }) });
     }
   return { items: [...items.values()], next_cursor: null };
+}
+
+interface Listing {
+  readonly files: Files;
+  readonly folder: string;
+  readonly all: readonly Backup[];
+}
+
+/** The backups of each tenant that has or had this name. */
+async function foldersOf(files: Files, name: string, ms: number): Promise<Listing[]> {
+  const listAll = async () =>
+    (await Promise.all([files.list(name), files.listFolders(`${name}.`)])).flat();
+  const backups = backupsIn(await listWithin(ms, listAll));
+  const folders = Map.groupBy(backups, (backup) => backup.name.split('/')[0] as string);
+  return [...folders].map(([folder, all]) => ({ files, folder, all }));
 }
 
 /** The checksums of the backups that have been read, by name. */
@@ -153,9 +173,6 @@ async function checkChain(
 const jurisdictionOfFolder = (folder: string) =>
   jurisdictionOf((folder.split('.')[1] ?? '') as TenantId);
 
-const destinationsOf = (env: RouterEnv, folder: string) =>
-  destinationsToRead(env, jurisdictionOfFolder(folder));
-
 interface StoredBackup {
   readonly frames: AsyncIterable<Uint8Array>;
   /** The jurisdiction of the tenant that was saved. */
@@ -165,11 +182,11 @@ interface StoredBackup {
 /** Takes a name from the list. Throws Refusal or StorageError. */
 export async function openBackup(env: RouterEnv, name: string): Promise<StoredBackup> {
   const [, folder = ''] = /^([a-z0-9-]+(?:\.[a-z0-9_-]+)?)\/[\w.-]+$/.exec(name) ?? [];
-  const destinations = destinationsOf(env, folder);
+  const destinations = destinationsToRead(env, [jurisdictionOfFolder(folder)]);
   if (destinations.length === 0) throw new Refusal('bad-request', noDestination);
   for (const destination of folder === '' ? [] : destinations) {
     const files = destination.open();
-    const all = backupsIn(await listWithin(restoreListMs, files, folder));
+    const all = backupsIn(await listWithin(restoreListMs, () => files.list(folder)));
     const backup = all.find((one) => one.name === name);
     if (backup === undefined) continue;
     const chain = chainOf(all, backup);
