@@ -16,25 +16,16 @@ export class DiskFiles implements Files {
     this.directory = directory;
   }
 
-  list(folder: string): Promise<File[]> {
-    return this.listEntries(folder, '');
-  }
-
-  listFolders(start: string): Promise<File[]> {
-    return this.listEntries('', start);
-  }
-
-  private async listEntries(folder: string, start: string): Promise<File[]> {
+  async list(folder: string, start = ''): Promise<File[]> {
     const response = await this.request('list', 'GET', `${folder}/`);
     if (response.status === 404) return [];
     if (!response.headers.get('content-type')?.startsWith('application/json')) {
       await response.body?.cancel();
       throw new StorageError(`${folder} in the backup directory is a file, not a directory`);
     }
-    const entries = ((await response.json()) as Entry[]).filter(({ name }) =>
-      name.startsWith(start),
-    );
-    const found = entries.map(({ name, type }) => {
+    const entries = (await response.json()) as Entry[];
+    const wanted = entries.filter(({ name }) => name.startsWith(start));
+    const found = wanted.map(({ name, type }) => {
       const path = folder === '' ? name : `${folder}/${name}`;
       return type === 'directory' ? this.list(path) : this.stat(path);
     });

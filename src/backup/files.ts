@@ -2,10 +2,11 @@
 
 /** Every method retries transient errors and then throws StorageError. */
 export interface Files {
-  /** All files below the folder, or all files for ''. A missing folder is empty. */
-  list(folder: string): Promise<File[]>;
-  /** All files in the top-level folders whose names start with `start`. */
-  listFolders(start: string): Promise<File[]>;
+  /**
+   * All files below the folder, or all files for ''. A missing folder is empty. `start` limits the
+   * listing to the folder's entries whose names start with it.
+   */
+  list(folder: string, start?: string): Promise<File[]>;
   /** A missing file is an error. */
   read(name: string): AsyncIterable<Uint8Array>;
   /** Creates or replaces the file. */

@@ -16,12 +16,9 @@ export class R2Files implements Files {
     this.bucket = bucket;
   }
 
-  list(folder: string): Promise<File[]> {
-    return this.listFolders(folder === '' ? '' : `${folder}/`);
-  }
-
-  async listFolders(prefix: string): Promise<File[]> {
+  async list(folder: string, start = ''): Promise<File[]> {
     const found: File[] = [];
+    const prefix = folder === '' ? start : `${folder}/${start}`;
     for (let cursor: string | undefined; ; ) {
       const options = { prefix, ...(cursor && { cursor }) };
       const page = await call(`list ${prefix}`, () => this.bucket.list(options));

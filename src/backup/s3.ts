@@ -90,14 +90,10 @@ export class S3Files implements Files {
     });
   }
 
-  list(folder: string): Promise<File[]> {
-    return this.listFolders(folder === '' ? '' : `${folder}/`);
-  }
-
   /** Returns all files or throws, because retention must never act on a partial listing. */
-  async listFolders(start: string): Promise<File[]> {
+  async list(folder: string, start = ''): Promise<File[]> {
     const { bucketUrl, prefix } = this.location;
-    const wanted = encodeURIComponent(prefix + start);
+    const wanted = encodeURIComponent(`${prefix}${folder && `${folder}/`}${start}`);
     const first = `${bucketUrl}?list-type=2&prefix=${wanted}`;
     const found = new Map<string, File>();
     const requested = new Set<string>();

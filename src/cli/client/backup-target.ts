@@ -15,7 +15,7 @@ import { backupsIn, brokenChain, chainOf, partsNamed } from '../../backup/saved.
 import { bucketAuthorities } from '../backup-settings.ts';
 import { brokenOff, type Snapshot, saveSnapshot } from './snapshot.ts';
 
-export interface Target extends Omit<Files, 'write' | 'listFolders'> {
+export interface Target extends Omit<Files, 'write'> {
   /** Like `list`, but may return the files as they were when the command started. */
   listCached(folder: string): Promise<File[]>;
   /** Writes the snapshot, reads it back, and returns its size. */

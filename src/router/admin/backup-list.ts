@@ -131,7 +131,7 @@ interface Listing {
 /** The backups of each tenant that has or had this name. */
 async function foldersOf(files: Files, name: string, ms: number): Promise<Listing[]> {
   const listAll = async () =>
-    (await Promise.all([files.list(name), files.listFolders(`${name}.`)])).flat();
+    (await Promise.all([files.list(name), files.list('', `${name}.`)])).flat();
   const backups = backupsIn(await listWithin(ms, listAll));
   const folders = Map.groupBy(backups, (backup) => backup.name.split('/')[0] as string);
   return [...folders].map(([folder, all]) => ({ files, folder, all }));
