@@ -12,27 +12,36 @@ import {
   saveNextPart,
 } from '../../src/control/backups/save.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
+import { decodeBatch } from '../../src/kv/common/batch.ts';
 import { Model } from '../kv/model.ts';
-import { anyLeaseStep, anyStepOrCompaction, expectEqualHistory, runStep } from '../kv/steps.ts';
+import {
+  anyLeaseStep,
+  anyStepOrCompaction,
+  expectEqualHistory,
+  runStep,
+  type Step,
+} from '../kv/steps.ts';
 import { bytes, grant, Machine, put, set } from '../kv/support.ts';
 import { fakeMembers } from '../router/support/members.ts';
-import { storeLeader } from '../router/support/store.ts';
+import { RealLeader, seemingLarge } from '../router/support/real-leader.ts';
+import { hashAt } from '../sim/support.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 
 const tenant = { name: 'acme', id: 'acme' as BackupProgress['tenant']['id'] };
 
-function membersOf(machine: Machine) {
-  const fake = fakeMembers(storeLeader(machine, 2n ** 30n).script);
-  fake.other = () => Response.json({ born: true, groupId: '00112233445566aa' });
+function envOf(leader: RealLeader) {
+  const fake = fakeMembers(seemingLarge(leader.script));
+  fake.other = (_, url, body) => leader.fetch(1, url, body);
   return fake.env;
 }
 
 class Saved {
-  readonly from = new Machine();
+  /** Its clock stands still, so no lease expires by itself. */
+  readonly from = new RealLeader({ now: () => 1_000_000 });
   private readonly objects = new Map<string, Uint8Array>();
   last: Base | undefined;
-  private readonly env = membersOf(this.from);
+  private readonly env = envOf(this.from);
   readonly files: Files = {
     list: async () => [...this.objects].map(([name, { length: bytes }]) => ({ name, bytes })),
     read: (name) => this.read(name),
@@ -76,6 +85,18 @@ class Saved {
   }
 }
 
+/** Takes a step in the model and in `twin`, and gives the member the commands that `twin` applied. */
+async function take(step: Step, leader: RealLeader, twin: Machine, model: Model): Promise<void> {
+  if (step.case === 'reopen') leader.cluster.end(1);
+  await leader.start();
+  // A lease has the index of its grant, and a member adds entries of its own.
+  while (twin.machine.appliedIndex < leader.cluster.status(1).appliedIndex) twin.apply();
+  const before = twin.entries.length;
+  runStep(step, twin, model);
+  for (const entry of twin.entries.slice(before))
+    for (const value of decodeBatch(entry).commands) await leader.ask({ case: 'command', value });
+}
+
 const anyEvent = fc.oneof(
   { weight: 4, arbitrary: anyLeaseStep },
   { weight: 4, arbitrary: anyStepOrCompaction },
@@ -90,20 +111,20 @@ it('whatever has happened between them', { tags: 'scaled' }, async () => {
     fc.asyncProperty(any, async (events) => {
       beginIsolate();
       const saved = new Saved();
-      const model = new Model();
+      const [twin, model] = [new Machine(), new Model()];
       for (const event of [...events, { case: 'save' as const }]) {
         if (event.case !== 'save') {
-          runStep(event, saved.from, model);
+          await take(event, saved.from, twin, model);
           continue;
         }
-        if (saved.from.machine.appliedIndex === 0) continue;
+        if (twin.machine.appliedIndex === 0) continue;
         const begun = await saved.save();
         if (begun.since !== null) following += 1;
         const restored = await saved.restored(begun);
         expectEqualHistory(restored, model);
         restored.compactAll(3);
         expectEqualHistory(restored, model);
-        expect(restored.hash()).toBe(saved.from.hash());
+        expect(restored.hash()).toBe(hashAt(saved.from.cluster, 1));
       }
     }),
     { numRuns: numberFromEnvironment('KV_MODEL_RUNS', scaled(100)) },
@@ -114,12 +135,12 @@ it('whatever has happened between them', { tags: 'scaled' }, async () => {
 it('are not made after another history with the same revision', async () => {
   beginIsolate();
   const [one, other] = [new Saved(), new Saved()];
-  one.from.apply(set('a', '1'));
-  other.from.apply(set('a', '2'));
+  await one.from.apply([set('a', '1')]);
+  await other.from.apply([set('a', '2')]);
   await one.save();
   other.last = one.last;
   expect((await other.save()).since).toBe(null);
-  one.from.apply(set('b'));
+  await one.from.apply([set('b')]);
   expect((await one.save()).since).not.toBe(null);
 });
 
@@ -127,9 +148,9 @@ it('may have the same key with the same lease', async () => {
   beginIsolate();
   const saved = new Saved();
   const key = bytes('a');
-  saved.from.apply(grant(7n));
+  await saved.from.apply([grant(7n)]);
   for (const value of ['1', '2', '3']) {
-    saved.from.apply(put({ key, value: bytes(value), lease: 7n }));
+    await saved.from.apply([put({ key, value: bytes(value), lease: 7n })]);
     const restored = await saved.restored(await saved.save());
     expect([restored.contents(), restored.leaseKeys(7n)]).toEqual([[`a=${value}`], ['a']]);
   }

@@ -167,7 +167,7 @@ describe('the past', () => {
     const [event] = told[1]?.events.filter(({ key }) => key === 'k/7') ?? [];
     expect(event?.type === 'put' && event.item.text()).toBe('7');
     expect(JSON.parse(JSON.stringify(told[0]))).toEqual({
-      ...{ revision: revision + 1, time: null, who: null },
+      ...{ revision: revision + 1, time: expect.stringMatching(/^20.*Z$/), who: '' },
       events: [{ type: 'delete', key: 'k/7', mod_revision: revision + 1 }],
     });
     expect(asked.filter((one) => one.includes('/v1/changes')).length).toBe(2);

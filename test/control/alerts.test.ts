@@ -53,6 +53,7 @@ beforeEach(async () => {
   vi.useFakeTimers({ toFake: ['Date'] });
   vi.spyOn(console, 'error').mockImplementation(() => {});
   here = deployment({
+    MEMBERS: '1',
     ALERT_URL: 'https://pager.example/quorate',
     ALERT_SECRET: `whsec_${secret}`,
     ALERTS: webhook as unknown as Fetcher,

@@ -9,7 +9,7 @@ const path = '/admin/tenants/acme';
 
 beforeEach(() => {
   beginIsolate();
-  here = deployment();
+  here = deployment({ MEMBERS: '1' });
 });
 
 interface Entry {
@@ -70,5 +70,5 @@ test("a tenant's own log names the operator's token", async () => {
 
 test('reading it founds no registry', async () => {
   expect((await ask('GET', '/admin/audit')).json).toEqual({ entries: [], before: null });
-  expect(here.groups.size).toBe(0);
+  expect(here.groups()).toEqual([]);
 });

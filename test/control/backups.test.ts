@@ -1,6 +1,8 @@
 /** Backups on a schedule: of which tenants, in how many calls, and what a crash or a fault leaves. */
+import { create } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
+import { BackupCloseSchema } from '../../src/api/gen/backup_pb.js';
 import { StorageError } from '../../src/backup/files.ts';
 import { framesOf } from '../../src/backup/format.ts';
 import { contentOf } from '../../src/backup/parts.ts';
@@ -13,6 +15,7 @@ import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { failure } from '../router/support/members.ts';
+import { seemingLarge } from '../router/support/real-leader.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { type Answered, asker, type Deployment, deployment, dyingAfter } from './support.ts';
 
@@ -75,7 +78,14 @@ beforeEach(async () => {
   written = () => {};
   isLocked = false;
   isHidden = () => false;
-  here = deployment({ BACKUP_EVERY: '1h', BACKUPS: bucket as never });
+  const vars = { MEMBERS: '1', BACKUP_EVERY: '1h', BACKUPS: bucket as never };
+  here = deployment(vars, { tuning: { storage: { chunkBytesMax: 100_000 } } });
+  // One chunk per read, so that a backup of less than a megabyte has several parts.
+  const { script } = here.fake;
+  here.fake.script = (sent) => {
+    if (sent.request.op.case === 'backupRead') sent.request.op.value.bytes = 1;
+    return script(sent);
+  };
   for (const name of ['acme', 'shop', 'zoo']) {
     await ask('PUT', `/admin/tenants/${name}`);
     await ask('PUT', `/t/${name}/v1/kv/a`, name);
@@ -168,7 +178,8 @@ test('a tenant that does not answer holds up no other one, and is saved later', 
 
 test('a large tenant is saved as a whole each day, and in between only what has changed', async () => {
   beginIsolate();
-  here = deployment({ BACKUP_EVERY: '6h', BACKUPS: bucket as never }, 2n ** 30n);
+  here = deployment({ MEMBERS: '1', BACKUP_EVERY: '6h', BACKUPS: bucket as never });
+  here.fake.script = seemingLarge(here.fake.script);
   await ask('PUT', '/admin/tenants/acme');
   await ask('PUT', '/t/acme/v1/kv/large', 'x'.repeat(50_000));
   await scheduleBackups(env());
@@ -410,8 +421,19 @@ describe('a backup in several parts', () => {
 
   test('starts again if its snapshot is lost, although the bucket forbids deletes', async () => {
     isLocked = true;
+    let isLost = false;
     written = (name) => {
-      if (name.endsWith('.0002')) here.groups.get('acme')?.machine.machine.backups[0]?.end();
+      isLost ||= name.endsWith('.0002');
+    };
+    const { script } = here.fake;
+    here.fake.script = async (sent) => {
+      const { op } = sent.request;
+      if (isLost && sent.tenant === 'acme' && op.case === 'backupRead') {
+        isLost = false;
+        const value = create(BackupCloseSchema, { id: op.value.id });
+        await script({ ...sent, request: { ...sent.request, op: { case: 'backupClose', value } } });
+      }
+      return script(sent);
     };
     await runFor(0);
     expect(await saved()).toEqual(['shop', 'zoo']);

@@ -4,7 +4,6 @@ import { type CountedDay, dayMs } from '../../src/api/usage.ts';
 import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import { createRouter } from '../../src/router/app.ts';
-import { storeLeader } from '../router/support/store.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment } from './support.ts';
 
@@ -24,7 +23,7 @@ const billed = async (query = '') => {
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'], now: Date.parse('2026-12-21T12:00Z') });
   beginIsolate();
-  here = deployment();
+  here = deployment({ MEMBERS: '1' });
 });
 afterEach(() => {
   vi.useRealTimers();
@@ -85,8 +84,7 @@ test('a deleted tenant is billed until its data are wiped, and its days are kept
   ]);
   vi.setSystemTime(Date.parse('2028-02-01'));
   await runDueJobs(here.fake.env);
-  const rows = here.groups.get('_system')?.machine.contents() ?? [];
-  expect(rows.map((row) => row.replace(/=.*/, ''))).toEqual(['retired/acme']);
+  expect(here.group('_system').keys()).toEqual(['retired/acme']);
 });
 
 test('a tenant that the registry does not know leaves nothing there', async () => {
@@ -97,7 +95,7 @@ test('a tenant that the registry does not know leaves nothing there', async () =
 
 test('CSV comes by Accept or by `as`, and no name is a formula', async () => {
   // Only a tenant that nobody created may have such a name.
-  here.groups.set('-1', storeLeader());
+  await asker(() => ({ ...here.fake.env, OPEN_TENANTS: 'true' }))('PUT', '/t/-1/v1/kv/a', 1);
   for (const name of ['acme', '-1']) {
     await ask('PUT', `/admin/tenants/${name}`, { adopt: name !== 'acme' });
     await report(name, counted(0, 2));

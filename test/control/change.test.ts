@@ -9,7 +9,7 @@ import { asker, crashingAfter, type Deployment, deployment } from './support.ts'
 let here: Deployment;
 const ask = asker(() => here.fake.env);
 const path = '/admin/tenants/acme';
-const settings = () => here.groups.get('acme')?.machine.machine.settings.current;
+const settings = () => here.group('acme').machine.settings.current;
 
 beforeEach(() => {
   beginIsolate();
@@ -61,19 +61,19 @@ describe('PATCH /admin/tenants/{name}', () => {
   test('grows and shrinks the group by its highest places', async () => {
     await ask('PUT', path, { size: 3 });
     expect((await ask('PATCH', path, { size: 5 })).json.size).toBe(5);
-    expect(here.voters.get('acme')).toEqual([1, 2, 3, 4, 5]);
-    here.voters.set('acme', [1, 7, 4]);
+    expect(here.voters('acme')).toEqual([1, 2, 3, 4, 5]);
+    await here.group('acme').changeVoters([1, 7, 4]);
     await ask('PATCH', path, { size: 1 });
-    expect(here.voters.get('acme')).toEqual([1]);
+    expect(here.voters('acme')).toEqual([1]);
     await ask('PATCH', path, { size: 3 });
-    expect(here.voters.get('acme')).toEqual([1, 2, 3]);
+    expect(here.voters('acme')).toEqual([1, 2, 3]);
   });
 
   test('leaves the members alone if only other settings change', async () => {
     await ask('PUT', path, { size: 3 });
-    here.voters.set('acme', [1, 2, 3, 4, 5]);
+    await here.group('acme').changeVoters([1, 2, 3, 4, 5]);
     await ask('PATCH', path, { quota_bytes: 2 ** 21 });
-    expect(here.voters.get('acme')).toHaveLength(5);
+    expect(here.voters('acme')).toHaveLength(5);
   });
 
   test('with the If-Match of an older record it is refused with 412', async () => {
@@ -141,14 +141,13 @@ test('a crash after any request to a member ends with the settings of the record
     await runDueJobs(here.fake.env);
     const { json } = await ask('GET', path);
     const isSuspended = settings()?.state === State.SUSPENDED;
-    const members = here.voters.get('acme')?.length ?? 3;
+    const members = here.voters('acme').length;
     expect([calls, json.state, json.size]).toEqual([
       calls,
       isSuspended ? 'suspended' : 'active',
       members,
     ]);
-    const rows = here.groups.get('_system')?.machine.contents() ?? [];
-    expect(rows.map((row) => row.replace(/=.*/, ''))).toEqual(['tenants/acme']);
+    expect(here.group('_system').keys()).toEqual(['tenants/acme']);
     expect(calls).toBeLessThan(60);
   }
   vi.useRealTimers();

@@ -101,11 +101,11 @@ describe('PUT /admin/tenants/{name}', () => {
   });
 
   test.each([
-    ['Acme', {}, 'lower-case'],
-    ['_system', {}, 'lower-case'],
-    ['a%2fb', {}, 'lower-case'],
-    ['%zz', {}, 'lower-case'],
-    ['x'.repeat(64), {}, 'lower-case'],
+    ['Acme', {}, 'lowercase'],
+    ['_system', {}, 'lowercase'],
+    ['a%2fb', {}, 'lowercase'],
+    ['%zz', {}, 'lowercase'],
+    ['x'.repeat(64), {}, 'lowercase'],
     ['default', {}, 'default'],
     ['acme', { size: 4 }, 'size: must be 1, 3 or 5'],
     ['acme', { regions: ['mars'] }, 'regions.0: must be a Cloudflare location hint'],
@@ -119,7 +119,7 @@ describe('PUT /admin/tenants/{name}', () => {
     expect([status, json.code]).toEqual([400, 'bad-request']);
     expect(json.detail).toContain(why);
     expect(here.asked()).toEqual([]);
-    expect(here.groups.size).toBe(0);
+    expect(here.groups()).toEqual([]);
   });
 });
 
@@ -165,7 +165,7 @@ describe('the registry', () => {
     expect((await ask('GET', '/admin/tenants')).json).toEqual({ items: [], next_cursor: null });
     expect((await ask('GET', '/admin/tenants/acme')).status).toBe(404);
     expect((await ask('GET', '/t/acme/v1/kv/a')).status).toBe(404);
-    expect(here.groups.size).toBe(0);
+    expect(here.groups()).toEqual([]);
   });
 
   test('is asked for a name once, and for names that do not exist each time', async () => {

@@ -23,9 +23,8 @@ function begin(vars: Partial<RouterEnv> = {}): void {
 
 /** What the registry holds, and which groups there are. */
 function leftOver(): string[] {
-  const registry = here.groups.get('_system')?.machine.contents() ?? [];
-  const groups = [...here.groups.keys()].filter((name) => name !== '_system');
-  return [...registry.map((row) => row.replace(/=.*/, '')), ...groups];
+  const groups = here.groups().filter((name) => name !== '_system');
+  return [...here.group('_system').keys(), ...groups];
 }
 
 async function alarm(): Promise<void> {
@@ -37,6 +36,7 @@ describe('DELETE /admin/tenants/{name}?purge=1', () => {
   test('wipes every place, those that the group has moved to as well', async () => {
     await ask('PUT', '/admin/tenants/acme');
     await ask('PUT', '/t/acme/v1/kv/a', 1);
+    await here.group('acme').changeVoters([1, 2, 7]);
     expect((await ask('DELETE', '/admin/tenants/acme?purge=1')).status).toBe(204);
     expect([...here.wiped].sort()).toEqual([1, 2, 3, 4, 5, 7].map((place) => `acme/${place}`));
     expect((await ask('GET', '/t/acme/v1/kv/a')).json.code).toBe('tenant-not-found');
@@ -54,7 +54,7 @@ describe('DELETE /admin/tenants/{name}?purge=1', () => {
       const { json } = await ask('PUT', '/admin/tenants/acme');
       expect(json.id).toMatch(/^_[0-9a-f]{32}$/);
       expect((await ask('PUT', '/t/acme/v1/kv/a', 'new')).status).toBe(201);
-      expect(here.groups.has('acme')).toBe(false);
+      expect(here.groups()).not.toContain('acme');
     },
   );
 

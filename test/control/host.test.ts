@@ -9,7 +9,7 @@ let here: Deployment;
 
 beforeEach(() => {
   beginIsolate();
-  here = deployment({ OPEN_TENANTS: 'true', TENANT_HOST: 'kv.example.com' });
+  here = deployment({ MEMBERS: '1', OPEN_TENANTS: 'true', TENANT_HOST: 'kv.example.com' });
 });
 
 async function ask(url: string, method = 'GET', router = app) {

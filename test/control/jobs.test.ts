@@ -1,6 +1,7 @@
 /** The job runner, and the list of jobs. */
 import { beforeEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
+import { memberPaths } from '../../src/api/member.ts';
 import { dueKey, failureKey, parseJobKey } from '../../src/control/jobs/job.ts';
 import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { commit, readRow, readRows } from '../../src/control/registry.ts';
@@ -22,7 +23,7 @@ const runAfter = (ms: number) => {
 
 beforeEach(() => {
   beginIsolate();
-  here = deployment();
+  here = deployment({ MEMBERS: '1' });
   vi.useFakeTimers({ toFake: ['Date'] });
   const log = vi.spyOn(console, 'error').mockImplementation(() => {});
   return () => {
@@ -119,7 +120,8 @@ test('a job that is given up stays listed for a week', async () => {
   const copy = { from: 'acme', revision: 999, stream: null };
   const clone = { ...record, name: 'copy', id: 'copy', state: 'creating', due, copy };
   await put(['tenants/copy', JSON.stringify(clone)], [due, 'copy']);
-  for (let place = 1; place <= 5; place += 1) here.wiped.add(`acme/${place}`);
+  for (let place = 1; place <= 5; place += 1)
+    await here.group('acme').fetch(place, memberPaths.wipe, new Uint8Array());
   await runAfter(0);
   expect(await jobs('?failing=1')).toMatchObject([{ subject: 'copy', state: 'failed' }]);
   await runAfter(7 * 24 * 60 * minute);

@@ -54,7 +54,7 @@ test.each([
   const { status, json } = await ask('PUT', path, body);
   expect([status, json.code]).toEqual([400, 'bad-request']);
   expect(json.detail).toContain(why);
-  expect(here.groups.size).toBe(0);
+  expect(here.groups()).toEqual([]);
 });
 
 test('a deployment that takes every name for a tenant refuses it', async () => {

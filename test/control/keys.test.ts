@@ -13,7 +13,7 @@ const ask = asker(() => here.fake.env);
 beforeEach(async () => {
   vi.useFakeTimers({ toFake: ['Date'] });
   beginIsolate();
-  here = deployment();
+  here = deployment({ MEMBERS: '1' });
   await ask('PUT', '/admin/tenants/acme');
 });
 afterEach(() => {

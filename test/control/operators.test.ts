@@ -10,7 +10,7 @@ const path = '/admin/tenants/acme';
 
 beforeEach(() => {
   beginIsolate();
-  here = deployment();
+  here = deployment({ MEMBERS: '1' });
 });
 
 async function issue(scope: string): Promise<{ id: string; authorization: string }> {
@@ -75,14 +75,14 @@ test("a tenant's token opens nothing here", async () => {
 test('looking for tokens founds no registry', async () => {
   expect((await ask('GET', '/admin/tokens')).json).toEqual({ tokens: [] });
   expect((await ask('DELETE', '/admin/tokens/0123456789abcdef')).status).toBe(404);
-  expect(here.groups.size).toBe(0);
+  expect(here.groups()).toEqual([]);
 });
 
 test.each([[{}], [{ scope: 'admin' }], [{ scope: 'tenants:read', prefixes: [] }]])(
   'refuses %j',
   async (body) => {
     expect((await ask('POST', '/admin/tokens', body)).json.code).toBe('bad-request');
-    expect(here.groups.size).toBe(0);
+    expect(here.groups()).toEqual([]);
   },
 );
 

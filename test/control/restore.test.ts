@@ -1,19 +1,8 @@
 /** What a router that dies leaves of a restore and of a clone: a whole tenant, or nothing. */
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { beforeEach, expect, test, vi } from 'vitest';
-import {
-  RestoreReply_Outcome as Outcome,
-  RestoreReplySchema,
-  RestoreRequestSchema,
-} from '../../src/api/gen/backup_pb.js';
-import { memberPaths, parseMemberName } from '../../src/api/member.ts';
-import { SnapshotWriter } from '../../src/backup/format.ts';
+import { beforeAll, beforeEach, expect, test, vi } from 'vitest';
 import { runDueJobs } from '../../src/control/jobs/runner.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { set } from '../kv/support.ts';
-import { failure } from '../router/support/members.ts';
-import { storeLeader } from '../router/support/store.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { asker, type Deployment, deployment, dyingAfter } from './support.ts';
 
@@ -21,32 +10,21 @@ let here: Deployment;
 const ask = asker(() => here.fake.env);
 const app = createRouter();
 
-function file(): Uint8Array<ArrayBuffer> {
-  const writer = new SnapshotWriter();
-  const parts = [writer.begin(), writer.frame(new Uint8Array(9)), writer.end(), writer.checksum()];
-  return new Uint8Array(Buffer.concat(parts));
-}
+/** The snapshot of a tenant with the key `a`. */
+let file: Uint8Array<ArrayBuffer>;
 
-/** The restored group has one key, and one member at first. */
+beforeAll(async () => {
+  begin();
+  await ask('PUT', '/admin/tenants/saved');
+  await ask('PUT', '/t/saved/v1/kv/a', 1);
+  const headers = { authorization: 'Bearer secret' };
+  const snapshot = await app.request('/t/saved/v1/snapshot', { headers }, here.fake.env);
+  file = new Uint8Array(await snapshot.arrayBuffer());
+});
+
 function begin(): void {
   beginIsolate();
   here = deployment();
-  const { other } = here.fake;
-  here.fake.other = (name, url, body) => {
-    if (url !== memberPaths.restore) return other(name, url, body);
-    const { tenant = '' } = parseMemberName(name) ?? {};
-    const { step } = fromBinary(RestoreRequestSchema, body);
-    const isTaken = here.groups.has(tenant);
-    if (step.case === 'commit' && !isTaken) {
-      const group = storeLeader();
-      group.machine.apply(set('a', '1'));
-      here.groups.set(tenant, group);
-      here.voters.set(tenant, [1]);
-    }
-    const outcome = isTaken ? Outcome.BORN : Outcome.DONE;
-    const reply = create(RestoreReplySchema, { outcome, revision: 2n });
-    return new Response(toBinary(RestoreReplySchema, reply) as Uint8Array<ArrayBuffer>);
-  };
 }
 
 /** Until nothing is left to do. */
@@ -58,11 +36,11 @@ async function repair(): Promise<void> {
   }
 }
 
-const groups = () => [...here.groups.keys()].filter((name) => name !== '_system');
+const groups = () => here.groups().filter((name) => name !== '_system');
 
 const restore = (env: RouterEnv = here.fake.env) => {
   const headers = { authorization: 'Bearer secret' };
-  const init = { method: 'POST', headers, body: file() };
+  const init = { method: 'POST', headers, body: file };
   return Promise.resolve(app.request('/t/acme/v1/restore', init, env));
 };
 
@@ -87,8 +65,7 @@ test.each([
       const { json, status } = await ask('GET', '/admin/tenants/acme');
       if (labels) expect([about, json]).toMatchObject([about, { state: 'active', labels }]);
       expect([about, groups()]).toEqual([about, status === 200 ? [json.id] : []]);
-      if (here.voters.has(json.id))
-        expect([about, here.voters.get(json.id)]).toEqual([about, [1, 2, 3]]);
+      if (status === 200) expect([about, here.voters(json.id)]).toEqual([about, [1, 2, 3]]);
       const read = await ask('GET', '/t/acme/v1/kv/a');
       if (read.status === 404) expect([about, (await restore()).status]).toEqual([about, 201]);
       expect([about, (await ask('GET', '/t/acme/v1/kv/a')).status]).toEqual([about, 200]);
@@ -113,7 +90,7 @@ test('a clone is whole in the end, or was never begun, wherever the router dies'
     const [about, isThere] = [`after ${calls} calls`, status === 200];
     expect([about, groups()]).toEqual([about, isThere ? ['source', 'acme'] : ['source']]);
     if (isThere) {
-      expect([about, json.state, here.voters.get('acme')]).toEqual([about, 'active', [1, 2, 3]]);
+      expect([about, json.state, here.voters('acme')]).toEqual([about, 'active', [1, 2, 3]]);
       expect((await ask('GET', '/t/acme/v1/kv/a')).json).toBe(1);
     }
     if (answer === null) continue;
@@ -126,11 +103,8 @@ test('a tenant that is created during a restore serves afterwards', async () => 
   begin();
   const pull = async (controller: ReadableStreamDefaultController) => {
     // No empty group is born while a restore is under way.
-    const { script } = here.fake;
-    here.fake.script = (sent) => (sent.tenant === 'acme' ? failure('NoLeader') : script(sent));
     expect((await ask('PUT', '/admin/tenants/acme?timeout=1')).status).toBe(503);
-    here.fake.script = script;
-    controller.enqueue(file());
+    controller.enqueue(file);
     controller.close();
   };
   // Nothing is read before it is asked for.

@@ -1,74 +1,58 @@
-/** Members of any number of tenants, each with a real state machine of its own. */
+/**
+ * A deployment whose registry and tenants are real groups. Tests run its jobs with `runDueJobs`.
+ *
+ * Creating members takes most of the time, so the registry has only one. Pass `MEMBERS: '1'` where the size of
+ * tenants does not matter either.
+ */
 import * as v from 'valibot';
 import { memberPaths, parseMemberName, systemTenant } from '../../src/api/member.ts';
-import { randomId } from '../../src/group/snapshot/write.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { type Fake, failure, fakeMembers } from '../router/support/members.ts';
-import { storeLeader } from '../router/support/store.ts';
+import { type Fake, fakeMembers, type Script } from '../router/support/members.ts';
+import { type GroupOptions, RealGroup } from '../router/support/real-leader.ts';
 
 export interface Deployment {
   readonly fake: Fake;
-  /** Groups by the name of their objects. */
-  readonly groups: Map<string, ReturnType<typeof storeLeader>>;
-  /** Of the groups whose members were changed; [1, 2, 3] of the others. */
-  readonly voters: Map<string, number[]>;
+  /** The places of the tenant with this id, whether or not it has members. */
+  readonly group: (id: string) => RealGroup;
+  /** The ids of the groups that have members, including the registry. */
+  readonly groups: () => string[];
+  /** The places that vote in a group, according to its member with the newest state. */
+  readonly voters: (id: string) => readonly number[];
   /** Places that have been wiped, as `tenant/place`. */
   readonly wiped: Set<string>;
   /** Requests to other members than the registry's. */
   readonly asked: () => string[];
 }
 
-/**
- * A member's first request founds its group; `status` and `birth` do not. `aboutBytes`: how large each group
- * says that it is.
- */
-export function deployment(vars: Partial<RouterEnv> = {}, aboutBytes = 0n): Deployment {
-  const groups: Deployment['groups'] = new Map();
-  const voters: Deployment['voters'] = new Map();
+let seeds = 0;
+
+export function deployment(vars: Partial<RouterEnv> = {}, options: GroupOptions = {}): Deployment {
+  const all = new Map<string, RealGroup>();
   const wiped = new Set<string>();
-  const fake = fakeMembers(
-    (sent) => {
-      if (wiped.has(`${sent.tenant}/${sent.place}`)) return failure('TenantDeleted');
-      const group = groups.get(sent.tenant) ?? storeLeader(undefined, aboutBytes);
-      groups.set(sent.tenant, group);
-      const { op } = sent.request;
-      if (op.case === 'changeMembership') voters.set(sent.tenant, op.value.voters);
-      return group.script(sent);
-    },
-    { OPEN_DEFAULT: 'false', OPEN_TENANTS: 'false', API_TOKEN: 'secret', ...vars },
-  );
-  fake.other = (name, url) => {
-    const { tenant = '', place = 0 } = parseMemberName(name) ?? {};
-    if (url === memberPaths.wipe) {
-      wiped.add(name);
-      groups.delete(tenant);
-      // The group has moved on from the founding places.
-      return Response.json(place === 1 ? [2, 7] : []);
-    }
-    if (url !== memberPaths.status) return new Response();
-    const born = groups.has(tenant);
-    const role = place === 1 ? 'leader' : 'follower';
-    const named = born ? (voters.get(tenant) ?? [1, 2, 3]) : [];
-    const revision = groups.get(tenant)?.machine.machine.revision ?? 0;
-    const groupId = groupIdOf(groups.get(tenant));
-    const about = { tenant, place, born, groupId, role, revision, term: 1 };
-    return Response.json({ ...about, voters: named, learners: [] });
+  const group = (tenant: string) => {
+    // Group ids are drawn from the seed.
+    const found = all.get(tenant) ?? new RealGroup({ tenant, seed: ++seeds, ...options });
+    all.set(tenant, found);
+    return found;
   };
+  const script: Script = ({ tenant, place, request }) =>
+    group(tenant).serve(place, tenant === systemTenant ? { ...request, groupSize: 1 } : request);
+  const closed = { OPEN_DEFAULT: 'false', OPEN_TENANTS: 'false', API_TOKEN: 'secret' };
+  const fake = fakeMembers(script, { ...closed, ...vars });
+  fake.other = (name, url, body) => {
+    const { tenant = '', place = 0 } = parseMemberName(name) ?? {};
+    if (url === memberPaths.wipe) wiped.add(name);
+    return group(tenant).fetch(place, url, body);
+  };
+  const groups = () => [...all.keys()].filter((id) => group(id).members.length > 0);
+  const voters = (id: string) => group(id).members[0]?.voters.toSorted((a, b) => a - b) ?? [];
   const asked = () => [
     ...fake.sent.filter(({ tenant }) => tenant !== systemTenant).map(({ tenant }) => tenant),
     ...fake.others.filter((one) => !one.startsWith(systemTenant)),
   ];
-  return { fake, groups, voters, wiped, asked };
-}
-
-const groupIds = new WeakMap<object, string>();
-
-function groupIdOf(group: object | undefined): string | null {
-  if (group === undefined) return null;
-  if (!groupIds.has(group)) groupIds.set(group, randomId());
-  return groupIds.get(group) as string;
+  return { fake, group, groups, voters, wiped, asked };
 }
 
 const app = createRouter();

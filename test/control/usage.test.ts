@@ -45,12 +45,12 @@ test('a record shows members and usage with their time, in the list as well', as
 
 test('a PATCH of the size brings back members that were removed without the registry', async () => {
   await ask('PUT', path, { size: 3 });
-  here.voters.set('acme', [1, 2]);
+  await here.group('acme').changeVoters([1, 2]);
   await report({ members: [1, 2] });
   expect((await ask('PATCH', path, { labels: { a: 'b' } })).status).toBe(200);
-  expect(here.voters.get('acme')).toEqual([1, 2]);
+  expect(here.voters('acme')).toEqual([1, 2]);
   expect((await ask('PATCH', path, { size: 3 })).status).toBe(200);
-  expect(here.voters.get('acme')).toEqual([1, 2, 3]);
+  expect(here.voters('acme')).toEqual([1, 2, 3]);
 });
 
 test('a report is written if it is an hour newer, or says something else', async () => {
@@ -68,15 +68,14 @@ test('a report is written if it is an hour newer, or says something else', async
 
 test('a tenant that the registry does not know, or knows no more, leaves nothing there', async () => {
   await report();
-  expect(here.groups.size).toBe(0);
+  expect(here.groups()).toEqual([]);
   await ask('PUT', path);
   await report({ id: 'other' });
   expect(await reportedOf()).toBeUndefined();
   await report();
   await ask('DELETE', `${path}?purge=1`);
   await report();
-  const rows = here.groups.get('_system')?.machine.contents() ?? [];
-  expect(rows.map((row) => row.replace(/=.*/, ''))).toEqual(['retired/acme']);
+  expect(here.group('_system').keys()).toEqual(['retired/acme']);
 });
 
 test('a tenant that comes back has its usage, though its leader reports nothing', async () => {

@@ -17,7 +17,7 @@ const runs = { numRuns: scaled(1_000) };
 /** With leases 7 and 8, of which 8 holds the lock and the election "a", and some history. */
 async function group(): Promise<Group> {
   const it = new Group();
-  it.at.apply(grant(7n, 60n), grant(8n, 60n), set('a'), set('b'), set('a'));
+  await it.apply(grant(7n, 60n), grant(8n, 60n), set('a'), set('b'), set('a'));
   const held = await app.request('/v3/lock/lock', { method: 'POST', body: lockOfA }, it.env);
   expect(held.status).toBe(200);
   return it;

@@ -54,7 +54,7 @@ beforeEach(async () => {
   isDown = false;
   const { port } = server.address() as AddressInfo;
   const JWT_KEYS = `http://127.0.0.1:${port}/jwks.json`;
-  here = deployment({ JWT_KEYS, JWT_ISSUER: issuer, JWT_AUDIENCE: 'quorate' });
+  here = deployment({ MEMBERS: '1', JWT_KEYS, JWT_ISSUER: issuer, JWT_AUDIENCE: 'quorate' });
   for (const name of ['acme', 'other']) await ask('secret', 'PUT', `/admin/tenants/${name}`);
 });
 
@@ -112,7 +112,7 @@ describe('somebody of acme', () => {
       expect([path, await statusOf(token, 'GET', path)]).toEqual([path, 401]);
     const nobody = await sign({ ...ann, quorate: { tenant: 'ghost', scope: 'admin' } });
     expect(await statusOf(nobody, 'PUT', '/v1/kv/a', 'x')).toBe(401);
-    expect(here.groups.has('ghost')).toBe(false);
+    expect(here.groups()).not.toContain('ghost');
   });
 
   test("logs in with etcd's clients, as the user `token`", async () => {

@@ -7,8 +7,7 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { memberPaths, parseMemberName, systemTenant } from '../../src/api/member.ts';
-import { nothingThere } from '../../src/api/short-messages.ts';
+import { parseMemberName, systemTenant } from '../../src/api/member.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { runDueJobs } from '../../src/control/jobs/runner.ts';
@@ -21,6 +20,7 @@ import { beginIsolate } from '../support/isolate.ts';
 import { sentTo } from '../support/message.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
 import { Cluster, type Life } from './cluster.ts';
+import { respondTo } from './member-fetch.ts';
 import { machineAt } from './support.ts';
 import { runOnClockOf } from './virtual-clock.ts';
 import { World } from './world.ts';
@@ -155,7 +155,7 @@ export class Fleet {
         const depths = { depth: meter.depth + 1, claimedDepth };
         const call = { from: 0, to: place, path: 'client', envelope: null, ...depths } as const;
         const { path, body } = sentTo(url, init);
-        const serve = (life: Life) => answerOf(life, path, body);
+        const serve = (life: Life) => respondTo(life, path, body);
         return this.group(tenant).carry(call, serve);
       },
     });
@@ -190,27 +190,4 @@ export class Fleet {
     const found = machine && drain(machine.range(request));
     return found?.ok ? found.response.kvs.map((one) => decoder.decode(one.key)) : [];
   }
-}
-
-/** As the object answers (src/node-do/raft-node.ts). */
-async function answerOf({ member }: Life, url: string, body: Uint8Array): Promise<Response> {
-  switch (url) {
-    case memberPaths.client:
-      return bytes(await member.onClient(body));
-    case memberPaths.clients:
-      return bytes(await member.onClients(body));
-    case memberPaths.birth:
-      return bytes(member.onBirth(body));
-    case memberPaths.status:
-      return Response.json(member.status());
-    case memberPaths.wipe:
-      return Response.json(await member.wipe());
-    default:
-      return bytes(null);
-  }
-}
-
-function bytes(body: Uint8Array | null): Response {
-  if (body === null) return nothingThere();
-  return new Response(body as Uint8Array<ArrayBuffer>);
 }

@@ -29,7 +29,7 @@ const ofRegistry = () => here.fake.sent.filter(({ tenant }) => tenant === system
 /** Members of `acme`, who know alice, and bob, who has no password. */
 beforeEach(async () => {
   beginIsolate();
-  here = deployment();
+  here = deployment({ MEMBERS: '1' });
   for (const name of ['acme', 'other']) await operator('PUT', `/admin/tenants/${name}`);
   const { script } = here.fake;
   here.fake.script = (sent) => {
@@ -117,10 +117,10 @@ describe('a login without API_TOKEN', () => {
 });
 
 test('a login without API_TOKEN founds no tenant', async () => {
-  here = deployment({ OPEN_TENANTS: 'true' });
+  here = deployment({ MEMBERS: '1', OPEN_TENANTS: 'true' });
   for (const path of ['', '/t/default', '/t/nobody'])
     expect((await logIn(path, 'root', 'x')).status).toBe(400);
-  expect([here.fake.sent, here.groups.size]).toEqual([[], 0]);
+  expect([here.fake.sent, here.groups()]).toEqual([[], []]);
 });
 
 describe('the registry is not read each time', () => {
@@ -167,6 +167,8 @@ describe('the registry is not read each time', () => {
   });
 
   test('for strangers who log in to one made-up name after the other', async () => {
+    // The allowance grows with time.
+    vi.useFakeTimers({ toFake: ['Date'] });
     await tokenOfAlice();
     const statuses = new Set<number>();
     for (let at = 0; at < 80; at += 1) statuses.add((await logIn(`/t/x${at}`, 'root', 'x')).status);

@@ -7,10 +7,10 @@ import { Group } from '../watch/group.ts';
 const app = createRouter();
 let group: Group;
 
-beforeEach(() => {
+beforeEach(async () => {
   vi.useRealTimers();
   group = new Group();
-  group.at.apply(grant(0xan, 60n), grant(0xbn, 60n), grant(0xcn, 60n), grant(-9n, 60n));
+  await group.apply(grant(0xan, 60n), grant(0xbn, 60n), grant(0xcn, 60n), grant(-9n, 60n));
 });
 
 type Json = Record<string, unknown>;
@@ -65,21 +65,21 @@ describe('a lock', () => {
   });
 
   test('waits for every key that was there before, whoever made it', async () => {
-    group.at.apply(set('l/ours', 'a client that builds the lock by itself'), set('l/ours2'));
+    await group.apply(set('l/ours', 'a client that builds the lock by itself'), set('l/ours2'));
     const second = waiter(lock('l', 0xan));
     await settle();
-    group.at.apply(del({ key: bytes('l/ours2') }));
+    await group.apply(del({ key: bytes('l/ours2') }));
     await settle();
     expect(second.isOver).toBe(false);
-    group.at.apply(del({ key: bytes('l/ours') }));
+    await group.apply(del({ key: bytes('l/ours') }));
     expect((await second.answer).status).toBe(200);
   });
 
   test('does not wait for keys that came later', async () => {
-    group.at.apply(set('l/first'));
+    await group.apply(set('l/first'));
     const second = waiter(lock('l', 0xan));
     await settle();
-    group.at.apply(set('l/later'), del({ key: bytes('l/first') }));
+    await group.apply(set('l/later'), del({ key: bytes('l/first') }));
     expect((await second.answer).status).toBe(200);
   });
 
@@ -93,7 +93,7 @@ describe('a lock', () => {
     expect((await second.answer).json).toMatchObject({ key: b64('l/b') });
     await settle();
     expect(third.isOver).toBe(false);
-    group.at.apply(revoke(0xbn));
+    await group.apply(revoke(0xbn));
     expect((await third.answer).json).toMatchObject({ key: b64('l/c') });
   });
 
@@ -103,7 +103,7 @@ describe('a lock', () => {
     await settle();
     group.cutAll();
     await settle();
-    group.at.apply(del({ key: bytes('l/a') }));
+    await group.apply(del({ key: bytes('l/a') }));
     expect((await second.answer).status).toBe(200);
   });
 
@@ -111,8 +111,8 @@ describe('a lock', () => {
     await lock('l', 0xan);
     const second = waiter(lock('l', 0xbn));
     await settle();
-    group.at.apply(revoke(0xbn));
-    group.at.apply(del({ key: bytes('l/a') }));
+    await group.apply(revoke(0xbn));
+    await group.apply(del({ key: bytes('l/a') }));
     expect(await second.answer).toMatchObject({
       status: 500,
       json: { code: 2, message: 'mutex: session is expired' },
@@ -123,8 +123,8 @@ describe('a lock', () => {
     await lock('l', 0xan);
     const second = waiter(lock('l', 0xbn));
     await settle();
-    group.at.apply(del({ key: bytes('l/b') }), set('l/b'));
-    group.at.apply(del({ key: bytes('l/a') }));
+    await group.apply(del({ key: bytes('l/b') }), set('l/b'));
+    await group.apply(del({ key: bytes('l/a') }));
     expect((await second.answer).status).toBe(500);
     expect(await keys()).toEqual(['l/b']);
   });
@@ -133,7 +133,7 @@ describe('a lock', () => {
     await lock('l', 0xan);
     const second = waiter(lock('l', 0xbn));
     await settle();
-    group.at.apply(put({ key: bytes('l/b'), lease: 0xcn }), del({ key: bytes('l/a') }));
+    await group.apply(put({ key: bytes('l/b'), lease: 0xcn }), del({ key: bytes('l/a') }));
     expect((await second.answer).status).toBe(500);
   });
 
@@ -157,12 +157,9 @@ describe('a lock', () => {
     const going = new AbortController();
     const second = waiter(lock('l', 0xbn, { signal: going.signal }));
     await settle();
-    const { machine } = group.at.machine;
-    const range = machine.range.bind(machine);
-    vi.spyOn(machine, 'range').mockImplementation((request) => {
-      if (text(request.key) === 'l/b') going.abort();
-      return range(request);
-    });
+    group.beforeRequest = ({ request: { op } }) => {
+      if (op.case === 'range' && text(op.value.key) === 'l/b') going.abort();
+    };
     await post('lock/unlock', { key: b64('l/a') });
     await second.answer;
     expect(going.signal.aborted).toBe(true);
@@ -235,10 +232,10 @@ describe('an election', () => {
     await settle();
     await vi.advanceTimersByTimeAsync(599_000);
     await settle();
-    expect(group.at.hub.sizes.sockets).toBe(1);
+    expect(group.sizes.sockets).toBe(1);
     await vi.advanceTimersByTimeAsync(1_000);
     expect(await answer).toMatchObject({ status: 503, json: { code: 14 } });
-    expect(group.at.hub.sizes.sockets).toBe(0);
+    expect(group.sizes.sockets).toBe(0);
   });
 
   test('tells an idle observer its leader again within 30 s, so that no proxy ends the stream', async () => {
@@ -256,7 +253,7 @@ describe('an election', () => {
     expect(await reader.read()).toEqual(first);
     await reader.cancel();
     await settle();
-    expect(group.at.hub.sizes.sockets).toBe(0);
+    expect(group.sizes.sockets).toBe(0);
   });
 
   test('is observed: each leader, and each value, from the first on', async () => {

@@ -7,9 +7,9 @@ import { Group } from '../watch/group.ts';
 
 const app = createRouter();
 let group: Group;
-beforeEach(() => {
+beforeEach(async () => {
   group = new Group();
-  group.at.apply(grant(0xan, 60n), grant(0xbn, 60n), grant(0xcn, 60n));
+  await group.apply(grant(0xan, 60n), grant(0xbn, 60n), grant(0xcn, 60n));
 });
 const b64 = (text: string) => Buffer.from(text).toString('base64');
 async function post(path: string, body: unknown, headers: Record<string, string> = {}) {

@@ -31,7 +31,7 @@ const owned = (token: unknown) => ({ 'if-match': `"${token}"` });
 const settle = async () => {
   for (let turn = 0; turn < 50; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 };
-const leaseCount = () => group.at.machine.machine.leasePage(null, 100).length;
+const leaseCount = () => group.machine.leasePage(null, 100).length;
 /** From now on a member refuses every other watch. */
 function fillWithWatches(): void {
   const session = new WatchSession({ env: group.env, tenant: defaultTenant, credentials: nobody });
@@ -56,7 +56,7 @@ describe('a lock', () => {
     expect(second).toMatchObject(held);
     expect(second.json.holder).toEqual({ ...json, owner: 'me' });
     expect(second.headers.get('retry-after')).toBe('3');
-    expect([group.at.machine.machine.revision, leaseCount()]).toEqual([2, 1]);
+    expect([group.machine.revision, leaseCount()]).toEqual([2, 1]);
   });
 
   test('has one holder of many who come at once, and leaves no lease of the others', async () => {
@@ -66,9 +66,9 @@ describe('a lock', () => {
   });
 
   test('excludes who builds it on etcd’s keys, and is excluded by them', async () => {
-    group.at.apply(set('l/ours', 'x'));
+    await group.apply(set('l/ours', 'x'));
     expect(await lock()).toMatchObject(held);
-    group.at.apply(del({ key: bytes('l/ours') }));
+    await group.apply(del({ key: bytes('l/ours') }));
     expect((await lock()).status).toBe(200);
   });
 
@@ -100,7 +100,7 @@ describe('a lock', () => {
 
   test('ends with its lease', async () => {
     const { json } = await lock();
-    group.at.apply(revoke(BigInt(String(json.lease))));
+    await group.apply(revoke(BigInt(String(json.lease))));
     expect(await call('POST', 'locks/l/renew', undefined, owned(json.token))).toMatchObject(lost);
     expect((await lock()).json.token).toBe(4);
   });
@@ -218,7 +218,7 @@ describe('KV-Fence', () => {
   test.each(writes)('lets %s %s pass while the lock is held', async (method, path, body) => {
     const { json } = await lock();
     const plain = await call(method, path, body);
-    const { revision } = group.at.machine.machine;
+    const { revision } = group.machine;
     const done = await call(method, path, body, fenced(json.token));
     expect(done.status).toBe(200);
     expect(Object.keys(done.json)).toEqual(Object.keys(plain.json));
@@ -230,25 +230,26 @@ describe('KV-Fence', () => {
     const first = await lock();
     await call('DELETE', 'locks/l', undefined, owned(first.json.token));
     await lock();
-    const { revision } = group.at.machine.machine;
+    const { revision } = group.machine;
     expect(await call(method, path, body, fenced(first.json.token))).toMatchObject(out);
     expect(await call(method, path, body, fenced(999))).toMatchObject(out);
-    expect(group.at.machine.machine.revision).toBe(revision);
+    expect(group.machine.revision).toBe(revision);
     expect(leaseCount()).toBe(2);
   });
 
   test('is decided with the write: a lock lost after the look keeps it out', async () => {
     const { json } = await lock();
-    group.beforeCommand = () => {
-      group.beforeCommand = null;
-      group.at.apply(revoke(BigInt(String(json.lease))));
+    group.beforeRequest = async ({ request }) => {
+      if (request.op.case !== 'command') return;
+      group.beforeRequest = null;
+      await group.apply(revoke(BigInt(String(json.lease))));
     };
     expect(await call('PUT', 'kv/a', 'x', fenced(json.token))).toMatchObject(out);
   });
 
   test('is not passed by who merely waits', async () => {
     await lock();
-    group.at.apply(set('between', 'x'));
+    await group.apply(set('between', 'x'));
     const second = lock('l', { wait: 0.2 });
     await settle();
     expect(await call('PUT', 'kv/a', 'x', fenced(4))).toMatchObject(out);

@@ -1,25 +1,25 @@
 /** The history on /v1: lists of changes, and reads of the past by time. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { currentRulesVersion, encodeBatch } from '../../../src/kv/common/batch.ts';
+import { historyRulesVersion } from '../../../src/kv/common/batch.ts';
+import { thisCode } from '../../../src/node-do/platform.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { bytes, compact, del, put, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { type Fake, fakeMembers } from '../support/members.ts';
-import { storeLeader } from '../support/store.ts';
+import { RealLeader } from '../support/real-leader.ts';
 
 const app = createRouter();
 const noon = Date.UTC(2026, 11, 21, 12);
 const minute = 60_000;
 let fake: Fake;
-let machine: ReturnType<typeof storeLeader>['machine'];
+let leader: RealLeader;
 
 afterEach(() => vi.useRealTimers());
-beforeEach(() => {
-  vi.useFakeTimers({ toFake: ['Date'], now: noon + 10 * minute });
+beforeEach(async () => {
+  vi.useFakeTimers({ toFake: ['Date'], now: noon });
   beginIsolate();
-  const store = storeLeader();
-  machine = store.machine;
-  fake = fakeMembers(store.script);
+  leader = new RealLeader();
+  fake = fakeMembers(leader.script);
   const entries = [
     [set('app/a', 'one'), set('other')],
     [set('app/a', 'two')],
@@ -27,9 +27,10 @@ beforeEach(() => {
     [put({ key: bytes('app/b'), value: new Uint8Array([0xff]) })],
   ];
   for (const [at, commands] of entries.entries()) {
-    const origin = { timeMs: noon + at * minute, isByOperator: () => at === 1 };
-    machine.applyEntry(encodeBatch(commands, currentRulesVersion, origin));
+    vi.setSystemTime(noon + at * minute);
+    await leader.apply(commands, { operator: at === 1 });
   }
+  vi.setSystemTime(noon + 10 * minute);
 });
 
 async function get(path: string, headers: Record<string, string> = {}) {
@@ -94,7 +95,7 @@ describe('changes', () => {
         told.push(revision);
       }
       path = /^<([^>]*)>/.exec(headers.get('link') ?? '')?.[1] ?? null;
-      machine.apply(set('other'));
+      await leader.apply([set('other')]);
     }
     const revisions = [2, 3, 4, 5, 6];
     expect(told).toEqual(order === 'asc' ? revisions : revisions.reverse());
@@ -112,7 +113,11 @@ describe('changes', () => {
   });
 
   test('that are compacted are told, and those without a time say so', async () => {
-    machine.apply(set('app/a'), compact(5));
+    // Earlier rules record no times.
+    leader = new RealLeader({ codeOf: () => ({ ...thisCode, rules: historyRulesVersion - 1 }) });
+    fake.script = leader.script;
+    await leader.apply([...Array(3).fill(set('other')), set('app/a'), set('other')]);
+    await leader.apply([set('app/a'), compact(5)]);
     const { json } = await get('/v1/changes?key=app/a');
     expect(json).toMatchObject({ compact_revision: 5, revision: 7 });
     expect(json.changes).toMatchObject([{ revision: 7, time: null, who: null }, { revision: 5 }]);
@@ -134,7 +139,7 @@ describe('changes', () => {
     ],
     ['to=2026-02-30', 'bad-request', 'to must be'],
     ['from=99', 'future-revision', 'future revision'],
-    ['cursor=YQ', 'bad-request', 'cursor is none'],
+    ['cursor=YQ', 'bad-request', 'invalid cursor'],
     ['prefix=a&key=b', 'bad-request', 'exactly one of'],
   ])('?%s is refused: %s', async (query, code, detail) => {
     const { json } = await get(`/v1/changes?${query}`);
@@ -175,7 +180,7 @@ describe('a read of the past', () => {
   });
 
   test('says why it cannot find the revision', async () => {
-    machine.apply(compact(5));
+    await leader.apply([compact(5)]);
     const gone = await get('/v1/kv/app/a?at=2026-12-21T12:01Z');
     expect([gone.status, gone.json.code]).toEqual([410, 'compacted']);
   });
@@ -199,7 +204,7 @@ describe('a revert', () => {
     expect(await revert(asked)).toEqual({ ...counts, revision: 7 });
     expect(await revert(asked)).toMatchObject({ restored: 0, deleted: 0, revision: 7 });
     expect((await get('/v1/kv/app/a')).text).toBe('two');
-    machine.apply(set('app/a'));
+    await leader.apply([set('app/a')]);
     expect(await revert(asked)).toMatchObject({ code: 'precondition-failed' });
   });
 

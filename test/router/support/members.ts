@@ -86,7 +86,7 @@ export interface Fake {
   readonly others: string[];
   script: Script;
   /** Answers to other paths. */
-  other: (name: string, url: string, body: Uint8Array) => Response;
+  other: (name: string, url: string, body: Uint8Array) => Response | Promise<Response>;
 }
 
 /** All members do what `script` says; `vars` are the variables of the deployment. */

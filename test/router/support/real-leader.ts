@@ -1,12 +1,14 @@
 /**
- * A real group of one member, as a script for `fakeMembers`. It responds at whichever place is called, so a
- * test can put faults in front of it.
+ * Real members as scripts for `fakeMembers`, so that a test can put faults in front of them.
  *
- * Its clock follows `Date`, and it takes only microtasks to respond, so it works with fake timers too.
+ * Their clock follows `Date`, and they take only microtasks to respond, so they work with fake timers too.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, vi } from 'vitest';
+import { BackupOpenedSchema } from '../../../src/api/gen/backup_pb.js';
+import { MemberRepliesSchema, MemberRequestsSchema } from '../../../src/api/gen/batch_pb.js';
 import {
+  ChangeMembershipSchema,
   type MemberReply,
   MemberReplySchema,
   type MemberRequest,
@@ -14,15 +16,19 @@ import {
 } from '../../../src/api/gen/member_pb.js';
 import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { protocolVersion } from '../../../src/api/limits.ts';
+import type { MemberStatus } from '../../../src/api/member.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { text } from '../../kv/support.ts';
-import { Cluster, type ClusterOptions } from '../../sim/cluster.ts';
+import { Cluster, type ClusterOptions, type Life } from '../../sim/cluster.ts';
+import { respondTo } from '../../sim/member-fetch.ts';
 import { machineAt } from '../../sim/support.ts';
 import type { Script } from './members.ts';
 
 /** More than any chain of promises between two events of a member. */
 const microtasksPerEvent = 60;
+/** Well within a member's queue of proposals. */
+const batchSize = 1_000;
 
 /** Stops `Date` for each test of the file, so that leases keep their TTL until a test moves it. */
 export function stopsTheClock(now?: number): void {
@@ -32,57 +38,81 @@ export function stopsTheClock(now?: number): void {
   });
 }
 
-export class RealLeader {
+export interface GroupOptions extends ClusterOptions {
+  /** Replaces `Date.now` as the members' clock. */
+  readonly now?: () => number;
+}
+
+/** A group with a member at each of its places. The first request creates it, in the size that it names. */
+export class RealGroup {
   readonly cluster: Cluster;
+  private readonly now: () => number;
 
-  constructor(options: ClusterOptions = {}) {
-    this.cluster = new Cluster({ size: 1, latencyMs: () => 0, ...options });
-    this.cluster.world.now = Date.now();
+  constructor({ now = () => Date.now(), ...options }: GroupOptions = {}) {
+    this.now = now;
+    this.cluster = new Cluster({ latencyMs: () => 0, ...options });
+    this.cluster.world.now = now();
   }
 
-  readonly script: Script = async ({ request, place }) => {
-    const reply = await this.serve(request);
-    if (reply.servedBy) Object.assign(reply.servedBy, { place, places: [] });
-    return reply;
-  };
-
-  /** Proposes commands one after another, and throws if one is refused. */
-  async apply(commands: readonly Uint8Array[], more: Partial<MemberRequest> = {}): Promise<void> {
-    for (const value of commands) {
-      const op = { case: 'command', value } as const;
-      const base = { protocol: protocolVersion, op, mayPropose: true, timeoutMs: 5_000 };
-      const { outcome } = await this.serve(Object.assign(create(MemberRequestSchema, base), more));
-      if (outcome.case !== 'response') throw new Error(`refused: ${JSON.stringify(outcome.value)}`);
-    }
+  async serve(place: number, request: MemberRequest): Promise<MemberReply> {
+    const body = toBinary(MemberRequestSchema, request);
+    const reply = await this.call(place, ({ member }) => member.onClient(body));
+    return fromBinary(MemberReplySchema, reply);
   }
 
-  /** The member's state, for reading. */
+  /** Responds to the requests that `fakeMembers` passes to `other`. */
+  fetch(place: number, url: string, body: Uint8Array): Promise<Response> {
+    return this.call(place, (life) => respondTo(life, url, body));
+  }
+
+  /** Changes the membership at the leader, without telling the registry. */
+  async changeVoters(voters: number[]): Promise<void> {
+    const value = create(ChangeMembershipSchema, { voters, stepwise: true });
+    const request = { ...requestFor({ case: 'changeMembership', value }), operator: true };
+    throwIfRefused(await this.serve(this.cluster.leader() ?? 1, request));
+  }
+
+  /** The status of each member, starting with the one that has applied the most. */
+  get members(): MemberStatus[] {
+    const places = new Set(this.cluster.traffic.map(({ to }) => to));
+    const all = [...places].map((place) => this.cluster.status(place));
+    return all.filter(({ born }) => born).sort((a, b) => b.appliedIndex - a.appliedIndex);
+  }
+
+  /** The state of the member that has applied the most, for reading. */
   get machine(): StateMachine {
-    return machineAt(this.cluster, 1);
+    const [newest] = this.members;
+    if (!newest) throw new Error('the group has no members');
+    return machineAt(this.cluster, newest.place);
   }
 
   keys(): string[] {
+    if (this.members.length === 0) return [];
     const all = create(RangeRequestSchema, { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) });
     const found = drain(this.machine.range(all));
     if (!found.ok) throw new Error(found.error);
     return found.response.kvs.map(({ key }) => text(key));
   }
 
-  private async serve(request: MemberRequest): Promise<MemberReply> {
+  /** Runs the next event if it is due, and returns whether there was one. */
+  runDueEvent(): Promise<boolean> {
+    return this.runEvent(Math.max(this.cluster.world.now, this.now()));
+  }
+
+  protected async call<T>(to: number, serve: (life: Life) => Promise<T>): Promise<T> {
     const { cluster } = this;
     const { world } = cluster;
     // What was due since the last request, such as the expiry of a lease, comes first.
-    while (await this.runEvent(Math.max(world.now, Date.now())));
-    const body = toBinary(MemberRequestSchema, { ...request, groupSize: 1 });
-    const reply = cluster.deliver(0, 1, 'client', body);
+    while (await this.runDueEvent());
+    const reply = cluster.carry({ from: 0, to, path: 'client', envelope: null, depth: 1 }, serve);
     let isSettled = false;
     const settle = () => {
       isSettled = true;
     };
     reply.then(settle, settle);
-    // Time passes only if the member waits for a timer of its own.
+    // Time passes only if a member waits for a timer of its own.
     for (let ms = 0; !isSettled; ms = (await this.runEvent(world.now + ms)) ? 0 : ms + 1);
-    return fromBinary(MemberReplySchema, await reply);
+    return reply;
   }
 
   /** Returns whether an event was due by then. */
@@ -95,4 +125,64 @@ export class RealLeader {
     for (let ticks = 0; ticks < microtasksPerEvent; ticks += 1) await undefined;
     return hasRun;
   }
+}
+
+/** A group of one member, which responds at whichever place is called. */
+export class RealLeader extends RealGroup {
+  readonly script: Script = async ({ request, place }) => {
+    const reply = await this.serve(1, { ...request, groupSize: 1 });
+    if (reply.servedBy) Object.assign(reply.servedBy, { place, places: [] });
+    return reply;
+  };
+
+  /** Creates the group, or wakes its member. */
+  async start(): Promise<void> {
+    const value = create(RangeRequestSchema, { key: Uint8Array.of(0) });
+    await this.ask({ case: 'range', value });
+  }
+
+  /** Proposes commands one after another, and throws if one is refused. */
+  async apply(commands: readonly Uint8Array[], more: Partial<MemberRequest> = {}): Promise<void> {
+    for (const value of commands) throwIfRefused(await this.ask({ case: 'command', value }, more));
+  }
+
+  /** Proposes commands in batches, as a router does for concurrent clients. */
+  async applyTogether(commands: readonly Uint8Array[]): Promise<void> {
+    for (let from = 0; from < commands.length; from += batchSize) {
+      const requests = commands.slice(from, from + batchSize).map((value) => {
+        const request = { ...requestFor({ case: 'command', value }), groupSize: 1 };
+        return toBinary(MemberRequestSchema, request);
+      });
+      const body = toBinary(MemberRequestsSchema, create(MemberRequestsSchema, { requests }));
+      const bytes = await this.call(1, ({ member }) => member.onClients(body));
+      for (const reply of fromBinary(MemberRepliesSchema, bytes).replies)
+        throwIfRefused(fromBinary(MemberReplySchema, reply));
+    }
+  }
+
+  ask(op: MemberRequest['op'], more: Partial<MemberRequest> = {}): Promise<MemberReply> {
+    return this.serve(1, { ...requestFor(op), groupSize: 1, ...more });
+  }
+}
+
+/** Makes a tenant's snapshots claim a size of 1 GiB, so that it gets incremental backups. */
+export function seemingLarge(script: Script): Script {
+  return async (sent) => {
+    const reply = await script(sent);
+    const { outcome } = reply;
+    if (sent.request.op.case === 'backupOpen' && outcome.case === 'response') {
+      const opened = fromBinary(BackupOpenedSchema, outcome.value);
+      outcome.value = toBinary(BackupOpenedSchema, { ...opened, aboutBytes: 2n ** 30n });
+    }
+    return reply;
+  };
+}
+
+function throwIfRefused({ outcome }: MemberReply): void {
+  if (outcome.case !== 'response') throw new Error(`refused: ${JSON.stringify(outcome.value)}`);
+}
+
+function requestFor(op: MemberRequest['op']): MemberRequest {
+  const fields = { protocol: protocolVersion, op, mayPropose: true, timeoutMs: 5_000 };
+  return create(MemberRequestSchema, fields);
 }

@@ -71,7 +71,7 @@ const samples: Readonly<Record<string, Sample>> = {
   // One process has no nodes.
   'GET /v1/nodes': { path: '/v1/nodes', problem: 'not-found' },
   'PUT /v1/members': { path: '/v1/members', body: '{"voters":[1,2,3]}' },
-  'POST /v1/leader': { path: '/v1/leader', body: '{"to":2}' },
+  'POST /v1/leader': { path: '/v1/leader', body: '{"to":1}' },
   'POST /v1/recover': { path: '/v1/recover', body: '{"place":2,"group":"0123456789abcdef"}' },
   'GET /v1/snapshot': { path: '/v1/snapshot' },
   'POST /v1/restore': { path: '/v1/restore', problem: 'bad-snapshot' },

@@ -53,7 +53,7 @@ describe('GET /v1/watch as server-sent events', () => {
       'retry: 2000\n\n',
       'id: 1\nevent: progress\ndata: {"revision":1}\n\n',
     ]);
-    group.at.apply(txn({ success: [put('a', '1'), put('ab', '2'), put('b', '3')] }));
+    await group.apply(txn({ success: [put('a', '1'), put('ab', '2'), put('b', '3')] }));
     const [change] = await reader.read(1);
     expect(change).toMatch(/^id: 2\nevent: change\ndata: /);
     expect(JSON.parse(change?.split('data: ')[1] ?? '')).toMatchObject({
@@ -68,7 +68,7 @@ describe('GET /v1/watch as server-sent events', () => {
 
   it('goes on after Last-Event-ID, whatever the URL began with', async () => {
     const group = new Group();
-    for (let n = 0; n < 4; n += 1) group.at.apply(set('a', String(n)));
+    for (let n = 0; n < 4; n += 1) await group.apply(set('a', String(n)));
     const response = await get(group, '/v1/watch?key=a&from=2', { ...sse, 'last-event-id': '3' });
     const reader = new Reader(response);
     const pieces = await reader.read(3);
@@ -89,7 +89,7 @@ describe('GET /v1/watch as server-sent events', () => {
     'goes on after the last id that a library for EventSource names: %s',
     async (query, headers = {}) => {
       const group = new Group();
-      for (let n = 0; n < 3; n += 1) group.at.apply(set('a', String(n)));
+      for (let n = 0; n < 3; n += 1) await group.apply(set('a', String(n)));
       const response = await get(group, `/v1/watch?key=a&from=2&${query}`, { ...sse, ...headers });
       const reader = new Reader(response);
       const pieces = await reader.read(2);
@@ -100,7 +100,7 @@ describe('GET /v1/watch as server-sent events', () => {
 
   it('begins now when such a library has seen no id', async () => {
     const group = new Group();
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     const reader = new Reader(await get(group, '/v1/watch?key=a&lastEventId=&r=01', sse));
     expect((await reader.read(2))[1]).toMatch('id: 2\nevent: progress');
     await reader.close();
@@ -111,8 +111,8 @@ describe('GET /v1/watch as server-sent events', () => {
     const group = new Group();
     const reader = new Reader(await get(group, '/v1/watch?key=a&from=1', sse));
     await reader.read(1);
-    for (let n = 0; n < 4; n += 1) group.at.apply(set('b'));
-    group.at.apply(compact(5));
+    for (let n = 0; n < 4; n += 1) await group.apply(set('b'));
+    await group.apply(compact(5));
     await new Promise((resolve) => setTimeout(resolve, 20));
     vi.advanceTimersByTime(15_000);
     expect(await reader.read(2)).toEqual([': ping\n\n', 'id: 5\n\n']);
@@ -123,8 +123,8 @@ describe('GET /v1/watch as server-sent events', () => {
 
   it('is 410 when what it asks for is compacted, with the revision that is left', async () => {
     const group = new Group();
-    for (let n = 0; n < 4; n += 1) group.at.apply(set('a'));
-    group.at.apply(compact(4));
+    for (let n = 0; n < 4; n += 1) await group.apply(set('a'));
+    await group.apply(compact(4));
     const response = await get(group, '/v1/watch?key=a&from=2', sse);
     expect(response.status).toBe(410);
     expect(await response.json()).toMatchObject({ code: 'compacted', compact_revision: 4 });
@@ -137,8 +137,8 @@ describe('GET /v1/watch as server-sent events', () => {
     const reader = new Reader(await get(group, '/v1/watch?key=a', sse));
     await reader.read(2);
     for (let n = 0; n < 60; n += 1) {
-      group.at.apply(set('a', 'x'.repeat(200_000)));
-      group.at.now += 10;
+      await group.apply(set('a', 'x'.repeat(200_000)));
+      group.host.nowMs += 10;
       await new Promise((resolve) => setImmediate(resolve));
     }
     const pieces: string[] = [];
@@ -152,16 +152,16 @@ describe('GET /v1/watch as server-sent events', () => {
   it('names a revision that is too large to be told, so that who comes back goes on after it', async () => {
     const group = new Group();
     const keys = Array.from({ length: 17 }, (_, n) => `a${n}`);
-    for (const key of keys) group.at.apply(set(key, 'x'.repeat(1_000_000)));
-    group.at.apply(del({ key: bytes('a'), rangeEnd: bytes('b') }));
-    group.at.apply(set('a', 'after'));
+    for (const key of keys) await group.apply(set(key, 'x'.repeat(1_000_000)));
+    await group.apply(del({ key: bytes('a'), rangeEnd: bytes('b') }));
+    await group.apply(set('a', 'after'));
     const from = keys.length + 2;
     const answer = await get(group, `/v1/watch?prefix=a&prev=1&from=${from}`, sse);
-    const said = (await group.at.during(answer.text())).split('\n\n').at(-2);
+    const said = (await answer.text()).split('\n\n').at(-2);
     expect(said).toBe(`id: ${from}\nevent: too-large\ndata: {"revision":${from}}`);
     const again = { ...sse, 'last-event-id': String(from) };
     const reader = new Reader(await get(group, '/v1/watch?prefix=a&prev=1&from=2', again));
-    const next = await group.at.during(reader.read(2));
+    const next = await reader.read(2);
     expect(next[1]).toMatch(`id: ${from + 1}\nevent: change`);
     await reader.close();
   });
@@ -181,11 +181,11 @@ describe('GET /v1/watch as server-sent events', () => {
 describe('GET /v1/watch as lines', () => {
   it('is a line of JSON for each revision, with what was before where that is asked', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const response = await get(group, '/v1/watch?key=a&prev=1&from=2');
     expect(response.headers.get('content-type')).toBe('application/x-ndjson');
     const reader = new Reader(response);
-    group.at.apply(del({ key: bytes('a') }));
+    await group.apply(del({ key: bytes('a') }));
     const lines = (await reader.read(2)).map((line) => JSON.parse(line));
     expect(lines).toMatchObject([
       { event: 'change', revision: 2, events: [{ type: 'put', value: '1' }] },
@@ -198,8 +198,8 @@ describe('GET /v1/watch as lines', () => {
     const group = new Group();
     const reader = new Reader(await get(group, '/v1/watch?start=a&end=c&only=delete'));
     await reader.read(1);
-    group.at.apply(set('b'));
-    group.at.apply(del({ key: bytes('b') }));
+    await group.apply(set('b'));
+    await group.apply(del({ key: bytes('b') }));
     expect(JSON.parse((await reader.read(1))[0] ?? '')).toMatchObject({ revision: 3 });
     await reader.close();
   });
@@ -245,7 +245,7 @@ describe('a watch that is not understood', () => {
 
 /** Until a member has taken a watch. */
 async function watched(group: Group): Promise<void> {
-  while (group.at.hub.sizes.watches === 0) await new Promise((resolve) => setImmediate(resolve));
+  while (group.sizes.watches === 0) await new Promise((resolve) => setImmediate(resolve));
 }
 
 describe('a GET that would wait', () => {
@@ -254,33 +254,33 @@ describe('a GET that would wait', () => {
 
   it('is answered with the new value when there is one', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const answer = waiting(group);
-    while (group.at.hub.sizes.watches === 0) await new Promise((resolve) => setImmediate(resolve));
-    group.at.apply(set('b', 'x'));
-    group.at.apply(set('a', '2'));
+    while (group.sizes.watches === 0) await new Promise((resolve) => setImmediate(resolve));
+    await group.apply(set('b', 'x'));
+    await group.apply(set('a', '2'));
     const response = await answer;
     expect([response.status, await response.text()]).toEqual([200, '2']);
     expect(response.headers.get('etag')).toBe('"4"');
     expect(response.headers.get('preference-applied')).toBe('wait=30');
     await new Promise((resolve) => setImmediate(resolve));
     await new Promise((resolve) => setImmediate(resolve));
-    expect(group.at.hub.sizes.sockets).toBe(0);
+    expect(group.sizes.sockets).toBe(0);
   });
 
   it('misses no change between the read and the watch', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const answer = waiting(group);
     // The read is answered by now, the watch is yet to come.
     await Promise.resolve();
-    group.at.apply(set('a', '2'));
+    await group.apply(set('a', '2'));
     expect((await answer).status).toBe(200);
   });
 
   it('is 304 when the time is over', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const response = await waiting(group, '1');
     expect(response.status).toBe(304);
     expect(response.headers.get('preference-applied')).toBe('wait=1');
@@ -288,17 +288,17 @@ describe('a GET that would wait', () => {
 
   it('is answered at once when the copy is old', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
-    group.at.apply(set('a', '2'));
+    await group.apply(set('a', '1'));
+    await group.apply(set('a', '2'));
     expect((await waiting(group)).status).toBe(200);
   });
 
   it('is 404 as soon as the key of its copy is deleted', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const answer = waiting(group);
     await watched(group);
-    group.at.apply(del({ key: bytes('a') }));
+    await group.apply(del({ key: bytes('a') }));
     const response = await answer;
     expect([response.status, response.headers.get('preference-applied')]).toEqual([404, 'wait=30']);
   });
@@ -314,11 +314,11 @@ describe('a GET that would wait', () => {
     ],
   ])('waits for a key that %s', async (_, headers, wasThere) => {
     const group = new Group();
-    if (wasThere) group.at.apply(set('a', '1'));
-    if (wasThere) group.at.apply(del({ key: bytes('a') }));
+    if (wasThere) await group.apply(set('a', '1'));
+    if (wasThere) await group.apply(del({ key: bytes('a') }));
     const answer = get(group, '/v1/kv/a', { ...headers, prefer: 'wait=30' });
     await watched(group);
-    group.at.apply(set('a', '2'));
+    await group.apply(set('a', '2'));
     const response = await answer;
     expect([response.status, await response.text()]).toEqual([200, '2']);
   });
@@ -327,11 +327,11 @@ describe('a GET that would wait', () => {
     const group = new Group();
     const answer = get(group, '/v1/kv/a', { prefer: 'wait=30' });
     await watched(group);
-    group.at.apply(set('a', '1'));
-    group.at.apply(del({ key: bytes('a') }));
+    await group.apply(set('a', '1'));
+    await group.apply(del({ key: bytes('a') }));
     await new Promise((resolve) => setTimeout(resolve, 50));
     await watched(group);
-    group.at.apply(set('a', '2'));
+    await group.apply(set('a', '2'));
     expect(await (await answer).text()).toBe('2');
   });
 
@@ -350,7 +350,7 @@ describe('a GET that would wait', () => {
 
   it('does not wait for a past revision', async () => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const headers = { prefer: 'wait=30' };
     expect((await get(group, '/v1/kv/b?revision=2', headers)).status).toBe(404);
   });
@@ -365,7 +365,7 @@ describe('a GET that would wait', () => {
 
   it.each(['0', '-1', 'x', ''])('does not wait for %j', async (wait) => {
     const group = new Group();
-    group.at.apply(set('a', '1'));
+    await group.apply(set('a', '1'));
     const response = await waiting(group, wait);
     expect([response.status, response.headers.get('preference-applied')]).toEqual([304, null]);
   });

@@ -6,8 +6,7 @@ import { nobody } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
 import type { WatchMessage } from '../../../src/watch/message.ts';
 import type { SessionOptions } from '../../../src/watch/session.ts';
-import { bytes, compact, del, Machine, set, text } from '../../kv/support.ts';
-import { HubOn } from '../../sim/watch/hub-client.ts';
+import { bytes, compact, del, set, text } from '../../kv/support.ts';
 import { hintFor } from '../../support/isolate.ts';
 import { Random } from '../../support/random.ts';
 import { Group } from './group.ts';
@@ -73,7 +72,7 @@ describe('a session', () => {
     const session = sessionOn(group);
     session.watch(0, spec('a'));
     expect(await read(session, 1)).toEqual(['created 0']);
-    group.at.apply(set('a'), set('b'), set('a'));
+    await group.apply(set('a'), set('b'), set('a'));
     expect(await read(session, 2)).toEqual(['0 at 2: +a@2', '0 at 4: +a@4']);
   });
 
@@ -84,8 +83,8 @@ describe('a session', () => {
       const session = sessionOn(group, { requireLeader });
       session.watch(0, spec('a'));
       expect(await read(session, 1)).toEqual(['created 0']);
-      group.at.hub.tellNoLeader();
-      group.at.apply(set('a'));
+      group.tellNoLeader();
+      await group.apply(set('a'));
       expect(await read(session, 1)).toEqual([requireLeader ? 'noLeader' : '0 at 2: +a@2']);
       if (requireLeader) expect(await session.next()).toBeNull();
     },
@@ -94,51 +93,46 @@ describe('a session', () => {
   it('that requires a leader ends when nobody leads, also without a watch', async () => {
     const group = new Group();
     const session = sessionOn(group, { requireLeader: true });
-    await expect.poll(() => group.at.sockets.length).toBe(1);
-    group.at.hub.tellNoLeader();
+    await expect.poll(() => group.wires.length).toBe(1);
+    group.tellNoLeader();
     expect(await read(session, 1)).toEqual(['noLeader']);
   });
 
   it('joins revisions of history, and says how far the store had come', async () => {
     const group = new Group();
-    for (const letter of 'cdefg') group.at.apply(set('a', letter.repeat(40_000)));
+    for (const letter of 'cdefg') await group.apply(set('a', letter.repeat(40_000)));
     const session = sessionOn(group);
     session.watch(0, spec('a', 1));
-    const told = await group.at.during(read(session, 2));
+    const told = await read(session, 2);
     expect(told).toEqual(['created 0', '0 at 6: +a@2 +a@3 +a@4 +a@5 +a@6']);
   });
 
   it('holds no pages of large values while many watches do, so that they do not leave together', async () => {
     const group = new Group();
-    for (const letter of 'cde') group.at.apply(set('a', letter.repeat(300_000)));
+    for (const letter of 'cde') await group.apply(set('a', letter.repeat(300_000)));
     const sessions = Array.from({ length: 40 }, () => sessionOn(group));
     for (const session of sessions) session.watch(0, spec('a', 1));
-    const told = await group.at.during(Promise.all(sessions.map((session) => read(session, 2))));
+    const told = await Promise.all(sessions.map((session) => read(session, 2)));
     const joined = '0 at 4: +a@2 +a@3 +a@4';
     expect(told.filter(([, events]) => events === joined).length).toBeLessThan(30);
     expect(told.map(([, events]) => events)).toContain('0 at 4: +a@2 +a@3');
     for (const session of sessions) session.close();
     const alone = sessionOn(group);
     alone.watch(0, spec('a', 1));
-    expect(await group.at.during(read(alone, 2))).toEqual(['created 0', joined]);
+    expect(await read(alone, 2)).toEqual(['created 0', joined]);
   });
 
   it('gives out no part of a revision, however many pages it takes', async () => {
     const group = new Group();
-    group.at.apply(...Array.from({ length: 2_500 }, (_, n) => set(`k${n}`)));
-    group.at.apply(del({ key: bytes('k'), rangeEnd: bytes('l') }));
+    await group.apply(...Array.from({ length: 2_500 }, (_, n) => set(`k${n}`)));
+    await group.apply(del({ key: bytes('k'), rangeEnd: bytes('l') }));
     const session = sessionOn(group);
     session.watch(0, spec('k', 2_502, 'l'));
     await read(session, 1);
     // One of the two pages has arrived when the socket is cut.
     await macrotask();
     group.cutAll();
-    let message: WatchMessage | null = null;
-    const reading = session.next().then((next) => {
-      message = next;
-    });
-    while (message === null) await group.at.turn();
-    await reading;
+    const message = await session.next();
     expect(short(message).split(' ').length - 3).toBe(2_500);
   });
 
@@ -147,11 +141,11 @@ describe('a session', () => {
     const session = sessionOn(group);
     session.watch(0, spec('a'));
     await read(session, 1);
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     await macrotask();
     group.cutAll();
-    group.at.apply(set('a'));
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
+    await group.apply(set('a'));
     expect(await read(session, 2)).toEqual(['0 at 2: +a@2', '0 at 4: +a@3 +a@4']);
     expect(group.wires.length).toBe(2);
   });
@@ -161,7 +155,7 @@ describe('a session', () => {
     const session = sessionOn(group);
     session.watch(0, spec('a'));
     await read(session, 1);
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     // Before the message has arrived.
     group.cutAll();
     expect(await read(session, 1)).toEqual(['0 at 2: +a@2']);
@@ -174,7 +168,7 @@ describe('a session', () => {
     await read(session, 1);
     group.down.add(1);
     group.cutAll();
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     expect(await read(session, 1)).toEqual(['0 at 2: +a@2']);
     expect(group.asked.at(0)).toBe(1);
     expect(group.asked.at(-1)).not.toBe(1);
@@ -185,7 +179,7 @@ describe('a session', () => {
     ['while its page is on the way', 0],
   ])('reads all other histories when one watch is canceled %s', async (_, canceled) => {
     const group = new Group();
-    for (const letter of 'cdefgh') group.at.apply(set('a', letter.repeat(200_000)));
+    for (const letter of 'cdefgh') await group.apply(set('a', letter.repeat(200_000)));
     const session = sessionOn(group);
     for (const slot of [0, 1, 2]) session.watch(slot, spec('a', 1));
     session.cancel(canceled);
@@ -196,7 +190,7 @@ describe('a session', () => {
         if (message.type === 'events' && message.events.at(-1)?.kv?.modRevision === 7n)
           waiting.delete(message.slot);
     })();
-    for (let n = 0; n < 100 && waiting.size > 0; n += 1) await group.at.turn();
+    for (let n = 0; n < 100 && waiting.size > 0; n += 1) await macrotask();
     expect([...waiting]).toEqual([]);
     session.close();
     await reading;
@@ -204,8 +198,8 @@ describe('a session', () => {
 
   it('is told once that what it wants is compacted', async () => {
     const group = new Group();
-    for (let n = 0; n < 5; n += 1) group.at.apply(set('a'));
-    group.at.apply(compact(4));
+    for (let n = 0; n < 5; n += 1) await group.apply(set('a'));
+    await group.apply(compact(4));
     const session = sessionOn(group);
     session.watch(0, spec('a', 2));
     expect(await read(session, 2)).toEqual(['created 0', 'compacted 0, 4 is left']);
@@ -221,11 +215,11 @@ describe('a session', () => {
     session.watch(0, spec('z'));
     for (const [index, other] of more.entries()) session.watch(index + 1, other);
     await read(session, 1 + more.length);
-    for (let n = 0; n < 5; n += 1) group.at.apply(set('a'));
-    group.at.apply(compact(6));
+    for (let n = 0; n < 5; n += 1) await group.apply(set('a'));
+    await group.apply(compact(6));
     await macrotask();
     group.cutAll();
-    group.at.apply(set('z'));
+    await group.apply(set('z'));
     expect(await read(session, 1)).toEqual(['0 at 7: +z@7']);
   });
 
@@ -235,11 +229,11 @@ describe('a session', () => {
     const count = 300;
     for (let slot = 0; slot < count; slot += 1) session.watch(slot, spec(`z${slot}`));
     await read(session, count);
-    for (let n = 0; n < 5; n += 1) group.at.apply(set('a'));
-    group.at.hibernate();
-    group.at.apply(compact(6));
+    for (let n = 0; n < 5; n += 1) await group.apply(set('a'));
+    group.hibernate();
+    await group.apply(compact(6));
     for (let n = 0; n < 9; n += 1) await macrotask();
-    group.at.apply(set('z7'));
+    await group.apply(set('z7'));
     expect(await read(session, 1)).toEqual(['7 at 7: +z7@7']);
     expect(session.size).toBe(count);
   });
@@ -273,7 +267,7 @@ describe('a session', () => {
     await read(session, 1);
     for (let n = 0; n < 9; n += 1) session.progress();
     for (let n = 0; n < 9; n += 1) await macrotask();
-    for (let n = 0; n < 2; n += 1) group.at.apply(set('a'));
+    for (let n = 0; n < 2; n += 1) await group.apply(set('a'));
     expect(await read(session, 3)).toEqual(['progress 1', 'progress 1', '0 at 2: +a@2']);
   });
 
@@ -283,7 +277,7 @@ describe('a session', () => {
     session.watch(0, spec('a'));
     await read(session, 1);
     group.cutAll();
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     session.progress();
     expect(await read(session, 2)).toEqual(['0 at 2: +a@2', 'progress 2']);
   });
@@ -295,7 +289,7 @@ describe('a session', () => {
     session.progress();
     await read(session, 1);
     for (let n = 0; n < 4; n += 1) await macrotask();
-    for (let n = 0; n < 2; n += 1) group.at.apply(set('a'));
+    for (let n = 0; n < 2; n += 1) await group.apply(set('a'));
     expect(await read(session, 1)).toEqual(['0 at 3: +a@3']);
   });
 
@@ -321,7 +315,7 @@ describe('a session', () => {
     expect(await last).toBeNull();
     await macrotask();
     await macrotask();
-    expect(group.at.hub.sizes).toEqual({ sockets: 0, watches: 0 });
+    expect(group.sizes).toEqual({ sockets: 0, watches: 0 });
   });
 });
 
@@ -373,7 +367,7 @@ describe('a reader that does not read', () => {
 
   async function flood(group: Group, count: number): Promise<void> {
     for (let n = 0; n < count; n += 1) {
-      group.at.apply(set('a', value));
+      await group.apply(set('a', value));
       await macrotask();
     }
   }
@@ -385,10 +379,10 @@ describe('a reader that does not read', () => {
     await read(session, 1);
     await flood(group, 30);
     await macrotask();
-    expect(group.at.hub.sizes.sockets).toBe(0);
+    expect(group.sizes.sockets).toBe(0);
     const revisions: number[] = [];
     while (revisions.length < 30) {
-      const message = await group.at.during(session.next());
+      const message = await session.next();
       if (message?.type !== 'events') throw new Error(short(message));
       revisions.push(...message.events.map(({ kv }) => Number(kv?.modRevision)));
     }
@@ -400,9 +394,9 @@ describe('a reader that does not read', () => {
     const session = sessionOn(group, { queueBytesMax: 500_000 });
     session.watch(0, spec('a'));
     await read(session, 1);
-    for (let n = 0; n < 1_000; n += 1) group.at.apply(set('a'));
+    for (let n = 0; n < 1_000; n += 1) await group.apply(set('a'));
     for (let n = 0; n < 9; n += 1) await macrotask();
-    expect(group.at.hub.sizes.sockets).toBe(0);
+    expect(group.sizes.sockets).toBe(0);
   });
 
   it('is told of a revision whole, however much memory its small events take', {
@@ -410,17 +404,12 @@ describe('a reader that does not read', () => {
   }, async () => {
     const group = new Group();
     const count = 45_000;
-    group.at.apply(...Array.from({ length: count }, (_, n) => set(`k${n}`)));
-    group.at.apply(del({ key: bytes('k'), rangeEnd: bytes('l') }));
+    await group.apply(...Array.from({ length: count }, (_, n) => set(`k${n}`)));
+    await group.apply(del({ key: bytes('k'), rangeEnd: bytes('l') }));
     const session = sessionOn(group);
     session.watch(0, spec('k', count + 2, 'l'));
     await read(session, 1);
-    let message: WatchMessage | null = null;
-    const reading = session.next().then((next) => {
-      message = next;
-    });
-    while (message === null) await group.at.turn();
-    await reading;
+    const message = await session.next();
     expect(short(message).split(' ').length - 3).toBe(count);
   });
 
@@ -430,7 +419,7 @@ describe('a reader that does not read', () => {
     session.watch(0, spec('a'));
     await read(session, 1);
     await flood(group, 30);
-    group.at.apply(compact(31));
+    await group.apply(compact(31));
     const lines: string[] = [];
     while (!lines.at(-1)?.startsWith('compacted')) lines.push(short(await session.next()));
     expect(lines.length).toBeGreaterThan(3);
@@ -470,7 +459,7 @@ describe('a silent socket', () => {
     // The socket delivers nothing from now on, and does not close.
     wire.readyState = 9;
     await passSeconds(3);
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     expect(await read(session, 1)).toEqual(['0 at 2: +a@2']);
     expect(group.wires.length).toBe(2);
   });
@@ -501,7 +490,7 @@ describe('sessions under cuts at any moment', () => {
       for (let step = 0; step < 300; step += 1) {
         const dice = random.next();
         if (dice < 0.5) {
-          group.at.apply(
+          await group.apply(
             ...Array.from({ length: 3 }, () => set('a', 'x'.repeat(random.integer(1, 9_000)))),
           );
           revision += 3;
@@ -515,7 +504,6 @@ describe('sessions under cuts at any moment', () => {
           canceled.add(slot);
           session.cancel(slot);
         } else if (dice < 0.6) group.cutAll();
-        else if (dice < 0.7) void group.at.turn();
         else await macrotask();
       }
       const whole = () =>
@@ -525,7 +513,6 @@ describe('sessions under cuts at any moment', () => {
             (start > 0 && (start > revision || seen.get(slot)?.at(-1) === revision)),
         );
       for (let n = 0; n < 2_000 && !whole(); n += 1) {
-        await group.at.turn();
         await new Promise((resolve) => setTimeout(resolve, n < 50 ? 0 : 2));
       }
       session.close();
@@ -543,16 +530,15 @@ describe('sessions under cuts at any moment', () => {
 
 describe('at a member that has not applied yet what another one told', () => {
   async function movedBack() {
-    const group = new Group();
-    const behind = new HubOn(new Machine());
+    const [behind, group] = [new Group(), new Group()];
     const session = sessionOn(group);
     session.watch(0, spec('a'));
     await read(session, 1);
-    for (let n = 0; n < 3; n += 1) group.at.apply(set('a'));
-    behind.apply(set('a'));
+    for (let n = 0; n < 3; n += 1) await group.apply(set('a'));
+    await behind.apply(set('a'));
     expect(await read(session, 3)).toEqual(['0 at 2: +a@2', '0 at 3: +a@3', '0 at 4: +a@4']);
     const [wire] = group.wires;
-    Object.assign(group, { at: behind });
+    group.host = behind.host;
     wire?.cut();
     return { session, behind };
   }
@@ -561,7 +547,7 @@ describe('at a member that has not applied yet what another one told', () => {
     const { session, behind } = await movedBack();
     session.progress();
     expect(await read(session, 1)).toEqual(['progress 4']);
-    for (let n = 0; n < 3; n += 1) behind.apply(set('a'));
+    for (let n = 0; n < 3; n += 1) await behind.apply(set('a'));
     expect(await read(session, 1)).toEqual(['0 at 5: +a@5']);
   });
 });

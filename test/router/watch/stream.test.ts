@@ -65,7 +65,7 @@ const create = (name: string, more: object = {}) => ({
 describe('a stream of etcd', () => {
   it('says nothing of a watch before it was created, since clients would cancel it', async () => {
     const group = new Group();
-    for (let n = 0; n < 5; n += 1) group.at.apply(set('b'));
+    for (let n = 0; n < 5; n += 1) await group.apply(set('b'));
     const session = new WatchSession({
       env: group.env,
       tenant: defaultTenant,
@@ -123,19 +123,19 @@ describe('a stream of etcd', () => {
 
   it('never splits a revision, and splits a large one where `fragment` allows it', async () => {
     const group = new Group();
-    for (const name of 'abc') group.at.apply(set(name, name.repeat(900_000)));
+    for (const name of 'abc') await group.apply(set(name, name.repeat(900_000)));
     const asked = { range_end: key('z'), prev_kv: true };
     const whole = await Client.open(group, create('a', asked));
     const split = await Client.open(group, create('a', { ...asked, fragment: true }));
     for (const client of [whole, split]) await client.read(1);
-    group.at.apply(del({ key: bytes('a'), rangeEnd: bytes('z') }));
+    await group.apply(del({ key: bytes('a'), rangeEnd: bytes('z') }));
     const shape = (messages: object[]) =>
       (messages as { fragment?: boolean; events: object[] }[]).map(({ fragment, events }) => [
         fragment ?? false,
         events.length,
       ]);
-    expect(shape(await group.at.during(whole.read(1)))).toEqual([[false, 3]]);
-    expect(shape(await group.at.during(split.read(2)))).toEqual([
+    expect(shape(await whole.read(1))).toEqual([[false, 3]]);
+    expect(shape(await split.read(2))).toEqual([
       [true, 2],
       [false, 1],
     ]);
@@ -148,9 +148,9 @@ describe('a stream of etcd', () => {
       progress_request: {},
     });
     await client.read(1);
-    group.at.apply(set('a'));
-    group.at.apply(set('a'));
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
+    await group.apply(set('a'));
+    await group.apply(set('a'));
     expect(await client.read(1)).toMatchObject([
       { at: '4', events: [{ kv: { mod_revision: '4' } }] },
     ]);
@@ -163,7 +163,7 @@ describe('a stream of etcd', () => {
     await client.read(1);
     await client.close();
     for (let n = 0; n < 4; n += 1) await new Promise((resolve) => setImmediate(resolve));
-    expect(group.at.hub.sizes).toEqual({ sockets: 0, watches: 0 });
+    expect(group.sizes).toEqual({ sockets: 0, watches: 0 });
   });
 
   it('takes no more than 10,000 watches, and says so', { tags: 'long' }, async () => {
@@ -175,7 +175,7 @@ describe('a stream of etcd', () => {
       canceled: true,
       cancel_reason: 'quorate: too many watches on one stream',
     });
-    expect(group.at.hub.sizes.watches).toBe(10_000);
+    expect(group.sizes.watches).toBe(10_000);
     await client.close();
   });
 });
@@ -229,9 +229,9 @@ describe('what follows good requests and is none', () => {
       const group = new Group();
       const client = await Client.open(group, create('a'), garbage, create('a'), create('a'));
       expect(await client.read(1)).toEqual([{ at: '1', created: true }]);
-      group.at.apply(set('a'));
+      await group.apply(set('a'));
       expect(await client.read(1)).toMatchObject([{ at: '2', events: [{}] }]);
-      expect(group.at.hub.sizes.watches).toBe(1);
+      expect(group.sizes.watches).toBe(1);
       await client.close();
     },
   );
@@ -244,7 +244,7 @@ describe('many requests at once', () => {
     const client = await Client.open(group, create('a'), ...asked);
     const progress = { at: '1', watch_id: '-1' };
     expect(await client.read(3)).toEqual([{ at: '1', created: true }, progress, progress]);
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     expect(await client.read(1)).toMatchObject([{ at: '2', events: [{}] }]);
     await client.close();
   });
@@ -320,7 +320,7 @@ describe('an idle stream', () => {
     async (_, from, at) => {
       fake();
       const group = new Group();
-      group.at.apply(set('a'));
+      await group.apply(set('a'));
       const client = await Client.open(group, create('a', from));
       expect(await client.read(1)).toMatchObject([{ created: true }]);
       await vi.advanceTimersByTimeAsync(28_000);
@@ -359,7 +359,7 @@ describe('a stream that will be told nothing more', () => {
     expect((await client.read(answers)).length).toBe(answers);
     await vi.advanceTimersByTimeAsync(10_000);
     for (let turn = 0; turn < 20; turn += 1) await new Promise((resolve) => setImmediate(resolve));
-    expect(group.at.hub.sizes.sockets).toBe(0);
+    expect(group.sizes.sockets).toBe(0);
     expect(await client.read(1)).toEqual([]);
   });
 
@@ -369,7 +369,7 @@ describe('a stream that will be told nothing more', () => {
     const client = await Client.open(group, create('a', { start_revision: -5 }), create('a'));
     expect((await client.read(2)).length).toBe(2);
     await vi.advanceTimersByTimeAsync(60_000);
-    group.at.apply(set('a'));
+    await group.apply(set('a'));
     expect((await client.read(1)).length).toBe(1);
     await client.close();
   });

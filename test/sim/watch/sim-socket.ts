@@ -43,8 +43,13 @@ export class SimSocket implements WatchSocket {
     this.ends?.send(() => this.isOpen && this.hear(message));
   }
 
-  close(): void {
+  /** The member's object no longer lists this socket. */
+  leave(): void {
     this.ends?.left();
+  }
+
+  close(): void {
+    this.leave();
     this.ends?.send(() => this.cut());
   }
 

@@ -1,0 +1,32 @@
+/** Routes a router's request to a simulated member, as src/node-do/raft-node.ts does. */
+import { memberPaths } from '../../src/api/member.ts';
+import { nothingThere } from '../../src/api/short-messages.ts';
+import type { Life } from './cluster.ts';
+
+export async function respondTo(
+  { member }: Life,
+  url: string,
+  body: Uint8Array,
+): Promise<Response> {
+  switch (url) {
+    case memberPaths.client:
+      return bytes(await member.onClient(body));
+    case memberPaths.clients:
+      return bytes(await member.onClients(body));
+    case memberPaths.birth:
+      return bytes(member.onBirth(body));
+    case memberPaths.status:
+      return Response.json(member.status());
+    case memberPaths.wipe:
+      return Response.json(await member.wipe());
+    case memberPaths.restore:
+      return bytes(await member.onRestore(body));
+    default:
+      return bytes(null);
+  }
+}
+
+function bytes(body: Uint8Array | null): Response {
+  if (body === null) return nothingThere();
+  return new Response(body as Uint8Array<ArrayBuffer>);
+}
