@@ -68,7 +68,6 @@ export function explained(error: Error): string {
   const message = error.message
     .replace('`token`', '--token')
     .replace('`wait`', '--wait')
-    .replace('`wait`', '--wait')
     .replace('{ once: true }', '--once');
   return message + advice;
 }
