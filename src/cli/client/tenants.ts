@@ -204,7 +204,7 @@ export function defineTenants(program: Command): void {
     tenants
       .command('restore <name> <backup>')
       .description('create a tenant from a scheduled backup'),
-    'quorate tenants restore acme-restored acme/2026-12-22T010000Z.r181.snapshot',
+    'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
     async (connection, name: string, backup: string) => {
       const { calls } = ofOperator(connection);
       const [path, body] = [`${pathOf(name)}/restore`, JSON.stringify({ backup })];
@@ -234,7 +234,7 @@ export function defineTenants(program: Command): void {
           'fedramp',
         ]),
       )
-      .option('--adopt', 'take over existing data of an unregistered tenant with this name')
+      .option('--adopt', 'register a tenant that was created implicitly, keeping its data')
       // `--label a=1 b=2` means two labels: no tenant is called b=2.
       .allowExcessArguments(),
     'quorate tenants create acme --size 3 --label plan=gold',
