@@ -11,9 +11,11 @@ import { SteadyClock } from '../../../src/api/clock.ts';
 import type { Sql } from '../../../src/kv/common/sql.ts';
 import { defaultPackedLimits, type PackedLimits } from '../../../src/kv/storage/limits.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
+import { Invocation } from '../../../src/node-do/peers/invocation.ts';
 import { Member } from '../../../src/node-do/place/place.ts';
 import type { CodeVersion, Platform } from '../../../src/node-do/platform.ts';
 import { defaultSettings } from '../../../src/node-do/settings.ts';
+import { InvocationMeter } from '../../support/platform-limits.ts';
 import { Random } from '../../support/random.ts';
 import type { Cancellable } from '../world.ts';
 import { Disk } from './disk.ts';
@@ -226,6 +228,7 @@ export class Place {
     this.simulation.count('alarm rings');
     this.simulation.runIn(this.wake(), (life) => {
       try {
+        life.begin(0);
         life.member.onAlarm();
       } catch (error) {
         if (!(error instanceof LifeEnded)) throw error;
@@ -246,6 +249,10 @@ export class Life {
   readonly code: CodeVersion;
   readonly member: Member;
   readonly clock: SteadyClock;
+  /** The product's bookkeeping, as RaftNode keeps it. These members have no background work. */
+  readonly invocation = new Invocation(() => {});
+  /** The platform's bookkeeping. All calls belong to the newest event, also those of timers. */
+  meter = new InvocationMeter(0);
   superseded = false;
   /** Who it is in the network: a machine that runs the object no more has links of its own. */
   party: number;
@@ -286,6 +293,12 @@ export class Life {
 
   get name(): string {
     return `${this.place.number}#${this.number}`;
+  }
+
+  /** An event arrives, at this depth in its chain of calls. */
+  begin(depth: number): void {
+    this.meter = new InvocationMeter(depth);
+    this.invocation.begin(depth);
   }
 
   get isBusy(): boolean {
@@ -415,7 +428,8 @@ function platformOf(simulation: Simulation, place: Place, life: Life): Platform 
     transaction: (work) => life.transaction(work),
     write: (work) => life.transaction(work),
     databaseBytes: () => 0,
-    depth: () => 0,
+    depth: () => life.invocation.depth,
+    needsAlarm: () => life.invocation.needsAlarm,
     wallTime: () => place.now(),
     now: () => life.clock.now(),
     random: () => place.random.next(),

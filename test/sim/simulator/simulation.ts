@@ -304,6 +304,9 @@ export class Simulation {
     timeoutMs: number,
   ): Promise<Uint8Array> {
     if (life.ended) return new Promise(() => {});
+    const depth = life.invocation.countPeerCall();
+    const refusal = life.meter.count('internal');
+    if (refusal !== null) return this.refuseCall(life, refusal);
     this.groups.sends(life);
     this.callsUnderWay += 1;
     this.callsBetweenMembers += 1;
@@ -320,6 +323,7 @@ export class Simulation {
       const timeout = this.world.schedule(timeoutMs, () => fail(new Error('timeout')));
       life.throughGate(() =>
         this.send(life.party, to, path, body, {
+          depth,
           onAnswer: (answer) => finish(() => resolve(answer)),
           onError: fail,
         }),
@@ -327,11 +331,20 @@ export class Simulation {
     });
   }
 
+  /** The call exceeds a limit of the free plan. Only a superseded member, which gets no alarm, may. */
+  private refuseCall(life: Life, refusal: string): Promise<never> {
+    if (!life.superseded) this.fail(`${life.name}: ${refusal}`);
+    this.count(`refused: ${refusal}`);
+    return new Promise((_, reject) =>
+      this.world.schedule(0, () => this.runIn(life, () => reject(new Error(refusal)))),
+    );
+  }
+
   /** A client's request to one member; never settles when it, or the response, is lost. */
   callOfClient(client: number, place: number, body: Uint8Array): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       const from = firstClient + client;
-      this.send(from, place, 'client', body, { onAnswer: resolve, onError: reject });
+      this.send(from, place, 'client', body, { depth: 1, onAnswer: resolve, onError: reject });
     });
   }
 
@@ -346,6 +359,7 @@ export class Simulation {
         const place = this.place(number);
         if (place.isDown) return reject(new Error('nothing runs there'));
         this.runIn(place.wake(), (life) => {
+          life.begin(1);
           const socket = new SimSocket(this, party, place);
           socket.life = life;
           const isServed = life.member.onWatch(socket.atMember);
@@ -373,7 +387,7 @@ export class Simulation {
     if (repeatedAfterMs === null || path !== 'peer') return;
     this.count('requests repeated');
     this.world.schedule(latencyMs + repeatedAfterMs, () =>
-      this.arrive(from, to, path, body, { onAnswer: () => {}, onError: () => {} }),
+      this.arrive(from, to, path, body, { ...ends, onAnswer: () => {}, onError: () => {} }),
     );
   }
 
@@ -390,6 +404,7 @@ export class Simulation {
     }
     const fail = (error: Error) => back(() => ends.onError(error));
     this.runIn(place.wake(), (life) => {
+      life.begin(ends.depth);
       life.inFlight.add(fail);
       handle(life, path, body).then(
         (answer) => {
@@ -417,6 +432,8 @@ export class Simulation {
 }
 
 interface Ends {
+  /** Of the call in its chain. */
+  readonly depth: number;
   readonly onAnswer: (answer: Uint8Array) => void;
   readonly onError: (error: Error) => void;
 }

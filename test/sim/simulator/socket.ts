@@ -56,9 +56,10 @@ export class SimSocket {
       // The runtime answers this by itself.
       if (data === watchPing) this.tell(this.place.pong);
       else if (typeof data !== 'string')
-        this.simulation.runIn(this.place.wake(), (life) =>
-          life.busyFor(life.member.onWatchMessage(this.atMember, data)),
-        );
+        this.simulation.runIn(this.place.wake(), (life) => {
+          life.begin(1);
+          life.busyFor(life.member.onWatchMessage(this.atMember, data));
+        });
     });
   }
 
