@@ -270,6 +270,13 @@ it('a service of one process becomes the first of three nodes, with all its tena
   }, fill);
 });
 
+it('a cluster that nobody has used yet can lose a node, so `status --wait` returns', async () => {
+  await withNodes(async ([server]) => {
+    const nodes = async () => (await fetch(`${server?.url}/v1/nodes`)).json();
+    await expect.poll(nodes, { timeout: 20_000 }).toMatchObject({ redundant: true, risk: null });
+  });
+});
+
 it('strangers get nothing at the socket for nodes', async () => {
   await withNodes(async ([server]) => {
     const { dataDir } = server as Server;

@@ -55,12 +55,12 @@ export async function forEachOf(
   await Promise.all(Array.from({ length: atOnce }, line));
 }
 
-/** The tenants of all nodes that respond, or null if none of them names any. */
+/** The tenants of all nodes that respond. Null if they have none, but another node may have some. */
 export async function tenantsOf(env: ControlEnv): Promise<TenantId[] | null> {
   const nodes = joined(nodeList(env) as NodeList);
   const found = await Promise.allSettled(nodes.map(({ number }) => tenantsAt(env, number)));
   const names = found.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
-  if (names.length === 0) return null;
+  if (names.length === 0 && found.some(({ status }) => status === 'rejected')) return null;
   // The registry first: each change of the nodes needs it.
   return [...new Set([systemTenant, defaultTenant, ...names])];
 }
