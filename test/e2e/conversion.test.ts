@@ -6,8 +6,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
+import { build } from 'esbuild';
 import { expect, it } from 'vitest';
-import { buildWorker, readCompatibility } from '../../scripts/build-worker.ts';
+import { buildWorker, readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Gateway, prefixEnd } from '../support/gateway.ts';
 import { NodeSql } from '../support/node-sql.ts';
@@ -107,5 +108,51 @@ it.each([
     const { count } = await reading.range({ key: 'new/', end: prefixEnd('new/'), countOnly: true });
     expect(count).toBe(written.length);
     reading.close();
+  });
+});
+
+/** The present Worker, in whose objects the database may grow only to this size. */
+async function workerWithRoom(bytes: number) {
+  const contents = `
+    import * as present from './src/index.ts';
+    export class RaftNode extends present.RaftNode {
+      constructor(ctx, env) {
+        ctx.storage.sql.setMaxPageCountForTest(${Math.floor(bytes / 4_096)});
+        super(ctx, env);
+      }
+    }
+    export default present.default;`;
+  const stdin = { contents, resolveDir: workerBuild.absWorkingDir, loader: 'js' } as const;
+  const { outputFiles } = await build({ ...workerBuild, stdin });
+  const { date, flags } = await readCompatibility();
+  return {
+    script: outputFiles[0]?.text ?? '',
+    compatibility: { date, flags: [...flags, 'experimental'] },
+  };
+}
+
+it('a tenant whose copy does not fit keeps reading and writing, and its status says why', async () => {
+  const released = readFileSync(join(import.meta.dirname, 'released', 'worker-rules-14.js.gz'));
+  const script = gunzipSync(released).toString();
+  let worker = async () => ({ script, compatibility: await readCompatibility() });
+  // With `chaos`, workerd allows its experimental API.
+  await withServer({ chaos: true, worker: () => worker() }, async (server) => {
+    const value = 'x'.repeat(100_000);
+    const gateway = new Gateway(server.url);
+    for (let n = 0; n < 30; n += 1)
+      expect(await gateway.put(`k${n}`, value)).toMatchObject({ acknowledged: true });
+    // The values are in the log, too, so 6 MB are in use.
+    worker = () => workerWithRoom(7_500_000);
+    await server.restart();
+    const errors = async () => {
+      const { text } = await gateway.send('GET', '/v1/status');
+      const { members } = JSON.parse(text) as { members: { conversion?: { error?: string } }[] };
+      return members.map(({ conversion }) => conversion?.error);
+    };
+    await expect.poll(errors, { timeout: 30_000 }).toEqual(['NoSpace', 'NoSpace', 'NoSpace']);
+    expect(server.log()).toContain('the database has no room for the copy');
+    expect(await gateway.put('k30', value)).toMatchObject({ acknowledged: true });
+    expect((await gateway.all('k', 10)).map((kv) => `${kv.value}`)).toEqual(Array(31).fill(value));
+    gateway.close();
   });
 });

@@ -94,6 +94,8 @@ const deletePage = 'DELETE FROM kv_page WHERE id = ?';
 
 /** The first keys of the heads that are read at once may have this size together. */
 const headBytesMax = 256 * 1_024;
+/** The pieces of a split page are at most this full. Fuller pages are fewer rows to write again. */
+const splitFill = 0.8;
 const nothing: Uint8Array = new Uint8Array();
 
 const flags = { value: 1, lease: 2, older: 4, cut: 8 } as const;
@@ -232,7 +234,7 @@ export class KeyPages implements KeyIndex {
     }
     if (page) this.cache.forget(page);
     let isFirst = true;
-    for (const piece of data.length > bytesMax ? halvesOf(data, bytesMax / 2) : [data]) {
+    for (const piece of data.length > bytesMax ? piecesOf(data, bytesMax) : [data]) {
       const { first, live, newest } = summaryOf(piece);
       if (isFirst && page) this.sql.run(updatePage, live, newest, piece, page.id);
       else this.sql.run(insertPage, isFirst ? null : first, live, newest, piece);
@@ -285,8 +287,9 @@ function writeEntry(writer: ByteWriter, latest: Latest, older: Older, valueBytes
   else if (version > 0) writer.number(valueBytesOf(latest));
 }
 
-/** Cuts a page, so that each part can grow. */
-function* halvesOf(data: Uint8Array, target: number): Generator<Uint8Array, void> {
+/** Cuts a page into pieces of equal size, each of which can grow. */
+function* piecesOf(data: Uint8Array, bytesMax: number): Generator<Uint8Array, void> {
+  const target = data.length / Math.ceil(data.length / (splitFill * bytesMax));
   const reader = new KeyReader(data);
   const piece = new ByteWriter();
   let from = 0;
