@@ -33,7 +33,6 @@ Tenants and storage:
   QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
   AUTO_COMPACTION_MODE         periodic or revision, as in etcd (default: periodic)
   AUTO_COMPACTION_RETENTION    history to keep, such as 1h, or 1000 in revision mode (default: all)
-  PACKED_ROWS                  use the storage format that writes fewer rows (default: false)
 
 Backups:
   BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d

@@ -40,7 +40,7 @@ import { Garbage } from './upkeep/garbage.ts';
 
 export type { CommandResponse, CommandResult } from './commands/apply.ts';
 export type { Lease, LeaseChanges } from './state/leases.ts';
-export type { RangeResult, TxnResult } from './state-reader.ts';
+export type { RangeResult } from './state-reader.ts';
 export type Applied =
   | ({
       readonly ok: true;
@@ -58,12 +58,6 @@ export interface Unfinished {
   readonly ok: 'unfinished';
   /** As in `Applied`. */
   readonly work: number;
-}
-
-/** `data`: an encoded EntryBatch, or empty. */
-export interface LogEntry {
-  readonly index: number;
-  readonly data: Uint8Array;
 }
 
 /** Rewriting a packed row takes as long as deleting so many other rows. */

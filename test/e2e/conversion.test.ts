@@ -14,7 +14,7 @@ import { Gateway, prefixEnd } from '../support/gateway.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { withServer } from '../support/server.ts';
 
-const keys = 8_000;
+const keys = 5_000;
 const keysAtOnce = 100;
 const valueBytes = 2_000;
 

@@ -86,7 +86,9 @@ function live(at: Member, entries: readonly Uint8Array[], events: readonly strin
 }
 
 function dump({ sql }: Member): unknown {
-  return [storedVersions(sql), sql.all('SELECT * FROM kv_meta')];
+  // A link to a compacted tombstone exists only if the member has compacted late.
+  const versions = storedVersions(sql).map(({ before, ...version }) => version);
+  return [versions, sql.all('SELECT * FROM kv_meta')];
 }
 
 test('the same entries make the same rows, in turns and lives of any length', {

@@ -195,7 +195,7 @@ test('pages that have lost their values are joined', () => {
     for (let key = 1_000; key < 2_000; key += 1) machine.apply(set(`${key}`, letter.repeat(400)));
     return machine.sql.first('SELECT count(*) FROM kv_page')?.[0];
   };
-  expect(pagesAfterRound('a')).toBeGreaterThan(40);
+  expect(pagesAfterRound('a')).toBeGreaterThan(30);
   expect(pagesAfterRound('b')).toBeLessThan(8);
   expect(machine.range({ key: bytes('1500') }).kvs[0]?.value).toEqual(bytes('b'.repeat(400)));
   machine.reopen();

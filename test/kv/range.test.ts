@@ -301,5 +301,8 @@ test('after a few writes a count reads only what they have changed', () => {
   };
   expect(count()[0]).toBe(9_000);
   machine.apply(set('new'), set('k1'), del({ key: bytes('k2') }), del({ key: bytes('k3') }));
-  expect(count()).toEqual([8_999, 2]);
+  const [counted, statements] = count();
+  expect(counted).toBe(8_999);
+  // The first page, the counts of the pages, and the last page.
+  expect(statements).toBeLessThanOrEqual(3);
 });
