@@ -33,7 +33,10 @@ import { ping, pingAfterMs, Silence, type Unanswered } from './silence.ts';
 
 const [firstPlace] = foundingPlaces;
 const callsMax = 8;
-/** Hops from a place that its group has left to one that it names. They do not count as calls. */
+/**
+ * Calls that are not failed attempts, and so do not count towards `callsMax`: hops from a place that its
+ * group has left, and calls to a member that knows the leader but is too busy to relay.
+ */
 const stepsMax = 16;
 /** The platform allows six open calls for a request, and two may be pings (silence.ts). */
 const openMax = 4;
@@ -358,13 +361,16 @@ export class Search {
     // A slow answer is on its way from a member that is named.
     if (next === null) return named.some((place) => this.places.isOpen(place));
     moveToEnd(this.group.tried, from);
-    if (this.stepsLeft > 0) {
-      this.stepsLeft -= 1;
-      this.callsLeft += 1;
-    }
+    this.refundCall();
     this.goTo(next, this.suspect);
     this.leaveHint();
     return true;
+  }
+
+  private refundCall(): void {
+    if (this.stepsLeft === 0) return;
+    this.stepsLeft -= 1;
+    this.callsLeft += 1;
   }
 
   /**
@@ -383,6 +389,7 @@ export class Search {
       this.readHere = ask.kind === 'read';
     } else {
       // Members relay two requests at a time. The leader itself may be back.
+      this.refundCall();
       this.goTo(this.places.after(via) ?? via, true);
       this.backOff();
     }

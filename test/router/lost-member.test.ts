@@ -1,6 +1,6 @@
 /** A member that is lost, hangs, or is out of the router's reach costs as few other requests as can be. */
 
-import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
 import { defaultTenant } from '../../src/api/member.ts';
 import { patienceMs } from '../../src/group/group.ts';
@@ -99,6 +99,25 @@ describe('a leader that the router alone cannot reach', () => {
     const statuses = await Promise.all(all.map(async (one) => (await one).status));
     expect(statuses).toEqual(statuses.map(() => 200));
   });
+
+  test.each([0, 0.999])(
+    'is found by a write that waits for a relay (jitter %d)',
+    async (jitter) => {
+      const random = vi.spyOn(Math, 'random').mockReturnValue(jitter);
+      onTestFinished(() => random.mockRestore());
+      remember('default', { ...members, place: 2, suspect: true, failed: [1] });
+      const freeAtMs = Date.now() + 1_000;
+      const busy = redirect(Reason.NOT_LEADER, 1, { ...members, confirmed: true });
+      const fake = fakeMembers((sent) => {
+        if (sent.place === 1) return lost();
+        return Date.now() < freeAtMs || isProbe(sent) ? busy : answeredBy(1, sent);
+      });
+      const answer = post(fake, 'put', put);
+      await vi.advanceTimersByTimeAsync(6_000);
+      expect((await answer).status).toBe(200);
+      expect(fake.again).toEqual([]);
+    },
+  );
 });
 
 /** Member 1 leads, and members relay a write to it; it restarts, say, or the router alone cannot reach it. */
