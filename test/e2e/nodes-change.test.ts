@@ -41,7 +41,8 @@ const eventually = <T>(work: () => Promise<T>) =>
 const tenants = ['', ...Array.from({ length: 6 }, (_, n) => `/t/customer-${n}`)];
 
 async function ask<T>(url: string, path: string, body?: object): Promise<T> {
-  const init = body ? { method: 'POST', body: JSON.stringify(body) } : {};
+  const headers = { 'grpc-timeout': '60S' };
+  const init = body ? { method: 'POST', headers, body: JSON.stringify(body) } : {};
   const response = await fetch(url + path, init);
   const text = await response.text();
   if (!response.ok) throw new Error(`${path}: ${response.status} ${text}`);
@@ -60,13 +61,15 @@ const untilNamed = (at: Server, size: number) =>
 /** What `etcdctl member add` asks for and prints, and `quorate serve` with these variables. */
 async function addNode(at: Server, name: string, directory: string): Promise<Server> {
   const url = (await wishes())[0]?.nodes[0]?.url ?? '';
-  const added = await ask<{ member: Member; members: Member[] }>(at.url, '/v3/cluster/member/add', {
-    peerURLs: [url],
+  // The cluster refuses while a member seems unhealthy, and the response to an attempt may be lost.
+  const members = await eventually(async () => {
+    const known = await membersAt(at);
+    if (known.some(({ peerURLs }) => peerURLs.includes(url))) return known;
+    const body = { peerURLs: [url] };
+    return (await ask<{ members: Member[] }>(at.url, '/v3/cluster/member/add', body)).members;
   });
-  const initialCluster = added.members
-    .flatMap((one) =>
-      one.peerURLs.map((peer) => `${one.ID === added.member.ID ? name : one.name}=${peer}`),
-    )
+  const initialCluster = members
+    .flatMap((one) => one.peerURLs.map((peer) => `${peer === url ? name : one.name}=${peer}`))
     .join();
   const flags = { name, initialCluster, initialAdvertisePeerUrls: url };
   // The cluster has a token of its own, which etcdctl does not print.
@@ -109,6 +112,12 @@ async function expectEverywhere(servers: readonly Server[], value: string): Prom
     for (const tenant of tenants)
       expect(await (await fetch(`${url}${tenant}/v1/kv/k?${patience}`)).text()).toBe(value);
 }
+
+/** After a node's death, waits until `at` has found each tenant's leader, so that writes have a known outcome. */
+const untilServed = (at: Server, value: string) => expectEverywhere([at], value);
+
+const untilReady = ({ url }: Server) =>
+  eventually(async () => expect((await fetch(`${url}/readyz`)).status).toBe(200));
 
 /** `use` may add nodes; they end with it. */
 async function withChanging(
@@ -163,12 +172,12 @@ it('a lost node is removed, and another one takes its place in all tenants', {
     const joined = await add(second, 'd');
     await untilRedundant(joined);
     expect((await membersAt(first)).some(({ isLearner }) => isLearner)).toBe(false);
-    expect((await fetch(`${joined.url}/readyz`)).status).toBe(200);
+    await untilReady(joined);
     await fill(joined, 'new');
     await expectEverywhere([first, second, joined], 'new');
     // One more failure costs nothing.
     await second.kill9();
-    await sleep(200);
+    await untilServed(joined, 'new');
     await fill(joined, 'newer');
     await expectEverywhere([first, joined], 'newer');
     // A node that has been removed does not come back by itself.
@@ -193,10 +202,11 @@ it('a fourth node takes over from one that is removed while it serves', {
     await eventually(() => removeNode(second, 'place-1'));
     await untilSpread(second, 3);
     await first.kill9();
+    await untilServed(joined, 'old');
     await fill(joined, 'new');
     await expectEverywhere([second, third, joined], 'new');
     // A new tenant needs no node that has left.
-    const url = `${third.url}/t/born-later/v1/kv/k`;
+    const url = `${third.url}/t/born-later/v1/kv/k?${patience}`;
     expect((await fetch(url, { method: 'PUT', body: 'x' })).status).toBe(201);
   });
 });
@@ -233,9 +243,7 @@ it.each([1, 3] as const)(
         await expectEverywhere([first], 'old');
         const second = await add(first, 'b');
         // As in etcd, a second member has to be there before a third one is added.
-        await eventually(async () =>
-          expect((await fetch(`${second.url}/readyz`)).status).toBe(200),
-        );
+        await untilReady(second);
         const third = await add(first, 'c');
         for (const tenant of tenants)
           await eventually(async () => {
@@ -254,7 +262,7 @@ it.each([1, 3] as const)(
         // All founding places were at the first node.
         await eventually(() => removeNode(second, 'place-1'));
         expect((await membersAt(third)).length).toBe(2);
-        const url = `${third.url}/t/born-later/v1/kv/k`;
+        const url = `${third.url}/t/born-later/v1/kv/k?${patience}`;
         expect((await fetch(url, { method: 'PUT', body: 'x' })).status).toBe(201);
       },
       before,
@@ -272,7 +280,7 @@ it('tenants with one member get three when their process becomes three nodes', {
     await untilSpread(first, 3);
     await untilRedundant(first);
     await first.kill9();
-    await sleep(200);
+    await untilServed(second, 'old');
     await fill(second, 'new');
     await expectEverywhere([second, third], 'new');
   }, before);

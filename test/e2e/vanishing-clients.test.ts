@@ -2,8 +2,9 @@
  * A request may carry those of other clients to the leader (src/group/batches.ts). If
  * its own client vanishes meanwhile, no other client notices.
  *
- *   VANISHING_SECONDS  6  length of the load
+ *   VANISHING_REQUESTS  2000  how many requests are served, and how many vanish
  */
+import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
@@ -11,7 +12,7 @@ import { Random } from '../support/random.ts';
 import { withServer } from '../support/server.ts';
 import { numberFromEnvironment } from '../support/settings.ts';
 
-const seconds = numberFromEnvironment('VANISHING_SECONDS', 6);
+const requests = numberFromEnvironment('VANISHING_REQUESTS', 2_000);
 const steadyClients = 16;
 const vanishingClients = 16;
 
@@ -21,13 +22,14 @@ it('clients that vanish while their requests carry others hurt nobody', {
   await withServer({}, async ({ url, log }) => {
     const key = (name: string) => `${url}/v1/kv/${name}?timeout=60s`;
     expect((await fetch(key('first'), { method: 'PUT', body: 'x' })).status).toBe(201);
-    const untilMs = Date.now() + seconds * 1_000;
     let served = 0;
     let vanished = 0;
+    let hasFailed = false;
+    const isOver = () => hasFailed || Math.min(served, vanished) >= requests;
 
     /** Reads what it has written, again and again. */
     const steady = async (name: string) => {
-      for (let round = 0; Date.now() < untilMs; round += 1) {
+      for (let round = 0; !isOver(); round += 1) {
         const put = await fetch(key(name), { method: 'PUT', body: String(round) });
         expect([name, round, put.status, await put.json()]).toEqual([
           ...[name, round, round === 0 ? 201 : 200],
@@ -45,12 +47,14 @@ it('clients that vanish while their requests carry others hurt nobody', {
      */
     const vanishing = async (random: Random) => {
       const { hostname, port } = new URL(url);
-      while (Date.now() < untilMs) {
+      while (!isOver()) {
         if (vanished > served + vanishingClients) {
           await sleep(1);
           continue;
         }
         const socket = connect(Number(port), hostname);
+        // A client that has not connected yet would vanish without a request.
+        await once(socket, 'connect');
         socket.on('error', () => {});
         const head = random.next() < 0.5 ? 'GET /v1/kv/first' : 'PUT /v1/kv/other';
         const body = head.startsWith('PUT') ? 'content-length: 1\r\n\r\ny' : '\r\n';
@@ -65,8 +69,10 @@ it('clients that vanish while their requests carry others hurt nobody', {
     await Promise.all([
       ...Array.from({ length: steadyClients }, (_, at) => steady(`steady${at}`)),
       ...Array.from({ length: vanishingClients }, (_, at) => vanishing(new Random(at))),
-    ]);
-    expect(Math.min(served, vanished)).toBeGreaterThan(0);
+    ]).catch((error) => {
+      hasFailed = true;
+      throw error;
+    });
     // workerd may warn that the continuation of a vanished client's own request is cancelled.
     expect(log()).not.toMatch(/hung|behalf of a different request|TypeError|internal error/);
   });

@@ -3,11 +3,12 @@
 import { env, runInDurableObject } from 'cloudflare:test';
 import { describe, expect, it, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
+import { maxRequestTimeoutMs } from '../../src/api/limits.ts';
 import { memberName, memberPaths } from '../../src/api/member.ts';
 import { dueKey } from '../../src/control/jobs/job.ts';
 import { commit, tenantKey } from '../../src/control/registry.ts';
 import { firstIdOf } from '../../src/control/tenants/names.ts';
-import { serializeRecord } from '../../src/control/tenants/record.ts';
+import { serializeRecord, type TenantRecord } from '../../src/control/tenants/record.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
@@ -18,11 +19,39 @@ const app = createRouter();
 const stubOf = (tenant: string, place: number) =>
   own.RAFT_NODE.get(own.RAFT_NODE.idFromName(memberName(tenant, place)));
 
+/** No test here is about deadlines, so requests get the longest one. */
+const deadlineMs = maxRequestTimeoutMs;
+
 function ask(method: string, path: string, body?: string): Promise<Response> {
-  const headers = { authorization: 'Bearer s' };
+  const headers = { authorization: 'Bearer s', 'grpc-timeout': `${deadlineMs}m` };
   const init = { method, headers, ...(body === undefined ? {} : { body }) };
-  return Promise.resolve(app.request(path, init, own));
+  const timeout = `${path.includes('?') ? '&' : '?'}timeout=${deadlineMs}ms`;
+  // The list of members takes no timeout.
+  return Promise.resolve(app.request(path.endsWith('/members') ? path : path + timeout, init, own));
 }
+
+/**
+ * Stores a tenant that is still being created, as its router leaves it. Its job is stored only afterwards,
+ * so that no alarm finishes it before the test has seen it unfinished.
+ */
+async function leaveUnfinished(name: string, size: 1 | 3, more: Partial<TenantRecord> = {}) {
+  const due = dueKey(Date.now() + 1_000, name);
+  const created_at = new Date().toISOString();
+  const fields = { revision: 1, state: 'creating', size, labels: {}, created_at } as const;
+  const limits = { jurisdiction: null, quota_bytes: null, requests_per_second: null };
+  const tenant = { name, id: firstIdOf(name), regions: [], ...limits, ...fields };
+  const record = { tenant, due, isResizing: false, growsWithNodes: false, stateBefore: null };
+  const put = (key: string, value: string) => {
+    const context = { env: own, deadline: startDeadline(deadlineMs, steadyMs()) };
+    return commit(context, { unchanged: [], put: [[key, value]], drop: [] });
+  };
+  await put(tenantKey(name), serializeRecord({ ...record, ...more }));
+  expect(await stateOf(name)).toBe('creating');
+  await put(due, name);
+}
+
+const stateOf = async (name: string) =>
+  ((await (await ask('GET', `/admin/tenants/${name}`)).json()) as { state: string }).state;
 
 const rowsOf = (place: number, tenant = 'purged') =>
   runInDurableObject(stubOf(tenant, place), (_, { storage: { sql } }) => {
@@ -183,57 +212,15 @@ describe('a clone', () => {
 
 describe('a step that its router has left unfinished', () => {
   it('is finished by a member of the registry, when its alarm rings', async () => {
-    const due = dueKey(Date.now() + 1_000, 'left');
-    const created_at = new Date().toISOString();
-    const fields = { revision: 1, state: 'creating', size: 3, labels: {}, created_at } as const;
-    const limits = { jurisdiction: null, quota_bytes: null, requests_per_second: null };
-    const tenant = { name: 'left', id: firstIdOf('left'), regions: [], ...limits, ...fields };
-    const asker = { env: own, deadline: startDeadline(null, steadyMs()) };
-    const put = [
-      [
-        tenantKey('left'),
-        serializeRecord({
-          tenant,
-          due,
-          isResizing: false,
-          growsWithNodes: false,
-          stateBefore: null,
-        }),
-      ],
-      [due, 'left'],
-    ] as const;
-    await commit(asker, { unchanged: [], put, drop: [] });
-    const state = async () =>
-      ((await (await ask('GET', '/admin/tenants/left')).json()) as { state: string }).state;
-    expect(await state()).toBe('creating');
-    await vi.waitFor(async () => expect(await state()).toBe('active'), 60_000);
+    await leaveUnfinished('left', 3);
+    await vi.waitFor(async () => expect(await stateOf('left')).toBe('active'), 60_000);
   });
 
   it('may be the copy of a tenant', async () => {
     await ask('PUT', '/admin/tenants/original', '{"size":1}');
     await ask('PUT', '/t/original/v1/kv/a', '1');
-    const due = dueKey(Date.now() + 1_000, 'copy');
-    const created_at = new Date().toISOString();
-    const fields = { revision: 1, state: 'creating', size: 1, labels: {}, created_at } as const;
-    const limits = { jurisdiction: null, quota_bytes: null, requests_per_second: null };
-    const tenant = { name: 'copy', id: firstIdOf('copy'), regions: [], ...limits, ...fields };
     const copy = { from: firstIdOf('original'), revision: 0, stream: null };
-    const put = [
-      [
-        tenantKey('copy'),
-        serializeRecord({
-          tenant,
-          due,
-          isResizing: false,
-          growsWithNodes: false,
-          stateBefore: null,
-          copy,
-        }),
-      ],
-      [due, 'copy'],
-    ] as const;
-    const asker = { env: own, deadline: startDeadline(null, steadyMs()) };
-    await commit(asker, { unchanged: [], put, drop: [] });
+    await leaveUnfinished('copy', 1, { copy });
     const value = async () => (await ask('GET', '/t/copy/v1/kv/a')).text();
     await vi.waitFor(async () => expect(await value()).toBe('1'), 60_000);
   });

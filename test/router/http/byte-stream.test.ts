@@ -1,9 +1,28 @@
 /** A streamed answer: made at the pace of its client, and broken off where it cannot be whole. */
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, type MockInstance, vi } from 'vitest';
 import { streamBytes, takenWithinMs } from '../../../src/router/http/byte-stream.ts';
 
-beforeEach(() => vi.useFakeTimers());
-afterEach(() => vi.useRealTimers());
+let setTimer: MockInstance<typeof setTimeout>;
+let clearTimer: MockInstance<typeof clearTimeout>;
+
+beforeEach(() => {
+  vi.useFakeTimers();
+  setTimer = vi.spyOn(globalThis, 'setTimeout');
+  clearTimer = vi.spyOn(globalThis, 'clearTimeout');
+});
+afterEach(() => {
+  for (const spy of [setTimer, clearTimer]) spy.mockRestore();
+  vi.useRealTimers();
+});
+
+/** Other timers may be pending too: files share a process, and Node's fetch sets timers of its own. */
+function expectNoTimerLeft(): void {
+  const { calls, results } = setTimer.mock;
+  const own = results.filter((_, at) => calls[at]?.[1] === takenWithinMs);
+  const cleared = clearTimer.mock.calls.flat();
+  expect(own.length).toBeGreaterThan(0);
+  expect(own.filter(({ value }) => !cleared.includes(value))).toEqual([]);
+}
 
 const request = new Request('http://quorate/');
 
@@ -48,7 +67,7 @@ describe('a stream of bytes', () => {
     }
     expect((await reader.read()).done).toBe(true);
     await done;
-    expect(vi.getTimerCount()).toBe(0);
+    expectNoTimerLeft();
   });
 
   it('breaks off when its source fails, so that nobody takes a part for the whole', async () => {
@@ -69,7 +88,7 @@ describe('a stream of bytes', () => {
       await done;
       expect(pieces.ended).toBe(true);
       expect(pieces.made).toBeLessThanOrEqual(3);
-      expect(vi.getTimerCount()).toBe(0);
+      expectNoTimerLeft();
     }
   });
 
