@@ -264,7 +264,10 @@ test('the list has the newest backup of each tenant, or all of one, and reads th
   expect(newer).toEqual({ ...items[1], check: 'ok' });
   expect(older).toMatchObject({ revision: 2, check: 'ok' });
   objects.set(older.backup, (objects.get(older.backup) as Uint8Array).slice(0, -1));
-  expect(await all()).toMatchObject([{ check: 'ok' }, { check: expect.stringContaining('cut') }]);
+  expect(await all()).toMatchObject([
+    { check: 'ok' },
+    { check: expect.stringContaining('truncated') },
+  ]);
 });
 
 test('a tenant whose backups fail needs somebody', async () => {
