@@ -92,7 +92,7 @@ describe('options of a read', () => {
     'max_staleness=2s',
     'consistency=serializable&max_staleness=0s',
     'consistency=serializable&max_staleness=-1s',
-    'consistency=serializable&max_staleness=2h',
+    'consistency=serializable&max_staleness=25h',
     'consistency=serializable&max_staleness=1441m',
     'consistency=serializable&max_staleness=',
     'consistency=eventual',

@@ -17,7 +17,14 @@ function member(role: string) {
     ...{ now: () => now, wallTime: () => now },
     reportUsage: async (usage: TenantUsage) => told.push(usage) > 0,
   };
-  const group = { core, machine, counters, tokenUse: { changes: 0, report: {} }, stateBytes: 1, atRest: false };
+  const group = {
+    core,
+    machine,
+    counters,
+    tokenUse: { changes: 0, report: {} },
+    stateBytes: 1,
+    atRest: false,
+  };
   const reports = new UsageReports(platform as never, group as never);
   const after = (ms: number) => {
     now += ms;

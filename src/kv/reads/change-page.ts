@@ -48,12 +48,14 @@ export function changePage(
     const { rev, sub, key, value } = version;
     if (rev > to) break;
     count += 1;
-    if (!version.isReplaced && (!bounds || isIn(bounds, key))) {
+    const isWanted = !version.isReplaced && (!bounds || isIn(bounds, key));
+    if (isWanted) {
       changes.push(version);
       bytes += key.length + (value?.length ?? 0);
     } else passedBytes += value?.length ?? 0;
     const isFull = bytes >= bytesMax || count === rowsMax || passedBytes >= passedBytesMax;
-    if (isFull) return { changes, end: { rev, sub } };
+    // A key has one change in a revision, so a page of a single key is complete up to that revision.
+    if (isFull) return { changes, end: isWanted && bounds?.single ? endOf(rev) : { rev, sub } };
   }
   return { changes, end: endOf(to) };
 }
