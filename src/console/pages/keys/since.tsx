@@ -83,6 +83,8 @@ interface SinceTextProps {
 }
 
 function SinceText({ store, name, mark, isRevert }: SinceTextProps): JSX.Element | null {
+  // Subscribes this row to the store: a key's lease and value can load after the first render.
+  store.look();
   const { at, to } = span();
   if (mark !== 'changed') {
     if (!isRevert) return <span class={`is-${mark}`}>{mark} later</span>;
