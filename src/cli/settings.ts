@@ -43,7 +43,7 @@ Backups:
 Monitoring:
   ALERT_URL                    webhook to notify when a tenant needs attention
   ALERT_SECRET                 key for signing webhook requests: whsec_ followed by base64
-  ALERT_FORMAT                 text: send only the text field, for Mattermost and Google Chat
+  ALERT_FORMAT                 set to "text" to send only the message, for Mattermost and Google Chat
   SLOW_REQUEST_MS              log requests that fail or take at least this many milliseconds
   OTEL_EXPORTER_OTLP_ENDPOINT  OpenTelemetry collector to send traces to, such as http://127.0.0.1:4318
 `;

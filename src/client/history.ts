@@ -8,7 +8,7 @@ import { type Change, changeOf, changeShape, type WireChange } from './watch.ts'
 export interface HistoryOptions extends CallOptions {
   /** Start of the range, inclusive. Default: the oldest change that has not been compacted. */
   readonly from?: Moment;
-  /** End of the range, inclusive. A day such as `2026-12-21` is included in full. Default: now. */
+  /** End of the range, inclusive. A date such as `2026-12-21` includes that whole day. Default: now. */
   readonly to?: Moment;
   /** The maximum number of changes. Default: no limit. */
   readonly limit?: number;

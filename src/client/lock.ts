@@ -11,7 +11,7 @@ import { whenFirst } from './queue.ts';
 import { backoffMs, type Duration, endable, msOf, nowMs, pause } from './time.ts';
 
 export interface LockOptions {
-  /** How long the lock outlives a holder that has crashed. Default: `30s`. */
+  /** Time until the lock expires if its holder crashes. Default: `30s`. */
   readonly ttl?: Duration;
   /** How long to wait for the lock. Default: no limit. */
   readonly wait?: Duration;

@@ -12,11 +12,11 @@ import { eventCells, print, printLine, table } from './output.ts';
 import { runs } from './run.ts';
 
 /** What the service takes for a moment. */
-export const momentHelp = 'a timestamp (2026-12-21T10:00Z), a day, an age (2h) or a revision';
+export const momentHelp = 'a timestamp (2026-12-21T10:00Z), a date, an age (2h) or a revision';
 
 const keysHelp =
   '\nOmit the key to include all keys. A key that ends with / is treated as a prefix.\nTimes without a zone are in UTC.';
-const toHelp = 'end of the range; a day is included in full (default: now)';
+const toHelp = 'end of the range; a date includes that whole day (default: now)';
 
 export function defineHistory(program: Command): void {
   runs(

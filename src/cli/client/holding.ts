@@ -38,7 +38,7 @@ export function defineHolding(program: Command): void {
     command
       .option(
         '--ttl <time>',
-        'how long the lock outlives a holder that has crashed (default: 30s)',
+        'time until the lock expires if its holder crashes (default: 30s)',
         duration,
       )
       .option('--wait <time>', 'how long to wait for the lock (default: no limit)', duration)

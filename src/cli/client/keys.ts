@@ -33,7 +33,7 @@ export function defineKeys(program: Command): void {
       .option('-f, --file <file>', 'read the value from a file', bytesOf)
       .option(
         '--if-revision <number>',
-        'write only if the key has this revision (0: only if the key does not exist)',
+        'write only if the key was last modified at this revision (0: only if the key does not exist)',
         integer,
       )
       .option('--ttl <time>', 'delete the key after this time, like 30s or 1h', duration)
@@ -47,7 +47,11 @@ export function defineKeys(program: Command): void {
       .argument('[key]', '', bytesOf)
       .description('delete keys, and print how many were deleted')
       .option('--prefix <text>', "select all keys with this prefix ('' for every key)", onePrefix)
-      .option('--if-revision <number>', 'delete only if the key has this revision', integer),
+      .option(
+        '--if-revision <number>',
+        'delete only if the key was last modified at this revision',
+        integer,
+      ),
     'quorate del --prefix sessions/',
     del,
   );
@@ -76,7 +80,7 @@ export function defineKeys(program: Command): void {
     program
       .command('txn')
       .argument('[file]', '', bytesOf)
-      .description('run a transaction from a JSON file or stdin, as for POST /v1/txn'),
+      .description('run a transaction from a JSON file or stdin, in the format of POST /v1/txn'),
     `echo '{"then":[{"type":"put","key":"a","value":"1"}]}' | quorate txn`,
     txn,
   );

@@ -155,11 +155,11 @@ export function defineTenants(program: Command): void {
     tenants
       .command('backup <destination>')
       .description(
-        'back up each tenant that has changed, to a directory or to s3://bucket/prefix (using the AWS_* variables)',
+        'back up every changed tenant except "default" to a directory or s3://bucket/prefix (uses the AWS_* variables)',
       )
       .option(
         '--keep <rule>',
-        'delete old backups that this retention rule does not keep, like "24 hourly, 7 daily"',
+        'backups to keep, like "24 hourly, 7 daily"; the others are deleted',
         keepRule,
       ),
     "quorate tenants backup /var/backups/quorate --keep '24 hourly, 7 daily'",

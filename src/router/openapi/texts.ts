@@ -61,7 +61,7 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   tenant: 'List all backups of this tenant',
   'idempotency-key': 'A write is applied only once, no matter how often it is sent with this key',
   'if-match':
-    'Proceed only if the key has this revision, in quotes, or with `*` if it exists. For a lock, pass its token',
+    'Proceed only if the key was last modified at this revision, given in quotes. Use `*` to require only that the key exists. For a lock, pass its token',
   'if-none-match':
     'Proceed only if the key does not have this revision, in quotes, or with `*` if it does not exist',
   'kv-consistency': 'Same as the `consistency` parameter',

@@ -145,7 +145,7 @@ function LockRow({ tenant, lock, askedMs, mayRelease }: LockRowProps): JSX.Eleme
         <td>
           <a
             class="mono"
-            title="Show its keys"
+            title="Show the keys that store this lock"
             href={hrefOf({ tenant, page: 'keys', path: `${name}/`, options: {} })}
           >
             <bdi>{shownName(name)}</bdi>

@@ -80,7 +80,7 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
       {isServed && /^(admin|operator)$/.test(caller?.scope ?? '') && (
         <section class="members-more">
           <h1>Backup</h1>
-          <p class="lead">A snapshot is one file with all current keys, leases and users.</p>
+          <p class="lead">A snapshot is one file with all keys, their history, leases and users.</p>
           <button type="button" class="framed" onClick={() => void download(tenant)}>
             Download a snapshot
           </button>

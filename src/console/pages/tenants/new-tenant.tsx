@@ -56,7 +56,7 @@ export function NewTenant({ onMade, onClose }: NewTenantProps): JSX.Element {
         </Field>
         <label class="check">
           <input type="checkbox" name="adopt" />
-          Adopt an existing tenant, keeping its data and members
+          Adopt an existing tenant that is not listed here, keeping its data and members
         </label>
       </Form>
     </Dialog>

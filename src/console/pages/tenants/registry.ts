@@ -53,7 +53,10 @@ const reasons = {
     'not backed up',
     'The tenant has no current backup. Run "quorate tenants backups" to see why.',
   ],
-  members: ['member mismatch', 'The number of members differs from the tenant’s configured size.'],
+  members: [
+    'wrong member count',
+    'The number of members, including learners, differs from the tenant’s configured size.',
+  ],
   'token-expiring': [
     'token expiring',
     'A token that is in use expires within 14 days. Create a replacement on the Access page.',
