@@ -471,6 +471,7 @@ export class StateMachine extends StateReader {
   /** Deletes some of them, as `Garbage.step` does. Needs no `saveProgress`. */
   clearStep(maxRows: number, mayDrop = false): number {
     this.conversion.saveDiscard();
+    this.reception.deleteStaleRow();
     return this.garbage.step(maxRows, mayDrop);
   }
 

@@ -221,7 +221,7 @@ describe('what version 0.1.0 has left', () => {
     expect(machine.machine.isPacked).toBe(true);
   });
 
-  test('a snapshot that it was receiving is not continued', () => {
+  test('a snapshot that it was receiving is not continued, by either version', () => {
     const from = filled();
     from.machine.openSnapshot('s');
     const to = new Machine();
@@ -230,6 +230,9 @@ describe('what version 0.1.0 has left', () => {
     to.sql.run("INSERT INTO kv_data_1 VALUES (1, x'61', NULL)");
     to.reopen();
     expect(to.machine.receiving).toBeNull();
+    to.machine.clearStep(1);
+    // After a rollback, this row would tell it that the deleted chunks are still there.
+    expect(rowsIn(to, 'kv_reception')).toBe(0);
     clearAll(to);
     expect(rowsIn(to, 'kv_data_1')).toBe(0);
     new Transfer(from, to, 's', 500).run();

@@ -65,13 +65,18 @@ export class Reception {
   private receiving: Receiving | null = null;
   private header: Uint8Array | null = null;
   private loader: VersionLoader | null = null;
+  /** The row describes a transfer that version 0.1.0 began. */
+  private isRowStale = false;
 
   /** Only reads. `tables`: the names of all tables. */
   constructor(store: Store, tables: ReadonlySet<string>) {
     this.store = store;
     const row = tables.has('kv_reception') ? store.sql.common.first(selectReception) : undefined;
     const [id = '', cursor = null, header = null] = (row ?? []) as [string?, string?, Uint8Array?];
-    if (!id.startsWith(idPrefix)) return;
+    if (!id.startsWith(idPrefix)) {
+      this.isRowStale = row !== undefined;
+      return;
+    }
     this.receiving = { id: id.slice(idPrefix.length), cursor };
     this.header = header;
   }
@@ -87,6 +92,16 @@ export class Reception {
     createPackedTables(stagingSql(common));
     common.run(insertReception, idPrefix + id);
     this.receiving = { id, cursor: '' };
+    this.isRowStale = false;
+  }
+
+  /**
+   * Called before unused rows are deleted. After a rollback, version 0.1.0 would otherwise continue its
+   * transfer, and install a snapshot without the first chunks.
+   */
+  deleteStaleRow(): void {
+    if (this.isRowStale) this.store.sql.common.run(deleteReception);
+    this.isRowStale = false;
   }
 
   end(): void {
