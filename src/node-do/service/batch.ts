@@ -68,20 +68,20 @@ function readCommon(rest: Uint8Array): Common {
   return { request, isFastPath };
 }
 
-interface Usual {
+interface FastPathRequest {
   /** Its place among the requests. */
   readonly at: number;
   readonly shown: Shown | null;
   readonly deadline: number;
 }
 
-interface Get extends Usual {
+interface Get extends FastPathRequest {
   readonly key: Uint8Array;
   /** It may be refused if all values together are large. */
   readonly isLimited: boolean;
 }
 
-interface Write extends Usual {
+interface Write extends FastPathRequest {
   /** As the log will hold it. */
   readonly command: Uint8Array;
   /** The client is told whether the key was new. */
