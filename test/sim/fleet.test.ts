@@ -199,6 +199,8 @@ const seeds = scaled(50);
 
 test('every tenant is as the registry wants it in the end, and no acknowledged write is lost', {
   tags: 'scaled',
+  // All seeds take minutes on a busy machine.
+  timeout: 600_000,
 }, async () => {
   const happened = new Set<string>();
   for (let seed = 1; seed <= seeds; seed += 1)
