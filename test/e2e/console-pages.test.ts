@@ -198,10 +198,10 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       expect(await page.getByRole('row').nth(1).textContent()).toMatch(/^packednearly full/);
       await page.getByRole('link', { name: 'acme' }).click();
       await page.getByText('This month').waitFor();
-      await button(page, 'Copy tenant…').click();
+      await button(page, 'Clone tenant…').click();
       expect(await obstaclesIn(page)).toEqual([]);
-      await button(page, 'Copy').click();
-      await page.getByRole('heading', { name: 'acme-copy' }).waitFor();
+      await button(page, 'Clone').click();
+      await page.getByRole('heading', { name: 'acme-clone' }).waitFor();
       await button(page, 'Close').click();
       await page.keyboard.press('n');
       await page.getByLabel('Name', { exact: true }).fill('shop');

@@ -10,7 +10,7 @@ import { Secret } from '../../shared/secret.tsx';
 
 import { count, many, moment, size } from '../../shared/text.ts';
 import { type Made, NewToken } from '../access/new-token.tsx';
-import { CopyTenant } from './copy-tenant.tsx';
+import { CloneTenant } from './clone-tenant.tsx';
 import { Limits } from './limits.tsx';
 import { advice, askUsed, type Scope, type Tenant } from './registry.ts';
 
@@ -23,7 +23,7 @@ interface TenantSideProps {
 export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Element {
   const { name, id, state, usage } = tenant;
   const [isAsked, ask] = useState(false);
-  const [isCopied, copy] = useState(false);
+  const [isCloning, setCloning] = useState(false);
   const [made, setMade] = useState<Made | null>(null);
   const { data: used } = useAnswer((signal) => askUsed(id, signal), [id]);
   const mayWrite = scope === 'operator' || scope === 'tenants:write';
@@ -121,8 +121,8 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
           <Limits tenant={tenant} changed={changed} confirm={confirm} />
           <div class="after">
             {state !== 'creating' && (
-              <button type="button" onClick={() => copy(true)}>
-                Copy tenant…
+              <button type="button" onClick={() => setCloning(true)}>
+                Clone tenant…
               </button>
             )}
             {state === 'suspended' ? (
@@ -143,10 +143,10 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
           </div>
         </>
       )}
-      {isCopied && (
-        <CopyTenant
+      {isCloning && (
+        <CloneTenant
           tenant={tenant}
-          onClose={() => copy(false)}
+          onClose={() => setCloning(false)}
           onMade={(made) => {
             changed();
             go({ path: made, options: {} });
