@@ -229,7 +229,7 @@ export class Config<T extends object> {
 
   private save(): void {
     const items = [...this.items.values()].map((item) => item.toJSON());
-    const kept: Kept = { timeMs: Date.now(), revision: this.revision, items };
+    const kept: CachedConfig = { timeMs: Date.now(), revision: this.revision, items };
     // The configuration serves without its copy, too.
     void Promise.resolve()
       .then(() => this.options.keep?.write(JSON.stringify(kept)))
@@ -241,7 +241,7 @@ export class Config<T extends object> {
     try {
       const text = await this.options.keep?.read();
       if (!text) return false;
-      const { timeMs, revision, items } = JSON.parse(text) as Kept;
+      const { timeMs, revision, items } = JSON.parse(text) as CachedConfig;
       const kept = new Map(
         items.map((wire) => new Item(wire)).map((item) => [this.nameOf(item.key), item]),
       );
@@ -257,7 +257,7 @@ export class Config<T extends object> {
   }
 }
 
-interface Kept {
+interface CachedConfig {
   readonly timeMs: number;
   readonly revision: number;
   readonly items: readonly WireItem[];

@@ -14,7 +14,7 @@ const askWithinMs = 5_000;
 /** A user that does not exist. Members refuse its watches as if the token were invalid. */
 const stranger = create(AuthCallerSchema, { caller: { case: 'user', value: { name: '' } } });
 
-/** Null: no member can tell at the moment. */
+/** The caller behind the credentials, or null while no member can identify it. */
 export async function watcherOf(
   env: GroupEnv,
   tenant: TenantId,

@@ -16,7 +16,7 @@ import './tenants.css';
 const everyMs = 60_000;
 /** More rows appear on request. */
 const stepRows = 200;
-const heads = ['Name', 'Status', 'Storage', 'Members', 'Rate limit', 'Labels', 'Last report'];
+const heads = ['Name', 'Status', 'Storage', 'Members', 'Rate limit', 'Labels', 'Usage updated'];
 
 const views = [
   ['all', 'All', ({ state }: Tenant) => state !== 'deleted'],
@@ -33,7 +33,7 @@ const orders = {
     Number(needsSomebody(b)) - Number(needsSomebody(a)) || byName(a, b),
   'Largest first': (a: Tenant, b: Tenant) =>
     (b.usage?.bytes ?? 0) - (a.usage?.bytes ?? 0) || byName(a, b),
-  'Latest report first': (a: Tenant, b: Tenant) =>
+  'Recently updated first': (a: Tenant, b: Tenant) =>
     (b.usage?.reported_at ?? '').localeCompare(a.usage?.reported_at ?? '') || byName(a, b),
 } as const;
 type Order = keyof typeof orders;
