@@ -149,7 +149,7 @@ function Then({ store, then, now }: ThenProps): JSX.Element {
           </button>
           <span>
             {now
-              ? `Overwrites the current value, unless the key changes first.`
+              ? `Overwrites the current value. If someone else changes the key in the meantime, nothing is written.`
               : 'This key was deleted later.'}
           </span>
         </div>

@@ -55,8 +55,8 @@ export function PlanView({
       ) : (
         <p class="lead">
           {steps <= 1
-            ? 'These changes are written in one transaction. If any of the keys changes first, nothing is written.'
-            : `These changes are written in ${count(steps)} transactions. If one of the keys changes first, the remaining transactions are skipped.`}
+            ? 'These changes are written in one transaction. If someone else changes any of these keys in the meantime, nothing is written.'
+            : `These changes are written in ${count(steps)} transactions. If someone else changes one of these keys in the meantime, the remaining transactions are skipped.`}
         </p>
       )}
       <div class="after">
