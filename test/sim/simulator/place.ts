@@ -253,6 +253,9 @@ export class Life {
   readonly invocation = new Invocation(() => {});
   /** The platform's bookkeeping. All calls belong to the newest event, also those of timers. */
   meter = new InvocationMeter(0);
+  /** Its storage refused the last write. */
+  private isReadOnly = false;
+  private isInUnboundedChain = false;
   superseded = false;
   /** Who it is in the network: a machine that runs the object no more has links of its own. */
   party: number;
@@ -295,8 +298,17 @@ export class Life {
     return `${this.place.number}#${this.number}`;
   }
 
+  /**
+   * Only an alarm begins a new chain of calls, and neither a superseded nor a read-only member gets one.
+   * A chain through such a member goes on until the platform refuses a call, which Raft treats as lost.
+   */
+  get isUnbounded(): boolean {
+    return this.superseded || this.isReadOnly || this.isInUnboundedChain;
+  }
+
   /** An event arrives, at this depth in its chain of calls. */
-  begin(depth: number): void {
+  begin(depth: number, isUnbounded = false): void {
+    this.isInUnboundedChain = isUnbounded;
     this.meter = new InvocationMeter(depth);
     this.invocation.begin(depth);
   }
@@ -375,9 +387,11 @@ export class Life {
     if (armed?.moment === 'beforeTransaction') this.die(armed.keeps);
     if (place.refusals > 0) {
       simulation.groups.undoes(this);
+      this.isReadOnly = true;
       throw new Error('Exceeded allowed rows written in Durable Objects free tier.');
     }
     disk.transaction(work);
+    this.isReadOnly = false;
     simulation.groups.wrote(this);
     if (armed?.moment === 'afterTransaction') this.die(armed.keeps);
     this.planFlush();

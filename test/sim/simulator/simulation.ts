@@ -305,6 +305,7 @@ export class Simulation {
   ): Promise<Uint8Array> {
     if (life.ended) return new Promise(() => {});
     const depth = life.invocation.countPeerCall();
+    const { isUnbounded } = life;
     const refusal = life.meter.count('internal');
     if (refusal !== null) return this.refuseCall(life, refusal);
     this.groups.sends(life);
@@ -324,6 +325,7 @@ export class Simulation {
       life.throughGate(() =>
         this.send(life.party, to, path, body, {
           depth,
+          isUnbounded,
           onAnswer: (answer) => finish(() => resolve(answer)),
           onError: fail,
         }),
@@ -331,9 +333,9 @@ export class Simulation {
     });
   }
 
-  /** The call exceeds a limit of the free plan. Only a superseded member, which gets no alarm, may. */
+  /** The call exceeds a limit of the free plan. That fails the seed, unless no alarm could prevent it. */
   private refuseCall(life: Life, refusal: string): Promise<never> {
-    if (!life.superseded) this.fail(`${life.name}: ${refusal}`);
+    if (!life.isUnbounded) this.fail(`${life.name}: ${refusal}`);
     this.count(`refused: ${refusal}`);
     return new Promise((_, reject) =>
       this.world.schedule(0, () => this.runIn(life, () => reject(new Error(refusal)))),
@@ -404,7 +406,7 @@ export class Simulation {
     }
     const fail = (error: Error) => back(() => ends.onError(error));
     this.runIn(place.wake(), (life) => {
-      life.begin(ends.depth);
+      life.begin(ends.depth, ends.isUnbounded);
       life.inFlight.add(fail);
       handle(life, path, body).then(
         (answer) => {
@@ -434,6 +436,7 @@ export class Simulation {
 interface Ends {
   /** Of the call in its chain. */
   readonly depth: number;
+  readonly isUnbounded?: boolean;
   readonly onAnswer: (answer: Uint8Array) => void;
   readonly onError: (error: Error) => void;
 }
