@@ -103,6 +103,9 @@ export class RaftCore {
       answerOlderLife(state, message);
       return;
     }
+    // A read-only leader cannot save a higher term. Its host would undo the turn, and it would resume
+    // and call that follower again at once. So it treats the reply as lost, and backs off.
+    if (state.readOnly && message.type === 'appendReply' && message.term > state.term) return;
     if (message.term > state.term && !adoptTerm(state, message)) return;
     switch (message.type) {
       case 'preVote':
