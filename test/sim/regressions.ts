@@ -286,4 +286,8 @@ export const regressions: readonly { readonly seed: number; readonly found: stri
     found:
       'a leader rested in a joint configuration whose entry a follower refused to write, and would ask for by its own alarm (oracle)',
   },
+  {
+    seed: 1001039554577,
+    found: 'the calls of members left behind by a recovery counted for the new group (oracle)',
+  },
 ];

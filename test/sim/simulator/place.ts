@@ -53,6 +53,8 @@ export class Place {
   commitMsMax: number;
   /** So many faults make the storage refuse to write. */
   refusals = 0;
+  /** Calls to other members, in all its lives. */
+  callsSent = 0;
   armedCrash: {
     readonly moment: CrashAt;
     readonly keeps: boolean;

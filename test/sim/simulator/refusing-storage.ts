@@ -51,9 +51,11 @@ export function isQuietWhileRefusing(
     void simulation.admin.change('demote', { voters: [leader, follower], learners });
   } else void client.record(put('z', 'refused'), 'router', leader);
   if (!simulation.pass(settlesWithinMs)) return false;
-  const before = simulation.callsBetweenMembers;
+  // Former members may still look for their old group, whether or not any storage refuses writes.
+  const sent = () => places.reduce((sum, place) => sum + simulation.place(place).callsSent, 0);
+  const before = sent();
   if (!simulation.pass(hourMs)) return false;
-  const calls = simulation.callsBetweenMembers - before;
+  const calls = sent() - before;
   const isNear = latencyMs <= nearMs && simulation.leaderPlace === leader;
   if (calls > places.length * (isNear ? callsMax.near : callsMax.farOrLeaderless))
     simulation.fail(`${calls} calls in an idle hour while ${refusing.join()} refuse writes`);

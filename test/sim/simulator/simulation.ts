@@ -73,7 +73,6 @@ export class Simulation {
   private answersBetween = 0;
   private incompleteLives = 0;
   events = 0;
-  callsBetweenMembers = 0;
   /** Chunks of snapshots, and entries by whoever follows. */
   stateTaken = 0;
 
@@ -310,7 +309,7 @@ export class Simulation {
     if (refusal !== null) return this.refuseCall(life, refusal);
     this.groups.sends(life);
     this.callsUnderWay += 1;
-    this.callsBetweenMembers += 1;
+    life.place.callsSent += 1;
     return new Promise((resolve, reject) => {
       let isOver = false;
       const finish = (settle: () => void) => {
