@@ -64,7 +64,7 @@ export function defineClusterFlags(command: Command): Command {
     )
     .option(
       '--peer-client-cert-auth [on]',
-      'accepted for compatibility with etcd; --peer-trusted-ca-file already turns it on',
+      'accepted for compatibility with etcd; implied by --peer-trusted-ca-file',
     )
     .addHelpText('after', clusterHelp);
 }

@@ -63,7 +63,7 @@ export function defineEtcdFlags(command: Command): void {
   command
     .option(
       '--config-file <file>',
-      'etcd’s YAML configuration file; replaces etcd’s other flags and the ETCD_* variables',
+      'etcd’s YAML configuration file; other etcd flags and ETCD_* variables are then ignored',
     )
     .option(
       '--listen-metrics-urls <urls>',
@@ -71,7 +71,7 @@ export function defineEtcdFlags(command: Command): void {
     )
     .option('--log-format <format>', 'console (the default) or json')
     .option('--tls-min-version <version>', 'TLS1.2 (the default) or TLS1.3')
-    .option('--cipher-suites <names>', 'comma-separated TLS 1.2 cipher suites, by Go’s names')
+    .option('--cipher-suites <names>', 'comma-separated TLS 1.2 cipher suites, named as in etcd')
     .addOption(new Option(`${oldNotifyFlag} <time>`).hideHelp());
   for (const [flag, variable] of Object.entries(settings))
     command.option(`${flag} <value>`, `overrides ${variable}`);

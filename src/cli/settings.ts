@@ -15,7 +15,7 @@ Environment variables:
   PORT                         port to listen on; 0 picks a free port (default: 2379)
   HOST                         address to listen on (default: 127.0.0.1)
   DATA_DIR                     directory to store data in (default: .quorate)
-  MEMBERS                      members of each new tenant: 1, 3 or 5 (default: one per node)
+  MEMBERS                      members per new tenant: 1, 3 or 5 (default: as many as the nodes allow)
   PREFERRED_LEADERS            member IDs to prefer as the leader, in order, such as 2,1,3
   REPLACE_AFTER                how long a member may be unavailable before it is replaced, or off (default: 1h)
   CONSOLE                      serve the web console at /console/: on or off (default: on)
@@ -26,13 +26,13 @@ Access:
   API_TOKEN                    secret that clients must send as a bearer token
   OPEN_DEFAULT                 serve requests without a token (default: true unless API_TOKEN is set)
   CORS_ORIGINS                 comma-separated origins that may call /v1 from a browser, or * for all
-  JWT_KEYS                     accept your identity provider’s tokens: its JWKS, or the URL of the JWKS
+  JWT_KEYS                     your identity provider’s public keys (a JWKS or its URL), to accept its JWTs
   JWT_ISSUER, JWT_AUDIENCE     the iss and aud claims that those tokens must have
   JWT_CLAIM                    claim that holds the permissions, such as custom.quorate (default: quorate)
 
 Tenants and storage:
   OPEN_TENANTS                 create a tenant when /t/{name}/ is first used (default: true)
-  TENANT_HOST                  domain whose subdomains are tenants: {name}.{domain}/ serves /t/{name}/
+  TENANT_HOST                  domain under which each tenant gets a subdomain, such as kv.example.com
   KEEP_DELETED_DAYS            days for which a deleted tenant can be undeleted, 0 to 365 (default: 7)
   QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
   MAX_REQUEST_BYTES            size limit of a write request (default and maximum: ${maxRequestBytes})
@@ -42,7 +42,7 @@ Tenants and storage:
 Backups:
   BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d
   BACKUP_TO                    a directory, or s3://bucket/prefix with the usual AWS_* variables
-  BACKUP_SECRET                encrypts tokens in backups; without it, they are lost in a disaster
+  BACKUP_SECRET                encrypts tokens in backups; without it, tokens are not backed up
   BACKUP_KEEP                  backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)
   AWS_CA_BUNDLE                PEM file with the private CA of the S3 endpoint
 

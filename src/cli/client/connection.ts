@@ -51,7 +51,7 @@ export function withConnection(command: Command): Command {
   )
     .option(
       '--timeout <time>',
-      'time limit for a request (default: 10s for keys, 70s for administration)',
+      'time limit for a request (default: 10s for key commands, 70s for administration commands)',
       duration,
     )
     .option('--json', 'print JSON');
@@ -63,7 +63,7 @@ export function withLogin(command: Command): Command {
     .option('--tenant <name>', 'tenant to use (env: QUORATE_TENANT)', emptyIsDefault('--tenant'))
     .option(
       '--token <token>',
-      'API token (env: QUORATE_TOKEN, which keeps it out of the process list)',
+      'API token (env: QUORATE_TOKEN; use the variable to hide the token from the process list)',
     )
     .option('--cacert <file>', 'CA certificate to verify the server with (env: ETCDCTL_CACERT)')
     .option('--cert <file>', 'TLS client certificate (env: ETCDCTL_CERT)')

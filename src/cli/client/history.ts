@@ -52,7 +52,7 @@ export function defineHistory(program: Command): void {
     program
       .command('revert')
       .argument('[key]', '', bytesOf)
-      .description('atomically restore earlier values, and delete keys created since')
+      .description('atomically revert keys to an earlier time, deleting any created since then')
       .option('--prefix <text>', "revert all keys with this prefix ('' for every key)", onePrefix)
       .requiredOption('--at <time>', `the point to revert to: ${momentHelp}`)
       .option('--dry-run', 'show what would change, without changing anything')

@@ -33,7 +33,7 @@ export function defineKeys(program: Command): void {
       .option('-f, --file <file>', 'read the value from a file', bytesOf)
       .option(
         '--if-revision <number>',
-        'write only if the key was last modified at this revision (0: only if the key does not exist)',
+        'write only if the key was last modified at this revision (use 0 to write only if the key does not exist)',
         integer,
       )
       .option('--ttl <time>', 'delete the key after this time, like 30s or 1h', duration)

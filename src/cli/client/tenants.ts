@@ -151,7 +151,7 @@ export function defineTenants(program: Command): void {
     tenants
       .command('backup <destination>')
       .description(
-        'back up every changed tenant except "default" to a directory or s3://bucket/prefix (uses the AWS_* variables)',
+        'back up changed tenants to a directory or s3://bucket/prefix (uses the AWS_* variables); skips "default" and implicit tenants',
       )
       .option(
         '--keep <rule>',
@@ -213,14 +213,17 @@ export function defineTenants(program: Command): void {
         'create a tenant from a scheduled backup, or restore a lost deployment with --all',
       )
       .option('--all', 'restore every tenant of a lost deployment, with its settings and tokens')
-      .option('--at <time>', 'use the last backups before this time, like 2026-12-21T10:00Z or 2h')
+      .option(
+        '--at <time>',
+        'use the last backups at or before this time, like 2026-12-21T10:00Z or 2h',
+      )
       .option('--deployment <id>', 'which deployment to restore, if several have backups')
       .option('--dry-run', 'show what would be restored, and change nothing')
       .option(
         '--without-registry',
-        'restore from backups without a registry, such as those of version 0.1.0',
+        'restore from backups that lack the list of tenants and their settings, such as those of version 0.1.0',
       )
-      .option('--dismiss', 'let the tenants that could not be restored start empty'),
+      .option('--dismiss', 'give up on tenants that failed to restore, and start them empty'),
     'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
     async (
       connection,
@@ -257,7 +260,11 @@ export function defineTenants(program: Command): void {
   runs(
     withSettings(tenants.command('create <name>'))
       .description('create a tenant (safe to repeat with the same options)')
-      .option('--region <hint>', 'location hint for a member, like weur (repeatable)', repeated)
+      .option(
+        '--region <hint>',
+        'region for a member, like weur (repeat for each member)',
+        repeated,
+      )
       .addOption(
         new Option('--jurisdiction <name>', 'keep the tenant’s data in this jurisdiction').choices([
           'eu',
@@ -295,7 +302,7 @@ export function defineTenants(program: Command): void {
       .description('change a tenant’s limits, labels, regions or number of members')
       .option(
         '--regions <list>',
-        'move the tenant to these regions, the leader’s first, like weur,eeur,enam; "none" leaves the members where they are',
+        'move the tenant to these regions, like weur,eeur,enam; the leader runs in the first one; "none" leaves the members where they are',
         regionList,
       )
       .option('--remove-label <name>', 'remove a label (repeatable)', repeated),

@@ -31,7 +31,7 @@ export function defineApply(program: Command): void {
 
 export function defineExport(tenants: Command): void {
   runs(
-    tenants.command('export').description('print all tenants as a file for quorate apply'),
+    tenants.command('export').description('print the settings of all tenants, for quorate apply'),
     'quorate tenants export > tenants.yaml',
     async (connection) => (await import('./export.ts')).exportTenants(connection),
   );

@@ -32,7 +32,7 @@ export function defineSnapshot(program: Command): void {
       .description('save a snapshot of the tenant to a file (- for stdout)')
       .option('--at <time>', `save the keys as of ${momentHelp}`)
       .addOption(
-        new Option('--format <format>', 'file format; etcd is for `etcdutl snapshot restore`')
+        new Option('--format <format>', 'file format; choose etcd to restore it with etcdutl')
           .choices(['quorate', 'etcd'])
           .default('quorate'),
       )
