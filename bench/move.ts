@@ -105,12 +105,18 @@ async function load(signal: AbortSignal): Promise<void> {
 async function move(): Promise<number> {
   const startedAt = performance.now();
   let record = await call('PATCH', '/admin/tenants/acme', { regions: ['apac', 'oc', 'wnam'] });
+  let reported = 0;
   for (let shown = ''; record.move; record = await call('GET', '/admin/tenants/acme')) {
     const { phase, copied_bytes, total_bytes } = record.move;
     const progress = `${phase} ${Math.round((100 * copied_bytes) / (total_bytes || 1))}%`;
     const seconds = Math.round((performance.now() - startedAt) / 1_000);
-    if (progress !== shown) console.error(`${seconds} s: ${progress}, ${failures.length} failed`);
-    shown = progress;
+    if (progress !== shown) {
+      const slowestMs = Math.round(latenciesMs.slice(reported).reduce((a, b) => Math.max(a, b), 0));
+      console.error(
+        `${seconds} s: ${progress}, slowest ${slowestMs} ms, ${failures.length} failed`,
+      );
+      [shown, reported] = [progress, latenciesMs.length];
+    }
     await sleep(500);
   }
   return (performance.now() - startedAt) / 1_000;

@@ -19,6 +19,9 @@ class Rig {
   readonly calls: Call[] = [];
   readonly others: readonly number[];
   readonly peers: Peers;
+  /** Each ends one of the pauses that have begun. */
+  readonly pauses: (() => void)[] = [];
+  answers = 0;
   now = 0;
 
   constructor(size: 3 | 5) {
@@ -27,10 +30,13 @@ class Rig {
       now: () => this.now,
       depth: () => 0,
       call: this.call,
+      yieldTurn: () => new Promise<void>((resolve) => this.pauses.push(resolve)),
     } as unknown as Platform;
     this.peers = new Peers(platform, newCounters(), {
       encode: () => body,
-      onAnswer: () => {},
+      onAnswer: () => {
+        this.answers += 1;
+      },
       onSilence: () => {},
       group: () => ({
         others: size - 1,
@@ -122,5 +128,29 @@ describe('six calls at a time', () => {
     rig.underWay();
     expect(raft()).toBe(4);
     expect(new Set(rig.calls.map(({ place }) => place))).toEqual(new Set([2, 3, 4, 5]));
+  });
+});
+
+describe('the reply to an append', () => {
+  async function replyTo(entries: number, commit: number): Promise<Rig> {
+    const rig = new Rig(3);
+    const append = { type: 'append', prevIndex: 10, entries: Array(entries).fill({}), commit };
+    rig.peers.send([{ to: id(2), ...append } as Message]);
+    await rig.calls[0]?.answer();
+    return rig;
+  }
+
+  it('waits for other events while the follower catches up', async () => {
+    const rig = await replyTo(256, 5_000);
+    expect(rig.answers).toBe(0);
+    rig.pauses[0]?.();
+    await new Promise((done) => setImmediate(done));
+    expect(rig.answers).toBe(1);
+  });
+
+  it('is handled at once if a client may be waiting for it', async () => {
+    expect((await replyTo(1, 10)).answers).toBe(1);
+    expect((await replyTo(5, 15)).answers).toBe(1);
+    expect((await replyTo(0, 5_000)).answers).toBe(1);
   });
 });

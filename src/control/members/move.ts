@@ -31,7 +31,7 @@ import { writeRecord } from '../tenants/records.ts';
 import { applySettings } from '../tenants/settings.ts';
 import { reportOfLeader } from '../usage/members.ts';
 
-/** A learner that lacks more entries is not promoted yet. The Raft core allows twice as many. */
+/** A learner that lacks more entries, or has more to apply, is not promoted yet. The Raft core allows twice as many. */
 const lagMax = 500;
 /** A step pauses this often before it reschedules the job. A small tenant moves in one step. */
 const pausesMax = 2;
@@ -233,7 +233,9 @@ function isReady(view: GroupView, slot: number): boolean {
   const member = reportOf(view, slot);
   // A member that receives a snapshot has applied nothing, or only what the leader's log no longer has.
   const neededIndex = Math.max(1, view.leader.firstIndex - 1, view.leader.commitIndex - lagMax);
-  return member !== undefined && member.lastIndex >= neededIndex;
+  if (member === undefined || member.lastIndex < neededIndex) return false;
+  // As the leader, it could acknowledge no write until it has applied all earlier entries.
+  return member.commitIndex - member.appliedIndex <= lagMax;
 }
 
 const isStalled = ({ progressed_at }: Move) => dateMs() - Date.parse(progressed_at) > moveStalledMs;

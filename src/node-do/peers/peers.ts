@@ -173,14 +173,16 @@ export class Peers {
     // Puts the peer behind all others: a Map iterates in the order in which its keys were set.
     this.peers.delete(id);
     this.peers.set(id, peer);
-    const body = this.events.encode(id, peer.outbox.splice(0));
+    const messages = peer.outbox.splice(0);
+    const body = this.events.encode(id, messages);
     const calledAt = this.platform.now();
     peer.calls += 1;
     this.calls += 1;
     peer.traffic.bytesSent += body.length;
     this.counters.requestsOut.peer += 1;
-    this.platform
-      .call(placeOf(id), 'peer', body, callTimeoutMs + transferMs(body.length))
+    const timeoutMs = callTimeoutMs + transferMs(body.length);
+    const call = this.platform.call(placeOf(id), 'peer', body, timeoutMs);
+    (messages.some(isCatchUp) ? this.afterOtherEvents(call) : call)
       .then(
         (answer) => {
           peer.roundTripMs = this.platform.now() - calledAt;
@@ -199,6 +201,16 @@ export class Peers {
       )
       // Nobody waits for this promise. A turn that threw has ended this life and said why.
       .catch(() => {});
+  }
+
+  /**
+   * workerd polls its sockets only when it has nothing else to run, and a call within its process
+   * needs no socket. Without a pause, no client would be served until the follower has caught up.
+   */
+  private async afterOtherEvents(call: Promise<Uint8Array>): Promise<Uint8Array> {
+    const answer = await call;
+    await this.platform.yieldTurn();
+    return answer;
   }
 
   private get callsLeft(): number {
@@ -280,6 +292,12 @@ function countRoundTrip(traffic: Traffic, tookMs: number, bytes: number): void {
   traffic.roundTrips[place] = (traffic.roundTrips[place] ?? 0) + 1;
   traffic.roundTripMs += tookMs;
   traffic.bytesReceived += bytes;
+}
+
+/** The follower will still lack committed entries, so its reply causes the next append at once. */
+function isCatchUp(message: Message): boolean {
+  if (message.type !== 'append' || message.entries.length === 0) return false;
+  return message.prevIndex + message.entries.length < message.commit;
 }
 
 function isReply({ type }: Message): boolean {
