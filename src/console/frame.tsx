@@ -23,6 +23,9 @@ const open = ({ name, about }: Page) => {
   return { tenant, page: name, path: '', options: {} };
 };
 
+/** A tenant and the deployment both have pages called Overview and Access. */
+const labelOf = ({ title, about }: Page) => (about === 'tenant' ? title : `Deployment: ${title}`);
+
 const tenantList = { tenant: null, page: 'tenants', path: '', options: {} };
 
 export function Frame(): JSX.Element {
@@ -34,7 +37,7 @@ export function Frame(): JSX.Element {
   const isOperator = hostTenant === null && caller.value?.who === 'operator';
   const offered = pages.filter((one) => one.about === 'tenant' || tenant === null || isOperator);
   useShortcuts([
-    ...offered.map((one) => ({ key: one.shortcut, what: one.title, run: () => go(open(one)) })),
+    ...offered.map((one) => ({ key: one.shortcut, what: labelOf(one), run: () => go(open(one)) })),
     { key: '?', what: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
   ]);
   useEffect(() => {

@@ -123,7 +123,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.getByText('5 changes to flags/').waitFor();
       for (let i = 0; i < 3; i++) await page.keyboard.press('[');
       await page.getByText(`Viewing revision ${revision}`).waitFor();
-      await page.getByText('3 keys differ from now').waitFor();
+      await page.getByRole('heading', { name: '3 keys differ from now' }).waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       const button = page.getByRole('button', { name: 'Revert: delete 1 key, restore 2' });
       while ((await button.and(page.locator(':focus')).count()) === 0)
@@ -202,7 +202,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     }
     await db.delete({ prefix: 'many/' });
     await withPage(browser, at('past-long', `many/?at=${revisions[0]}`), (page) =>
-      page.getByText('100 keys differ from now').waitFor(),
+      page.getByRole('heading', { name: '100 keys differ from now' }).waitFor(),
     );
   });
 
@@ -232,7 +232,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.getByRole('button', { name: 'Copy, move, import…' }).click();
       await page.getByRole('button', { name: 'Import a file' }).click();
       await page.getByLabel('JSON file').setInputFiles(path);
-      await page.getByRole('button', { name: 'Look at the changes' }).click();
+      await page.getByRole('button', { name: 'Preview changes' }).click();
       await page.getByRole('button', { name: 'Write 3 changes' }).click();
       await page.getByText('Imported.').waitFor();
       expect(await contents(db, 'copy/')).toEqual(before);
@@ -242,7 +242,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.getByRole('button', { name: 'Sync from a tenant' }).click();
       await page.getByLabel('Source tenant').fill('others');
       await page.getByLabel('Also delete').check();
-      await page.getByRole('button', { name: 'Look at the changes' }).click();
+      await page.getByRole('button', { name: 'Preview changes' }).click();
       await page.getByText('Sync from app/ in others').waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       await page.getByRole('button', { name: 'Delete 2 keys, write 2' }).click();

@@ -144,7 +144,7 @@ describe.skipIf(isBrowserMissing)('values in the console', () => {
       await page
         .locator('[type=file]')
         .setInputFiles({ name: 'a.json', mimeType: 'application/json', buffer });
-      await button(page, 'Look at the changes').click();
+      await button(page, 'Preview changes').click();
       await detail(page, 'will be created');
       await expectHidden(page);
       await press(page, 'Reveal');

@@ -71,7 +71,7 @@ export function describeEvent({ action, subject: raw, detail }: AuditEvent): str
     case 'member-remove':
     case 'member-update':
     case 'member-promote':
-      return `Requested to ${action.slice('member-'.length)} member ${subject}`;
+      return `Requested a membership change: ${action.slice('member-'.length)} member ${subject}`;
     default: {
       const fields = Object.entries(detail).map(
         ([name, value]) => `${name}: ${JSON.stringify(value)}`,

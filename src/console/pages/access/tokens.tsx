@@ -85,7 +85,7 @@ export function Tokens({ tenant }: { readonly tenant: string | null }): JSX.Elem
                 <ConfirmButton
                   label="Revoke"
                   action="Revoke token"
-                  detail={`Clients that use ${token.name || token.id} will lose access. This cannot be undone.`}
+                  detail={`Clients that use the token “${token.name || token.id}” will lose access. This cannot be undone.`}
                   onConfirm={() => revoke(token)}
                 />
               </td>

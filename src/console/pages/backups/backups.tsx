@@ -103,7 +103,7 @@ function OfAll({
                 <a class="link" href={linkTo(item.tenant)}>
                   {item.tenant}
                 </a>{' '}
-                {item.owner === 'former' && <span class="badge">earlier tenant</span>}
+                {item.owner === 'former' && <PreviousTenant />}
               </td>
               <Cells item={item} problem={item.fault} good="backed up" onRestore={onRestore} />
             </tr>
@@ -166,7 +166,7 @@ function OfTenant({ tenant, onRestore }: ListProps & { readonly tenant: string }
               <tr key={item.backup}>
                 <td title={item.backup}>
                   {moment(Date.parse(item.taken_at))}{' '}
-                  {item.owner === 'former' && <span class="badge">earlier tenant</span>}
+                  {item.owner === 'former' && <PreviousTenant />}
                 </td>
                 <Cells
                   item={item}
@@ -208,5 +208,13 @@ function Cells({ item, problem, good, onRestore }: CellsProps): JSX.Element {
         )}
       </td>
     </>
+  );
+}
+
+function PreviousTenant(): JSX.Element {
+  return (
+    <span class="badge" title="This backup is from a previous tenant with the same name.">
+      previous tenant
+    </span>
   );
 }

@@ -132,7 +132,9 @@ function BackupFigure({ status }: { readonly status: BackupStatus | null }): JSX
       <p class="figure">{status ? (status.scheduled ? 'Scheduled' : 'Off') : '–'}</p>
       <p class="soft">
         <a class="link" href={hrefOf({ tenant: null, page: 'backups', path: '', options: {} })}>
-          {registry ? `registry saved ${ago(Date.parse(registry.taken_at))} ago` : 'view backups'}
+          {registry
+            ? `tenant list backed up ${ago(Date.parse(registry.taken_at))} ago`
+            : 'view backups'}
         </a>
       </p>
     </>

@@ -85,7 +85,7 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
             aria-pressed={onlyChanged.value}
             onClick={() => (onlyChanged.value = !onlyChanged.value)}
           >
-            {many(compare(store, at, to).marks.size, 'differs', 'differ')} from{' '}
+            {many(compare(store, at, to).marks.size, 'key differs', 'keys differ')} from{' '}
             {to === null ? 'now' : `revision ${count(to)}`}
           </button>
         ) : (

@@ -107,7 +107,7 @@ function Facts({ store, item }: { readonly store: Store; readonly item: Item }):
       <span>
         {version === 1
           ? 'written once'
-          : `written ${count(version)} times since revision ${count(createRevision)}`}
+          : `written ${count(version)} times, created at revision ${count(createRevision)}`}
       </span>
       <span>{size(item.size)}</span>
       {format && <span>{format}</span>}

@@ -100,7 +100,7 @@ export function Transfer({
       )}
       <div class="after">
         <button type="submit" class="is-main" disabled={!isReady || isBusy}>
-          {isBusy ? 'Loading…' : 'Look at the changes'}
+          {isBusy ? 'Loading…' : 'Preview changes'}
         </button>
         <button type="button" onClick={() => (task.value = null)}>
           Cancel

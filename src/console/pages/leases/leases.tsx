@@ -70,7 +70,9 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
           Refresh
         </button>
       </header>
-      <p class="lead">A lease expires unless its client renews it. Its keys are then deleted.</p>
+      <p class="lead">
+        If a client stops renewing its lease, the lease expires and its keys are deleted.
+      </p>
       <Stale fault={fault} />
       {data.leases.length === 0 ? (
         <p class="hint">There are no leases.</p>

@@ -49,7 +49,7 @@ const kinds = {
     label: 'Release',
     action: 'Release lock',
     detail: (name: string) =>
-      `The current holder loses ${name}, and the next waiting client acquires it.`,
+      `The current holder loses the lock “${name}”, and the next waiting client acquires it.`,
     done: (name: string) => `Released ${name}.`,
   },
   election: {
@@ -58,7 +58,7 @@ const kinds = {
     label: 'Resign',
     action: 'Force the leader to resign',
     detail: (name: string) =>
-      `The current leader of ${name} steps down, and the next candidate leads.`,
+      `The current leader of “${name}” steps down, and the next candidate becomes the leader.`,
     done: (name: string) => `The leader of ${name} has resigned.`,
   },
 } as const;

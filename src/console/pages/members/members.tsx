@@ -112,7 +112,9 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
       {isServed && /^(admin|operator)$/.test(caller?.scope ?? '') && (
         <section class="members-more">
           <h1>Backup</h1>
-          <p class="lead">A snapshot is one file with all keys, their history, leases and users.</p>
+          <p class="lead">
+            A snapshot is a file with the tenant’s keys, history, leases and users.
+          </p>
           <button type="button" class="framed" onClick={() => void download(tenant)}>
             Download a snapshot
           </button>
@@ -176,7 +178,7 @@ function outlook({ voters, answering, spare }: Votes): string {
     return 'This tenant has only one voting member, so there is no failover.';
   if (spare > 0) return `${answer} The tenant can tolerate ${many(spare, 'member failure')}.`;
   if (spare === 0) return `${answer} If another one fails, reads and writes stop.`;
-  return `${answer} Reads and writes resume when ${many(-spare, 'more is', 'more are')} reachable.`;
+  return `${answer} Reads and writes resume when ${many(-spare, 'more member is', 'more members are')} reachable.`;
 }
 
 interface MemberRowProps {

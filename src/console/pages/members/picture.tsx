@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { regionName, regionNames } from '../../shared/regions.ts';
 import { useSize } from '../../shared/rows.tsx';
-import { count } from '../../shared/text.ts';
+import { many } from '../../shared/text.ts';
 import type { Move } from '../tenants/regions.tsx';
 import { healthWords, type Member, roleOf, roundTripTo, type Status } from './group.ts';
 
@@ -98,7 +98,7 @@ function titleOf({ place, region }: Member, isNarrow: boolean): string {
 
 function stateOf({ health, lagEntries, term }: Member, isLeader: boolean): string {
   if (isLeader) return `term ${term}`;
-  if (lagEntries) return `${count(lagEntries)} behind`;
+  if (lagEntries) return `${many(lagEntries, 'entry', 'entries')} behind`;
   return lagEntries === 0 ? 'in sync' : healthWords[health];
 }
 

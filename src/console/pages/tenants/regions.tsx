@@ -36,7 +36,7 @@ interface RegionFieldsProps {
 
 export function RegionFields({ members, regions = [] }: RegionFieldsProps): JSX.Element {
   const hint =
-    'The leader runs in the first region. Members with no preference share the regions that you choose. Regions apply only on Cloudflare.';
+    'The leader runs in the first region. If you choose fewer regions than there are members, the list repeats. Regions apply only on Cloudflare.';
   return (
     <>
       {Array.from({ length: members }, (_, index) => (
@@ -73,7 +73,7 @@ export function ChangeRegions(props: ChangeRegionsProps): JSX.Element {
   const save = async (fields: Readonly<Record<string, string>>) => {
     const regions = regionsIn(fields);
     if (regions.join() === tenant.regions.join()) return onClose();
-    const detail = `${name} will move to ${regions.join(', ')}, and stays available meanwhile.`;
+    const detail = `${name} will move to ${regions.join(', ')}. It stays available during the move.`;
     if (regions.length > 0 && !(await confirm('Move tenant', detail))) return;
     const { move, warning = '' } = await call<Placement>(`${adminBase}/tenants/${name}`, {
       method: 'PATCH',
@@ -86,7 +86,7 @@ export function ChangeRegions(props: ChangeRegionsProps): JSX.Element {
   };
   return (
     <Dialog title={`Regions of ${name}`} onClose={onClose}>
-      <p class="lead">New members copy the data before the old ones leave.</p>
+      <p class="lead">The data is copied to new members before the old members are removed.</p>
       <Form word="Change regions" onSubmit={save} onCancel={onClose}>
         <RegionFields members={tenant.size} regions={tenant.regions} />
       </Form>

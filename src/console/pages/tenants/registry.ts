@@ -59,13 +59,13 @@ const reasons = {
   'silent-member': ['member unreachable', 'One member is not responding to the others.'],
   'no-leader': [
     'no leader',
-    'Too few members are reachable to elect a leader. Only stale reads work.',
+    'Too few members are reachable to elect a leader. Only serializable reads work, and they may be out of date.',
   ],
   limited: ['rate limited', 'The tenant exceeded its request rate limit in the last hour.'],
   unsaved: ['not backed up', 'The tenant has no current backup. The Backups page shows why.'],
   members: [
     'wrong member count',
-    'The number of members, including learners, differs from the tenant’s configured size.',
+    'The number of voting members differs from the tenant’s configured size.',
   ],
   'token-expiring': [
     'token expiring',
