@@ -150,6 +150,14 @@ create paused: state "suspended"
     expect(await names()).toEqual(['new', 'old']);
   });
 
+  it('names the command that adopts an implicit tenant', async () => {
+    service = deployment({ MEMBERS: '1', OPEN_TENANTS: 'true' });
+    await admin('PUT', '/t/wild/v1/kv/a', 1);
+    expect((await apply('tenants: {wild: }')).err).toBe(
+      'tenants.yaml:1: tenants.wild: create failed: wild already has data; to keep it, run `quorate tenants create wild --adopt`\n',
+    );
+  });
+
   it.each([
     [
       '  acme:\n    jurisdiction: eu',

@@ -43,17 +43,22 @@ export function ofOperator(
 
 export const tenantPath = (name: string) => `/admin/tenants/${inPath(name, 'a tenant name')}`;
 
+type Filter = Readonly<Record<string, string>>;
+
+/** Reads all tenants, in the largest pages that the service allows. */
+export const tenantsOf = <T = Json>(connection: Connection, filter?: Filter) =>
+  listOf<T>(connection, '/admin/tenants', { ...filter, limit: '1000' });
+
 /** Reads all pages of a list below /admin. */
 export async function listOf<T = Json>(
   connection: Connection,
-  filter: Readonly<Record<string, string>> = {},
-  path = '/admin/tenants',
+  path: string,
+  filter: Filter = {},
 ): Promise<T[]> {
   const endpoint = ofOperator(connection);
   const items: T[] = [];
   for (let cursor: string | null = ''; cursor !== null; ) {
     const query = new URLSearchParams(filter);
-    if (path === '/admin/tenants') query.set('limit', '1000');
     if (cursor !== '') query.set('cursor', cursor);
     const page: { items: T[]; built_in?: T[]; next_cursor: string | null } = await ask(
       endpoint,

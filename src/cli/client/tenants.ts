@@ -2,7 +2,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { Rule } from '../../backup/rule.ts';
 import { defineExport } from './apply/define.ts';
-import { answerMs, ask, type Json, listOf, ofOperator, tenantPath } from './ask.ts';
+import { answerMs, ask, type Json, listOf, ofOperator, tenantPath, tenantsOf } from './ask.ts';
 import { backUp, keepRule } from './backup.ts';
 import { type Connection, flagsOf, withConnection } from './connection.ts';
 import { emptyIsDefault, integer, repeated, warn } from './flags.ts';
@@ -112,7 +112,7 @@ export function defineJobs(program: Command): void {
       .option('--failing', 'list only jobs that are failing or have failed permanently'),
     'quorate jobs --failing',
     async (connection, { failing }: { failing?: true }) => {
-      const items = await listOf(connection, failing && { failing: '1' }, '/admin/jobs');
+      const items = await listOf(connection, '/admin/jobs', failing && { failing: '1' });
       const fields = ['kind', 'subject', 'state', 'next_run_at', 'failures', 'error'];
       print(connection.isJson, { items }, table(items, fields));
     },
@@ -141,7 +141,7 @@ export function defineTenants(program: Command): void {
       .option('--attention', 'list only tenants that need attention, with the reasons'),
     'quorate tenants --attention',
     async (connection, { attention }: { attention?: true }) => {
-      const items = await listOf(connection, attention && { attention: '1' });
+      const items = await tenantsOf(connection, attention && { attention: '1' });
       const fields = attention ? ['name', 'attention', 'labels'] : tenantFields;
       print(connection.isJson, { items }, table(items, fields));
     },
@@ -160,7 +160,7 @@ export function defineTenants(program: Command): void {
       ),
     "quorate tenants backup /var/backups/quorate --keep '24 hourly, 7 daily'",
     async (connection, place: string, flags: { keep?: Rule }) =>
-      backUp(connection, (await listOf(connection)) as never, place, flags),
+      backUp(connection, (await tenantsOf(connection)) as never, place, flags),
   );
   runs(
     tenants
@@ -177,7 +177,7 @@ export function defineTenants(program: Command): void {
     async (connection, { csv, from, to }: Billed) => {
       const days = { ...(from && { from }), ...(to && { to }) };
       if (csv) return printCsv(connection, days);
-      const items = await listOf(connection, days, '/admin/usage');
+      const items = await listOf(connection, '/admin/usage', days);
       if (items.length === 0) console.error('no usage was recorded for these days (UTC)');
       print(connection.isJson, { items }, table(items, usageFields));
     },
@@ -191,7 +191,7 @@ export function defineTenants(program: Command): void {
     async (connection, name: string | undefined, { check }: { check?: true }) => {
       if (name === '') warn('the name is empty, so all tenants are listed');
       const filter = { ...(name && { tenant: name }), ...(check && { check: '1' }) };
-      const items = await listOf(connection, filter, '/admin/backups');
+      const items = await listOf(connection, '/admin/backups', filter);
       const fields = [
         'tenant',
         'taken_at',

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { QuorateError } from '../../../client/index.ts';
-import { ask, type Endpoint, listOf, ofOperator, tenantPath } from '../ask.ts';
+import { ask, type Endpoint, ofOperator, tenantPath, tenantsOf } from '../ask.ts';
 import type { Connection } from '../connection.ts';
 import { exitCodeOf, explained } from '../run.ts';
 import { listOfMistakes, readTenantFile, type TenantFile } from './file.ts';
@@ -39,7 +39,7 @@ export async function apply(
   flags: ApplyFlags,
 ): Promise<number> {
   const file = await load(path);
-  const records = await listOf<Current>(connection);
+  const records = await tenantsOf<Current>(connection);
   const plan = planOf(file, records, flags.prune === true);
   const refusal = refusalOf(file, plan, flags);
   const isPreview = flags.dryRun || flags.check;
@@ -145,16 +145,18 @@ async function created(
 function failureOf(file: TenantFile, step: Step, error: QuorateError): Result {
   const { name, action } = step;
   const isUnknown = error.outcome === 'unknown';
+  const exists = error.code === 'tenant-exists';
+  // The problem includes the record that is in the way. An implicit tenant has none.
+  const isImplicit = exists && error.details.tenant === undefined;
   const isRace =
     error.status === 412 ||
     (error.code === 'tenant-not-found' && action !== 'create') ||
-    (error.code === 'tenant-exists' && !error.message.includes('"adopt"'));
-  const reason = isRace
-    ? 'somebody else changed the tenant meanwhile; review the new plan with --dry-run'
-    : explained(error).replace(
-        'send "adopt": true',
-        `run \`quorate tenants create ${name} --adopt\``,
-      );
+    (exists && !isImplicit);
+  let reason = explained(error);
+  if (isRace)
+    reason = 'somebody else changed the tenant meanwhile; review the new plan with --dry-run';
+  if (isImplicit)
+    reason = `${name} already has data; to keep it, run \`quorate tenants create ${name} --adopt\``;
   const message = `${action} ${isUnknown ? 'may or may not have succeeded' : 'failed'}: ${reason}`;
   return {
     status: isUnknown ? 'unknown' : 'failed',

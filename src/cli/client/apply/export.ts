@@ -2,14 +2,14 @@
 import * as v from 'valibot';
 import { Document, visit } from 'yaml';
 import { size as validSize } from '../../../api/tenant-settings.ts';
-import { listOf, ofOperator } from '../ask.ts';
+import { ofOperator, tenantsOf } from '../ask.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { written } from '../output.ts';
 import type { Current } from './plan.ts';
 
 export async function exportTenants(connection: Connection): Promise<void> {
-  const records = await listOf<Current>(connection);
+  const records = await tenantsOf<Current>(connection);
   if (records.length === 0) warn('the deployment has no tenants besides "default"');
   const tenants = Object.fromEntries(records.map((record) => [record.name, settingsOf(record)]));
   const $schema = `${ofOperator(connection).calls.settings.base}/tenants.schema.json`;
