@@ -1,6 +1,7 @@
 /** What comes back when a deployment is lost and restored from its backups. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { revisionsPerMs } from '../../src/api/revision-floor.ts';
+import { ownIdOf } from '../../src/control/tenants/own.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -289,6 +290,100 @@ test('a round that was cut off counts, and a tenant that it never reached is rep
   await next.world.pass(minute);
   await put(next, 'unsaved', 'anew');
 });
+
+test('requests for a tenant that is not restored say why, and only a restore finishes it', async () => {
+  const lost = await deployed(['acme']);
+  await lost.backUp();
+  const next = after(lost);
+  const expectRefusals = async (detail: string) => {
+    for (const [method, path, body] of [
+      ['GET', '/t/acme/v1/kv/a', undefined],
+      ['PUT', '/admin/tenants/acme', {}],
+      ['PATCH', '/admin/tenants/acme', { labels: { plan: 'gold' } }],
+      ['POST', '/admin/tenants/acme/clone', { as: 'copy' }],
+    ] as const)
+      expect(await next.call(method, path, body)).toMatchObject({
+        status: 503,
+        json: { detail: expect.stringMatching(detail), outcome: 'not-applied' },
+      });
+    const own = ownIdOf(next.envOf(next.group('_system').life(1)), 'acme');
+    expect(await next.world.settle(Promise.resolve(own).catch(String))).toMatch(RegExp(detail));
+  };
+  next.bucket.before = (_, key) => {
+    if (key.startsWith('acme/')) throw new Error('unavailable (10043)');
+  };
+  await next.must('POST', '/admin/restore', {});
+  await next.world.pass(10_000);
+  await expectRefusals('acme is being restored');
+  await next.restored();
+  await expectRefusals('acme could not be restored.*quorate tenants restore --all.*--dismiss');
+  expect(await listed(next, '?attention=1')).toMatchObject([{ attention: ['unfinished'] }]);
+  next.bucket.before = () => {};
+  await next.restore();
+  expect(await read(next, 'acme')).toBe('acme');
+});
+
+test("a tenant with a jurisdiction is restored from that jurisdiction's destination", async () => {
+  const eu = new Bucket();
+  const vars = { BACKUPS_EU: eu.binding(), MEMBERS: '3' };
+  const lost = await deployed(['acme'], vars);
+  await create(lost, 'bank', 'former', { jurisdiction: 'eu' });
+  await lost.backUp();
+  await lost.must('DELETE', '/admin/tenants/bank');
+  await create(lost, 'bank', 'current', { jurisdiction: 'eu', labels: { plan: 'gold' } });
+  const { token } = await issue(lost, 'bank');
+  await lost.world.pass(hour);
+  const before = [await listed(lost), await listed(lost, '?state=deleted')];
+  expect(before.flat()).toHaveLength(3);
+
+  const next = after(lost, vars);
+  eu.before = () => Promise.reject(new Error('access denied (10003)'));
+  const partial = { incomplete: true, warnings: [expect.stringMatching('jurisdiction eu')] };
+  expect(await next.must('POST', '/admin/restore', { dry_run: true })).toMatchObject(partial);
+  expect(await next.restore()).toMatchObject(partial);
+  expect(await read(next, 'acme')).toBe('acme');
+  eu.before = () => {};
+  expect(await next.restore()).toMatchObject({ incomplete: false, counts: { restored: 3 } });
+  expect([await listed(next), await listed(next, '?state=deleted')]).toEqual(before);
+  expect(await read(next, 'bank', token)).toBe('current');
+  await next.world.pass(hour);
+  expect(lost.bucket.names('bank')).toEqual([]);
+});
+
+test("a repeated restore does not give a name's new owner the data of a restored tenant", async () => {
+  const lost = await deployed(['acme']);
+  await lost.backUp();
+  const next = after(lost);
+  await next.restore();
+  await next.must('DELETE', '/admin/tenants/acme?purge=1');
+  const { id } = await next.must('PUT', '/admin/tenants/acme');
+  const { items } = await next.must('POST', '/admin/restore', { dry_run: true });
+  await next.restore();
+  expect([await next.keysOf('acme'), await listed(next)]).toMatchObject([[], [{ id }]]);
+  expect(items).toMatchObject([{ detail: expect.stringMatching('will not be changed') }]);
+});
+
+test.each(['', '?purge=1'])(
+  'a tenant that failed and was deleted (%s) does not return after the next disaster',
+  async (query) => {
+    const lost = await deployed(['acme', 'shop']);
+    await lost.backUp();
+    const next = after(lost);
+    next.bucket.before = (_, key) => {
+      if (/^(acme|shop)\//.test(key)) throw new Error('access denied (10003)');
+    };
+    expect((await next.restore()).counts.failed).toBe(2);
+    next.bucket.before = () => {};
+    for (const name of ['acme', 'shop'])
+      await next.must('DELETE', `/admin/tenants/${name}${query}`);
+    await create(next, 'acme', 'new customer');
+    await next.world.pass(hour);
+    const { deployment } = await next.must('GET', '/admin/backups/status');
+    const third = after(next);
+    await third.restore({ deployment });
+    expect([await read(third, 'acme'), await read(third, 'shop')]).toEqual(['new customer', 404]);
+  },
+);
 
 test('corrupt backups give way to older ones, and a bucket that fails is retried', async () => {
   const lost = await deployed(['acme', 'shop', 'zoo']);

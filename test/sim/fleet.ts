@@ -176,7 +176,8 @@ export class Fleet {
         return this.group(tenant).carry(call, serve);
       },
     });
-    const RAFT_NODE = { idFromName: (name: string) => name, get } as never;
+    const objects = { idFromName: (name: string) => name, get };
+    const RAFT_NODE = { ...objects, jurisdiction: () => objects } as never;
     return { ...this.vars, RAFT_NODE } as RouterEnv;
   }
 

@@ -21,6 +21,7 @@ interface Restore {
   readonly state: string;
   readonly deployment?: string;
   readonly backup_at?: string;
+  readonly incomplete?: boolean;
   readonly warnings: readonly string[];
   readonly error?: string;
   readonly counts: Readonly<Record<Result | 'total', number>>;
@@ -76,7 +77,11 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
     console.error(
       'The failed tenants stay unavailable. Run this command again to retry them, or add --dismiss to let them start empty.',
     );
-  return counts.failed > 0 ? 4 : 0;
+  if (last.incomplete)
+    console.error(
+      'These counts omit the tenants that the warnings above refer to. Fix the cause, and run this command again.',
+    );
+  return counts.failed > 0 || last.incomplete ? 4 : 0;
 }
 
 const summaryOf = ({ total, restored, skipped, failed }: Restore['counts']) =>

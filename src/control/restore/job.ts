@@ -82,7 +82,8 @@ async function importStep(
     if (error instanceof RegistryError || failures + 1 < failuresMax)
       return { status: 'retry', error: reason, state: JSON.stringify(restore) };
     const warning = `The registry's backup could not be read to its end, so tenants may be missing; run the restore again: ${reason}`;
-    const source = { ...restore.source, warnings: [...restore.source.warnings, warning] };
+    const warnings = [...restore.source.warnings, warning];
+    const source = { ...restore.source, isIncomplete: true, warnings };
     return proceed({ ...restore, source, phase: 'claiming' });
   }
 }

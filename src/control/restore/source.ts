@@ -113,6 +113,7 @@ export async function chooseSource(context: ControlContext, wanted: Wanted): Pro
     untilMs,
     sharedFromMs,
     hasTokens,
+    isIncomplete: found.length <= header.jurisdictions.length,
     warnings,
   };
 }

@@ -122,13 +122,13 @@ async function planTenant(context: ControlContext, source: Source, entry: Entry)
   const elsewhere = whyNotHere(context.env, entry);
   if (elsewhere !== undefined) return ends('failed', elsewhere);
   try {
-    const obstacle = await obstacleTo(context, entry);
-    if (obstacle !== undefined) {
-      const row = await readRow(context, tenantRestoreKey(id));
-      return row && isRestoredFrom(source, parseTenantRestore(row))
+    const row = await readRow(context, tenantRestoreKey(id));
+    const isBack = row !== null && isRestoredFrom(source, parseTenantRestore(row));
+    const obstacle = await obstacleTo(context, entry, isBack);
+    if (obstacle !== undefined)
+      return isBack
         ? ends('restored', 'it has already been restored, and will not be changed')
         : ends('skipped', obstacle);
-    }
     const stored = await backupsOf(context.env, entry);
     const { chosen, detail } = chooseBackup(stored);
     if (chosen) {
@@ -144,7 +144,8 @@ async function planTenant(context: ControlContext, source: Source, entry: Entry)
   }
 }
 
-async function obstacleTo(context: ControlContext, entry: Entry): Promise<string | undefined> {
+/** `isBack`: an earlier run has restored the tenant. */
+async function obstacleTo(context: ControlContext, entry: Entry, isBack: boolean) {
   const { name, id } = entry;
   const isDeletedHere = async (one: string) => (await readRow(context, deletedKey(one))) !== null;
   if (await isDeletedHere(id)) return reasons.deleted;
@@ -152,6 +153,7 @@ async function obstacleTo(context: ControlContext, entry: Entry): Promise<string
     return reasons.written;
   if (isDeletedEntry(entry)) return undefined;
   const present = await readRecord(context, tenantKey(name));
+  if (present && present.tenant.id !== id && (isBack || !entry.record)) return reasons.name;
   const isOpen = context.env.OPEN_TENANTS === 'true' && !(await isDeletedHere(name));
   const holder = present?.tenant.id ?? (isOpen ? firstIdOf(name) : id);
   return present?.copy || (holder !== id && (await hasData(context, holder)))

@@ -7,8 +7,15 @@
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import type { TenantId } from '../../api/member.ts';
 import type { Entry, Selector } from '../backups/registry-file.ts';
-import { type ControlContext, endOf, type Row, readRow, scanRows } from '../registry.ts';
-import type { TenantRecord } from '../tenants/record.ts';
+import {
+  type Change,
+  type ControlContext,
+  endOf,
+  type Row,
+  readRow,
+  scanRows,
+} from '../registry.ts';
+import type { Tenant, TenantRecord } from '../tenants/record.ts';
 
 export const restoreKey = 'restore';
 export const tenantRestoreKey = (id: string) => `restores/${id}`;
@@ -29,6 +36,8 @@ export interface Source {
   readonly sharedFromMs: number;
   /** The backup has secrets, and BACKUP_SECRET decrypts them. */
   readonly hasTokens: boolean;
+  /** A part of the registry's backup cannot be read, so the restore does not know all tenants. */
+  readonly isIncomplete?: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -119,3 +128,26 @@ export async function allTenantRestores(context: ControlContext): Promise<Tenant
 /** The record that reserves a waiting tenant's name. Any other tenant that is being created has a job. */
 export const isPlaceholder = (record: TenantRecord | null): boolean =>
   record?.tenant.state === 'creating' && record.due === null;
+
+/** Why a tenant with a placeholder is unavailable. Clients see it, so it omits the destination's errors. */
+export async function whyUnrestored(context: ControlContext, { name, id }: Tenant) {
+  const row = await readRow(context, tenantRestoreKey(id));
+  return row && parseTenantRestore(row).result === 'failed'
+    ? `${name} could not be restored from its backup. An operator can run \`quorate tenants restore --all\` to retry and see the cause, or add --dismiss to let the tenant start empty`
+    : `${name} is being restored from its backup; retry later`;
+}
+
+/**
+ * The writes that go with a tenant's deletion. While the row of a failed tenant has its entry, the
+ * registry's backups include that entry, and the next restore would bring the tenant back.
+ */
+export async function givingUp(
+  context: ControlContext,
+  record: TenantRecord,
+): Promise<Pick<Change, 'unchanged' | 'put'>> {
+  const row = isPlaceholder(record) && (await readRow(context, tenantRestoreKey(record.tenant.id)));
+  if (!row) return { unchanged: [], put: [] };
+  const { entry: _, ...rest } = parseTenantRestore(row);
+  if (rest.result !== 'failed') return { unchanged: [], put: [] };
+  return { unchanged: [[row.key, row.modRevision]], put: [[row.key, JSON.stringify(rest)]] };
+}

@@ -165,7 +165,9 @@ export class TenantTurn {
     const present = await readRecord(this.context, tenantKey(name));
     const isOther = present !== null && present.tenant.id !== id;
     // An implicit tenant can take over the record of an empty one, but only with the same id.
-    if (present?.copy || (isOther && !record)) return this.skip(reasons.name);
+    // If the name was reused after the tenant had been restored, it belongs to a new customer.
+    if (present?.copy || (isOther && (!record || isRestoredFrom(this.source, this.row))))
+      return this.skip(reasons.name);
     if ((await this.vacateOwn()) === 'used') return this.skip(reasons.written);
     if (isOther && (await this.vacateOther(present.tenant.id)) === 'used')
       return this.skip(reasons.name);

@@ -1,5 +1,6 @@
 /** Decides why a tenant needs attention, from the registry's data alone. No member is called. */
 import { type TenantUsage, votersOf } from '../../api/usage.ts';
+import { isPlaceholder } from '../restore/state.ts';
 import { attentionReasons, firstLookMs, moveStalledMs, type TenantRecord } from './record.ts';
 
 type Reason = (typeof attentionReasons)[number];
@@ -8,15 +9,16 @@ export const nearlyFull = 0.9;
 
 /** `usage`: what the leader last reported. `nowMs`: since the epoch. `isUnsaved`: backups fail. */
 export function attentionTo(
-  { tenant, due, isResizing }: TenantRecord,
+  record: TenantRecord,
   usage: TenantUsage | undefined,
   nowMs: number,
   isUnsaved = false,
 ): Reason[] {
+  const { tenant, due, isResizing } = record;
   // The service looks at a deleted tenant again when its time is over.
   if (tenant.state === 'deleted') return [];
   const changedAt = Date.parse(tenant.updated_at ?? tenant.created_at);
-  const isLate = due !== null && nowMs - changedAt > firstLookMs;
+  const isLate = isPlaceholder(record) || (due !== null && nowMs - changedAt > firstLookMs);
   if (tenant.state === 'purging') return isLate ? ['unfinished'] : [];
   const { move, size } = tenant;
   const { alarms = [], bytes = 0, quotaBytes = Number.POSITIVE_INFINITY } = usage ?? {};

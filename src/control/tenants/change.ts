@@ -8,7 +8,7 @@ import { dueKey } from '../jobs/job.ts';
 import { withMove } from '../members/move.ts';
 import { type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
 import { reportsOf } from '../usage/reports.ts';
-import { noSuchTenant, TenantError } from './errors.ts';
+import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { placementOf, type Tenant, type TenantRecord } from './record.ts';
 import { firstDue, readRecord, writeRecord } from './records.ts';
 import { applySettings } from './settings.ts';
@@ -38,6 +38,7 @@ export async function changeTenant(
     const before = await readRecord(context, tenantKey(name));
     if (before === null) throw noSuchTenant(context.env, name);
     check(before.tenant);
+    await checkRestored(context, before);
     if (before.tenant.state === 'creating')
       throw new TenantError(
         'not-ready',

@@ -5,7 +5,7 @@
 import type { TenantId } from '../../api/member.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
 import { checkNewName, insertRecord, newTenant } from './create.ts';
-import { noSuchTenant, TenantError } from './errors.ts';
+import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { retiredKey, type Tenant } from './record.ts';
 import { readRecord } from './records.ts';
 import { finishCreation, type Progress, tryStep } from './steps.ts';
@@ -27,6 +27,7 @@ export async function cloneTenant(
   checkNewName(as);
   const original = await readRecord(context, tenantKey(name));
   if (original === null) throw noSuchTenant(context.env, name);
+  await checkRestored(context, original);
   const { tenant: source, growsWithNodes } = original;
   if (source.state === 'creating') throw new TenantError('not-ready', `${name} is being created`);
   const revision = await revisionOf(source.id);

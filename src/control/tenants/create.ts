@@ -12,7 +12,7 @@ import {
   retryOnConflict,
   tenantKey,
 } from '../registry.ts';
-import { TenantError } from './errors.ts';
+import { checkRestored, TenantError } from './errors.ts';
 import { firstIdOf, newIdIn } from './names.ts';
 import { type Copy, envFor, retiredKey, type Tenant, type TenantRecord } from './record.ts';
 import { firstDue, readRecord, writeRecord } from './records.ts';
@@ -39,7 +39,10 @@ export async function createTenant(
   if (name === defaultTenant) checkNewName(name);
   const record = await retryOnConflict(async () => {
     const known = await readRecord(context, tenantKey(name));
-    if (known !== null) return checkSameSettings(known, spec);
+    if (known !== null) {
+      await checkRestored(context, known);
+      return checkSameSettings(known, spec);
+    }
     // A tenant that has data can still be adopted.
     if (!spec.adopt) checkNewName(name);
     const retired = await readRow(context, retiredKey(name));

@@ -7,6 +7,7 @@ import { dayMs } from '../../api/usage.ts';
 import { groupOf } from '../../group/group.ts';
 import { keptDays } from '../env.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
+import { givingUp } from '../restore/state.ts';
 import { usageOf } from '../usage/reports.ts';
 import type { Precondition } from './change.ts';
 import { noSuchTenant, TenantError } from './errors.ts';
@@ -60,8 +61,10 @@ async function releaseName(
     stateBefore: tenant.state,
     usage,
   };
+  const { unchanged, put } = await givingUp(context, record);
   const written = await writeRecord(context, record, deleted, {
-    put: [[retiredKey(tenant.name), '']],
+    unchanged,
+    put: [[retiredKey(tenant.name), ''], ...put],
     drop: [usageKey(tenant.name)],
     audit: [days > 0 ? 'tenant-delete' : 'tenant-purge', tenant.name, { id: tenant.id }],
   });

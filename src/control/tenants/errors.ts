@@ -3,7 +3,9 @@ import { etcdErrors } from '../../api/errors.ts';
 import { defaultTenant } from '../../api/member.ts';
 import type { Refused } from '../../group/answer.ts';
 import type { ControlEnv } from '../env.ts';
-import type { Tenant } from './record.ts';
+import type { ControlContext } from '../registry.ts';
+import { isPlaceholder, whyUnrestored } from '../restore/state.ts';
+import type { Tenant, TenantRecord } from './record.ts';
 
 export type TenantProblem = 'invalid' | 'exists' | 'not-found' | 'not-ready';
 
@@ -17,6 +19,12 @@ export function noSuchTenant(env: ControlEnv, name: string): TenantError {
   const hint = `, or was created implicitly and must be adopted first: PUT it with "adopt": true, or run quorate tenants create ${name} --adopt`;
   const message = `tenant ${name} does not exist${env.OPEN_TENANTS === 'true' ? hint : ''}`;
   return new TenantError('not-found', message);
+}
+
+/** Only the restore may finish a tenant that waits for it. Throws TenantError. */
+export async function checkRestored(context: ControlContext, record: TenantRecord): Promise<void> {
+  if (isPlaceholder(record))
+    throw new TenantError('not-ready', await whyUnrestored(context, record.tenant));
 }
 
 export class TenantError extends Error {

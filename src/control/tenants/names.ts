@@ -14,8 +14,9 @@ import { startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
 import { perIsolate } from '../../group/isolate.ts';
 import type { ControlEnv } from '../env.ts';
-import { glance, RegistryError, type Row, tenantKey } from '../registry.ts';
-import { parseRecord } from './record.ts';
+import { type ControlContext, glance, RegistryError, type Row, tenantKey } from '../registry.ts';
+import { isPlaceholder, whyUnrestored } from '../restore/state.ts';
+import { parseRecord, type TenantRecord } from './record.ts';
 
 const namesMax = 10_000;
 const cache = perIsolate(() => ({
@@ -76,15 +77,24 @@ export function wasDeleted(name: string): boolean {
 }
 
 async function lookUp(env: ControlEnv, name: string): Promise<TenantId | null> {
-  const row = await glance({ env, deadline: startDeadline(null, steadyMs()) }, tenantKey(name));
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  const row = await glance(context, tenantKey(name));
   if (row === null) {
     cache().ids.delete(name);
     return null;
   }
+  const record = parseRecord(row);
   // A request now would found the group where and as large as the deployment's variables say.
-  if (parseRecord(row).tenant.state === 'creating')
-    throw new RegistryError(refused('NoLeader', false, `${name} is being created`));
+  if (record.tenant.state === 'creating') throw await notCreated(context, record);
   return learnId(row);
+}
+
+/** The error for a request to a tenant in the state `creating`. */
+export async function notCreated(context: ControlContext, record: TenantRecord) {
+  const detail = isPlaceholder(record)
+    ? await whyUnrestored(context, record.tenant)
+    : `${record.tenant.name} is being created`;
+  return new RegistryError(refused('NoLeader', false, detail));
 }
 
 /** The name stands for the tenant of this record from now on. */

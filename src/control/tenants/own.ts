@@ -9,9 +9,10 @@ import { operator } from '../../group/credentials.ts';
 import { isOver, startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
 import { type ControlContext, RegistryError, readRow, tenantKey } from '../registry.ts';
+import { isPlaceholder } from '../restore/state.ts';
 import { countVoters, createTenant } from './create.ts';
 import { TenantError } from './errors.ts';
-import { firstIdOf, idAtHand, learnId } from './names.ts';
+import { firstIdOf, idAtHand, learnId, notCreated } from './names.ts';
 import { parseRecord, retiredKey } from './record.ts';
 
 const creationMs = 30_000;
@@ -26,8 +27,11 @@ export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId |
   const context = { env, deadline: startDeadline(creationMs, steadyMs()), credentials: operator };
   while (!isOver(context.deadline)) {
     const row = await readRow(context, tenantKey(name));
-    if (row !== null && parseRecord(row).tenant.state !== 'creating') return learnId(row);
-    if (row === null && (await readRow(context, retiredKey(name))) !== null) return null;
+    if (row !== null) {
+      const record = parseRecord(row);
+      if (record.tenant.state !== 'creating') return learnId(row);
+      if (isPlaceholder(record)) throw await notCreated(context, record);
+    } else if ((await readRow(context, retiredKey(name))) !== null) return null;
     // Several calls may come first. Each repeats the steps, and one of them ends the creation.
     if (!(await tryToCreate(context, name)))
       await new Promise((resolve) => setTimeout(resolve, lookAgainMs));

@@ -175,6 +175,8 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'restore.error': 'Why the last attempt failed. The restore retries it',
   'restore.failed': 'The number of tenants that could not be restored',
   'restore.finished_at': 'When the restore finished',
+  'restore.incomplete':
+    "A part of the registry's backup cannot be read, so some tenants are neither restored nor counted",
   'restore.items': 'The tenants that have a `detail`, or all tenants in a dry run',
   'restore.restored': 'The number of tenants that are restored',
   'restore.result': 'What has become of the tenant, or what would in a dry run',

@@ -55,6 +55,8 @@ export const restoreAllSchema = v.strictObject({
   started_at: v.optional(v.string()),
   finished_at: v.optional(v.string()),
   tokens: v.optional(v.picklist(['restored', 'reissue'])),
+  /** A part of the registry's backup cannot be read, so some tenants are neither restored nor counted. */
+  incomplete: v.optional(v.boolean()),
   warnings: v.array(v.string()),
   /** Why the last attempt failed. The job retries it. */
   error: v.optional(v.string()),
@@ -168,9 +170,9 @@ async function progressOf(call: Call, restore: Restore, after: string) {
 
 const timestamp = (ms: number | undefined) => (ms === undefined ? ms : new Date(ms).toISOString());
 
-function shown({ deployment, backupMs, hasTokens, warnings }: Source) {
+function shown({ deployment, backupMs, hasTokens, isIncomplete = false, warnings }: Source) {
   const tokens = hasTokens ? 'restored' : 'reissue';
-  return { deployment, backup_at: timestamp(backupMs), tokens, warnings };
+  return { deployment, backup_at: timestamp(backupMs), tokens, incomplete: isIncomplete, warnings };
 }
 
 function countsOf(tenants: readonly Pick<Planned, 'result'>[]) {
