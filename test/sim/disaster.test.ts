@@ -350,6 +350,20 @@ test("a tenant with a jurisdiction is restored from that jurisdiction's destinat
   expect(lost.bucket.names('bank')).toEqual([]);
 });
 
+test('a tenant whose jurisdiction does not exist here fails, and can be deleted', async () => {
+  const vars = { BACKUPS_EU: new Bucket().binding() };
+  const lost = await deployed([], vars);
+  await create(lost, 'bank', 'bank', { jurisdiction: 'eu' });
+  await lost.backUp();
+  const next = after(lost, vars);
+  next.hasJurisdictions = false;
+  expect((await next.restore()).items).toMatchObject([{ name: 'bank', result: 'failed' }]);
+  expect((await next.call('DELETE', '/admin/tenants/bank')).status).toBe(204);
+  await next.world.pass(10 * minute);
+  expect((await next.must('GET', '/admin/jobs?failing=1')).items).toEqual([]);
+  expect(await read(next, 'bank')).toBe(404);
+});
+
 test("a repeated restore does not give a name's new owner the data of a restored tenant", async () => {
   const lost = await deployed(['acme']);
   await lost.backUp();

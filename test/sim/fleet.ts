@@ -45,6 +45,8 @@ interface Isolate {
 }
 
 export class Fleet {
+  /** Only Cloudflare has them. */
+  hasJurisdictions = true;
   readonly world: World;
   /** By the ids of tenants. */
   readonly groups = new Map<string, Cluster>();
@@ -177,7 +179,8 @@ export class Fleet {
       },
     });
     const objects = { idFromName: (name: string) => name, get };
-    const RAFT_NODE = { ...objects, jurisdiction: () => objects } as never;
+    const jurisdiction = this.hasJurisdictions ? () => objects : undefined;
+    const RAFT_NODE = { ...objects, jurisdiction } as never;
     return { ...this.vars, RAFT_NODE } as RouterEnv;
   }
 

@@ -66,7 +66,7 @@ export function chooseBackup(
 }
 
 /** Why this deployment cannot host the tenant. */
-export function whyNotHere(env: ControlEnv, { id }: Entry): string | undefined {
+export function whyNotHere(env: ControlEnv, { id }: Pick<Entry, 'id'>): string | undefined {
   try {
     objectsOf(env.RAFT_NODE, id);
     return undefined;

@@ -7,12 +7,13 @@ import { dayMs } from '../../api/usage.ts';
 import { groupOf } from '../../group/group.ts';
 import { keptDays } from '../env.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
-import { givingUp } from '../restore/state.ts';
+import { whyNotHere } from '../restore/load.ts';
+import { givingUp, isPlaceholder } from '../restore/state.ts';
 import { usageOf } from '../usage/reports.ts';
 import type { Precondition } from './change.ts';
 import { noSuchTenant, TenantError } from './errors.ts';
 import { deletedKey, retiredKey, type Tenant, type TenantRecord, usageKey } from './record.ts';
-import { firstDue, readRecord, writeRecord } from './records.ts';
+import { dropRecord, firstDue, readRecord, writeRecord } from './records.ts';
 import { beginPurge, finishDeletion, finishPurge, type Progress, tryStep } from './steps.ts';
 
 /** `id` selects one of the tenants that have had the name, to purge it. Throws TenantError. */
@@ -30,9 +31,16 @@ export async function deleteTenant(
     if (record?.tenant.name !== name) throw noSuchTenant(context.env, name);
     check(record.tenant);
     if (!isPresent) return beginPurge(context, record, true);
+    // A restore can leave the record of a tenant whose jurisdiction does not exist here.
+    if (isPlaceholder(record) && whyNotHere(context.env, record.tenant)) {
+      const audit = ['tenant-purge', name, { id: record.tenant.id }] as const;
+      await dropRecord(context, record, { ...(await givingUp(context, record)), audit });
+      return { tenant: { ...record.tenant, state: 'purging' }, isFinished: true } as const;
+    }
     // Half a copy is not worth keeping.
     return releaseName(context, record, purge || record.copy ? 0 : keptDays(context.env));
   });
+  if ('isFinished' in gone) return gone;
   return tryStep(context, gone, gone.tenant.state === 'deleted' ? finishDeletion : finishPurge);
 }
 

@@ -64,11 +64,11 @@ export async function writeRecord(
 export async function dropRecord(
   context: ControlContext,
   { tenant, due, modRevision }: TenantRecord,
-  { unchanged = [], put = [] }: Partial<Pick<Change, 'unchanged' | 'put'>> = {},
+  { unchanged = [], put = [], ...more }: Partial<Omit<Change, 'drop'>> = {},
 ): Promise<void> {
   const key = keyOf(tenant);
   const drop = [key, ...jobKeys(due)];
-  await commit(context, { unchanged: [[key, modRevision], ...unchanged], put, drop });
+  await commit(context, { unchanged: [[key, modRevision], ...unchanged], put, drop, ...more });
 }
 
 const jobKeys = (due: string | null) => (due === null ? [] : [due, failureKey(due)]);
