@@ -323,6 +323,23 @@ test('requests for a tenant that is not restored say why, and only a restore fin
   expect(await read(next, 'acme')).toBe('acme');
 });
 
+test('requests that do not need the registry also say that a tenant is not restored', async () => {
+  const lost = await deployed(['default', 'acme'], open);
+  await lost.backUp();
+  const next = after(lost, { ...open, MEMBERS: '3' });
+  next.bucket.before = (_, key) => {
+    if (/^(acme|default)\//.test(key)) throw new Error('access denied (10003)');
+  };
+  await next.restore();
+  const detail = expect.stringMatching('has not been restored');
+  for (const name of ['default', 'acme'])
+    for (const [method, body] of [['GET'], ['PUT', 1]] as const)
+      expect(await next.call(method, `/t/${name}/v1/kv/a`, body)).toMatchObject({
+        status: 503,
+        json: { code: 'no-leader', detail, outcome: 'not-applied' },
+      });
+});
+
 test("a tenant with a jurisdiction is restored from that jurisdiction's destination", async () => {
   const eu = new Bucket();
   const vars = { BACKUPS_EU: eu.binding(), MEMBERS: '3' };

@@ -7,6 +7,9 @@ import type { Platform } from '../platform.ts';
 /** Routers repeat a request several times a second, which must not reach the registry each time. */
 const heldForMs = 2_000;
 
+export const heldDetail =
+  'the tenant has not been restored from its backup yet; an operator can run `quorate tenants restore --all` to follow or retry the restore';
+
 export class Hold {
   private readonly platform: Platform;
   private heldUntil = Number.NEGATIVE_INFINITY;

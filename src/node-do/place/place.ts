@@ -74,7 +74,7 @@ import { closeCode } from '../watch/hub.ts';
 import { writeRefusal } from '../write-refusals.ts';
 import { elsewhere, foundersOf, knownGroup, membersOfSeveral, movedOn } from './birth.ts';
 import { discardData } from './discard.ts';
-import { Hold } from './hold.ts';
+import { Hold, heldDetail } from './hold.ts';
 import { type Birthplace, Restore } from './restore.ts';
 import { Survivor, type SurvivorHome } from './survivor.ts';
 import { traceAppend, traceRequest } from './traced.ts';
@@ -625,8 +625,8 @@ export class Member {
 
   private async askAndCreate(wanted: number): Promise<MemberReply | null> {
     const identity = this.ensureIdentity();
-    if (this.hold.wasHeld || !(await this.mayFound()))
-      return redirect({ reason: Redirect_Reason.NO_LEADER });
+    if (this.hold.wasHeld) return failure('NoLeader', false, heldDetail);
+    if (!(await this.mayFound())) return redirect({ reason: Redirect_Reason.NO_LEADER });
     const answers = await this.ask(foundingPlaces, wanted);
     // If any place knows of a group, this place was wiped, and the group continues without it.
     const named = membersOfSeveral([...answers.values()]).filter((place) => !answers.has(place));
