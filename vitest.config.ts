@@ -100,6 +100,8 @@ export default defineConfig({
             main: './src/index.ts',
             wrangler: { configPath: './wrangler.toml' },
             miniflare: {
+              // Helpers that are shared with the simulator import it, but don't use it here.
+              compatibilityFlags: ['enable_nodejs_sqlite_module'],
               bindings: {
                 OPEN_DEFAULT: 'true',
                 OPEN_TENANTS: 'true',

@@ -2,14 +2,16 @@
  * One timer for all the sequential waits of a request. It fires at most twice a second and checks
  * the current wait, which is cheaper than setting and clearing a timer for each.
  */
+
 import { steadyMs } from '../api/clock.ts';
+import { keepShape } from '../api/keep-shape.ts';
 
 export const longestMs = 500;
 
 export class RequestTimer {
   private timer: ReturnType<typeof setTimeout> | null = null;
-  private ringsMs = 0;
-  private overMs = 0;
+  private ringsMs = Number.NaN;
+  private overMs = Number.NaN;
   private end: (() => void) | null = null;
 
   /** Calls `end` after `ms`, unless the request waits for something else by then. */
@@ -51,3 +53,5 @@ export class RequestTimer {
     else this.end?.();
   }
 }
+
+keepShape(new RequestTimer());

@@ -3,7 +3,8 @@
  * member ids become (place, incarnation). 64-bit wire numbers become JS numbers, because indexes
  * stay below 2^53.
  *
- * Messages are written as whole literals: create() would visit the fields of each a second time.
+ * Messages are written as whole literals: create() would visit the fields of each a second time, and
+ * a spread would give them a shape that V8 forgets (api/keep-shape.ts).
  */
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import {
@@ -14,16 +15,7 @@ import {
   type Message as WireMessage,
 } from '../api/gen/peer_pb.js';
 import type { Configuration } from '../raft/configuration.ts';
-import type {
-  Append,
-  Body,
-  Entry,
-  FromLeader,
-  MemberId,
-  Message,
-  Payload,
-  Snapshot,
-} from '../raft/types.ts';
+import type { Append, Body, Entry, MemberId, Message, Payload, Snapshot } from '../raft/types.ts';
 import { unreachable } from '../raft/types.ts';
 import { incarnationOf, memberId, placeOf } from './ids.ts';
 
@@ -110,7 +102,11 @@ function toWireBody(message: Body): WireMessage['body'] {
           prevIndex: BigInt(message.prevIndex),
           prevTerm: BigInt(message.prevTerm),
           entries: message.entries.map(toWireEntry),
-          ...toWireFromLeader(message),
+          commit: BigInt(message.commit),
+          readPosition: BigInt(message.readPosition),
+          barrier: BigInt(message.barrier),
+          knownBoot: BigInt(message.knownBoot),
+          knownMatch: BigInt(message.knownMatch),
         },
       };
     case 'snapshot':
@@ -310,35 +306,11 @@ function fromWireAppend(
     prevIndex,
     prevTerm: Number(append.prevTerm),
     entries,
-    ...fromWireFromLeader(append),
-  };
-}
-
-interface WireFromLeader {
-  readonly commit: bigint;
-  readonly readPosition: bigint;
-  readonly barrier: bigint;
-  readonly knownBoot: bigint;
-  readonly knownMatch: bigint;
-}
-
-function toWireFromLeader(facts: FromLeader): WireFromLeader {
-  return {
-    commit: BigInt(facts.commit),
-    readPosition: BigInt(facts.readPosition),
-    barrier: BigInt(facts.barrier),
-    knownBoot: BigInt(facts.knownBoot),
-    knownMatch: BigInt(facts.knownMatch),
-  };
-}
-
-function fromWireFromLeader(facts: WireFromLeader): FromLeader {
-  return {
-    commit: Number(facts.commit),
-    readPosition: Number(facts.readPosition),
-    barrier: Number(facts.barrier),
-    knownBoot: Number(facts.knownBoot),
-    knownMatch: Number(facts.knownMatch),
+    commit: Number(append.commit),
+    readPosition: Number(append.readPosition),
+    barrier: Number(append.barrier),
+    knownBoot: Number(append.knownBoot),
+    knownMatch: Number(append.knownMatch),
   };
 }
 
@@ -357,7 +329,11 @@ function toWireSnapshot(message: Snapshot): WireSnapshot {
     cursor,
     data: chunk.data,
     ...(chunk.next === null ? {} : { next: chunk.next }),
-    ...toWireFromLeader(message),
+    commit: BigInt(message.commit),
+    readPosition: BigInt(message.readPosition),
+    barrier: BigInt(message.barrier),
+    knownBoot: BigInt(message.knownBoot),
+    knownMatch: BigInt(message.knownMatch),
   };
 }
 
@@ -374,7 +350,11 @@ function fromWireSnapshot(wire: WireSnapshot): Snapshot | null {
     },
     cursor: wire.cursor,
     chunk: { data: wire.data, next: wire.next ?? null },
-    ...fromWireFromLeader(wire),
+    commit: Number(wire.commit),
+    readPosition: Number(wire.readPosition),
+    barrier: Number(wire.barrier),
+    knownBoot: Number(wire.knownBoot),
+    knownMatch: Number(wire.knownMatch),
   };
 }
 

@@ -4,7 +4,7 @@
 import { becomeFollower } from './election.ts';
 import { abandonReception } from './snapshots.ts';
 import type { State } from './state.ts';
-import { configurationOf, send, setCommit } from './state.ts';
+import { configurationOf, sendMessage, setCommit } from './state.ts';
 import type {
   Append,
   Entry,
@@ -175,7 +175,11 @@ interface ReplyFacts {
 }
 
 function reply(state: State, to: { from: MemberId; boot: number }, facts: ReplyFacts): void {
-  send(state, to.from, {
+  sendMessage(state, {
+    from: state.self,
+    to: to.from,
+    boot: state.boot,
+    term: state.term,
     type: 'appendReply',
     ok: facts.ok,
     index: facts.index,

@@ -24,7 +24,7 @@ import {
   noteSent,
 } from './retransmission.ts';
 import { pumpSnapshot } from './snapshots.ts';
-import { configurationOf, type Leader, type State, send, setCommit } from './state.ts';
+import { configurationOf, type Leader, type State, sendMessage, setCommit } from './state.ts';
 import {
   type AppendReply,
   type FromLeader,
@@ -238,7 +238,21 @@ export function sendAppend(
     ? []
     : log.slice(from, log.lastIndex, settings.appendBytesMax, settings.appendEntriesMax);
   const facts = fromLeader(state, role, peer, progress);
-  send(state, peer, { type: 'append', prevIndex, prevTerm, entries, ...facts });
+  sendMessage(state, {
+    from: state.self,
+    to: peer,
+    boot: state.boot,
+    term: state.term,
+    type: 'append',
+    prevIndex,
+    prevTerm,
+    entries,
+    commit: facts.commit,
+    readPosition: facts.readPosition,
+    barrier: facts.barrier,
+    knownBoot: facts.knownBoot,
+    knownMatch: facts.knownMatch,
+  });
   const lastIndex = prevIndex + entries.length;
   progress.sentCommit = Math.max(progress.sentCommit, Math.min(facts.commit, lastIndex));
   const bytes = entries.reduce((sum, entry) => sum + payloadBytes(entry), 0);

@@ -359,8 +359,12 @@ export function mayCampaign(state: State): boolean {
 }
 
 export function send(state: State, to: MemberId, body: Body): void {
-  if (to === state.self) return;
-  state.messages.push({ from: state.self, to, boot: state.boot, term: state.term, ...body });
+  sendMessage(state, { from: state.self, to, boot: state.boot, term: state.term, ...body });
+}
+
+/** Appends and their replies are built as one literal, because V8 is much slower with a spread. */
+export function sendMessage(state: State, message: Message): void {
+  if (message.to !== state.self) state.messages.push(message);
 }
 
 export function hardStateOf(state: State): HardState {

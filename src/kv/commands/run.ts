@@ -5,6 +5,7 @@
  * The newest version of each key is read first. Then the commands are evaluated in memory, each against what
  * those before it have written, and all versions are added at the end.
  */
+
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { type FastPathCompare, type FastPathOp, isWrite } from '../../api/fast-path-txn.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
@@ -17,6 +18,7 @@ import {
   type TxnResponse,
 } from '../../api/gen/rpc_pb.js';
 import { binaryString } from '../../api/intervals.ts';
+import { keepShape } from '../../api/keep-shape.ts';
 import type { Position } from '../common/position.ts';
 import { isMet } from '../reads/compare.ts';
 import { eachNewest } from '../reads/newest.ts';
@@ -337,3 +339,5 @@ function holds({ at, target, result, operand }: FastPathCompare, slots: readonly
   const number = target === Target.MOD ? rev : target === Target.CREATE ? created : version;
   return isMet(result, number - operand);
 }
+
+keepShape(new Run({} as Store, {} as EntryBudget));

@@ -156,19 +156,19 @@ function fastPathBatch(data: Uint8Array, rulesVersion: number): DecodedBatch | n
   const marked = fieldAt(data, at, byOperatorTag);
   if ((marked?.end ?? at) !== data.length) return null;
   const byOperator = marked ? data.subarray(marked.from, marked.end) : noBits;
-  return { rulesVersion, commands, ...originOf(time.value, byOperator) };
+  return { rulesVersion, commands, timeMs: time.value, isByOperator: hasBit(byOperator) };
 }
 
 const noBits = new Uint8Array();
 
-function originOf(timeMs: number, byOperator: Uint8Array): BatchOrigin {
-  return { timeMs, isByOperator: (at) => (((byOperator[at >> 3] ?? 0) >> (at & 7)) & 1) === 1 };
+function hasBit(bits: Uint8Array): BatchOrigin['isByOperator'] {
+  return (at) => (((bits[at >> 3] ?? 0) >> (at & 7)) & 1) === 1;
 }
 
 function decodeOther(data: Uint8Array): DecodedBatch {
   try {
     const { rulesVersion, commands, timeMs, byOperator } = fromBinary(EntryBatchSchema, data);
-    return { rulesVersion, commands, ...originOf(Number(timeMs), byOperator) };
+    return { rulesVersion, commands, timeMs: Number(timeMs), isByOperator: hasBit(byOperator) };
   } catch {
     return { rulesVersion: 0, commands: [], ...noOrigin };
   }

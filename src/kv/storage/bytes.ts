@@ -1,4 +1,5 @@
 /** Numbers and bytes one after the other in one blob. Small numbers take one byte. */
+import { keepShape } from '../../api/keep-shape.ts';
 
 const { floor } = Math;
 
@@ -115,3 +116,6 @@ export class ByteReader {
     return byte;
   }
 }
+
+keepShape(new ByteWriter());
+keepShape(new ByteReader(new Uint8Array()));

@@ -2,8 +2,9 @@
  * Where the older versions of a key lie, the last one first. A page has this for each key, so that a read at an
  * old revision finds its version without a search.
  */
+import { keepShape } from '../../api/keep-shape.ts';
 import type { Position } from '../common/position.ts';
-import { ByteReader, type ByteWriter } from './bytes.ts';
+import { ByteReader, ByteWriter } from './bytes.ts';
 
 export interface Older {
   readonly places: Uint8Array;
@@ -52,3 +53,6 @@ export class OlderWriter {
     this.rev = rev;
   }
 }
+
+keepShape(new OlderReader({ places: new Uint8Array(), isCut: false, rev: 0, sub: 0 }));
+keepShape(new OlderWriter(new ByteWriter(), 0));

@@ -5,6 +5,7 @@
  * So a key can be added between two others, which stay as they are: it shares with the later one all that the
  * earlier one did.
  */
+import { keepShape } from '../../api/keep-shape.ts';
 import { ByteReader, type ByteWriter } from './bytes.ts';
 
 /** Begins an entry, which the caller completes. `shared`: as many bytes as in the key before it, or fewer. */
@@ -129,3 +130,5 @@ function endOfBlob(reader: ByteReader): number {
   reader.at = at;
   return end;
 }
+
+keepShape(new KeySeeker(new Uint8Array()));

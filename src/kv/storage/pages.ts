@@ -6,6 +6,7 @@
  * have shrunk. Short values are in the page, too, as long as the tenant is small, so that a list reads few rows.
  */
 import { joinBytes } from '../../api/join-bytes.ts';
+import { keepShape } from '../../api/keep-shape.ts';
 import { compareBytes } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
 import type { Row, Sql } from '../common/sql.ts';
@@ -481,3 +482,5 @@ function pageOf(row: Row | undefined): Page | undefined {
   const { id, first, live, newest } = headOf(row);
   return { id, first, live, newest, data: row[4] as Uint8Array, end: row[5] as Uint8Array | null };
 }
+
+keepShape(new PageWriter(0, 0, 0, {} as Overflow));

@@ -4,6 +4,7 @@
  * Revisions and times of a row are stored as differences to its first ones. So versions can be added to
  * a row, and taken out of it, while all others stay as they are.
  */
+import { keepShape } from '../../api/keep-shape.ts';
 import { compareBytes } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
@@ -221,3 +222,8 @@ function readVersion(reader: ByteReader, { rev, sub }: Position, baseTime: numbe
 export function* versionsIn(row: Uint8Array): Generator<Version, void> {
   for (const reader = new RowReader(row); reader.next(); ) yield reader.read();
 }
+
+const sample = new RowWriter();
+// An empty row whose time is as large as a real one.
+sample.resume(Uint8Array.of(0, 0xff, 0xff, 0xff, 0xff, 0x7f));
+keepShape([sample, new RowReader(sample.view())]);

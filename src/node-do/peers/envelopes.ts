@@ -5,17 +5,24 @@
  * These fields rarely change, so they follow the messages and are encoded and decoded only once. Protobuf
  * allows fields in any order.
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { encodedList, fieldAt, tagOf } from '../../api/encoded-fields.ts';
 import {
+  AppendReplySchema,
+  AppendSchema,
   type BirthRecord,
+  EntrySchema,
   type Envelope,
   EnvelopeSchema,
   MessageSchema,
 } from '../../api/gen/peer_pb.js';
+import { keepShape } from '../../api/keep-shape.ts';
 import { RestReader } from '../../api/member-messages.ts';
 import type { MemberId, Message } from '../../raft/types.ts';
-import { fromWireMember, toWire, toWireMember } from '../codec.ts';
+import { fromWire, fromWireMember, toWire, toWireMember } from '../codec.ts';
+import { memberId } from '../ids.ts';
 import type { CodeVersion } from '../platform.ts';
 
 interface Sender {
@@ -105,4 +112,15 @@ export class Envelopes {
     });
     return toBinary(EnvelopeSchema, envelope);
   }
+}
+
+keepShape(new BinaryWriter());
+keepShape(Object.assign(new BinaryReader(new Uint8Array()), { varint64Lo: 2 ** 31 }));
+keepShape(create(EntrySchema));
+for (const body of [
+  { case: 'append', value: create(AppendSchema) },
+  { case: 'appendReply', value: create(AppendReplySchema) },
+] as const) {
+  const wire = create(MessageSchema, { body });
+  keepShape([wire, fromWire(wire, { from: memberId(1, '0'), to: memberId(2, '0'), boot: 0 })]);
 }

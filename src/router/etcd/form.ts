@@ -2,6 +2,7 @@
  * The two forms of messages on /v3: JSON, as in etcd's gateway, or the same messages as protobuf,
  * which only Quorate has (docs/decisions/bridge.md). Errors are JSON in both.
  */
+
 import {
   create,
   type DescMessage,
@@ -13,6 +14,7 @@ import {
 } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { errorFlag, frame, frameHeadBytes, protobufType } from '../../api/frames.ts';
+import { keepShape } from '../../api/keep-shape.ts';
 import { hasTooManyMessages } from '../../api/message-count.ts';
 import type { Lines } from '../http/lines.ts';
 import { BadMessage, tooManyOps } from './bad-message.ts';
@@ -168,3 +170,6 @@ export class SentProtobuf implements Sent {
 
 /** The end of a group that never began, which no message can contain. */
 const notAMessage = new Uint8Array([0x0c]);
+
+keepShape(new SentJson(''));
+keepShape(new SentProtobuf(notAMessage));

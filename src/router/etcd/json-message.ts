@@ -14,6 +14,7 @@ import {
   ScalarType,
   toBinary,
 } from '@bufbuild/protobuf';
+import { keepShape } from '../../api/keep-shape.ts';
 import { maxMessageBytes } from '../../api/limits.ts';
 import { BadMessage } from './bad-message.ts';
 import { decodeBase64 } from './base64.ts';
@@ -75,6 +76,7 @@ function readerFor(desc: DescMessage): MessageReader {
     reader = { fields, read: (json, depth) => readObject(desc, fields, json, depth) };
     // Stored before its fields are read, because transactions contain transactions.
     readers.set(desc, reader);
+    keepShape(create(desc));
     if (desc.fields.length > 32) throw new Error(`more fields than bits: ${desc.typeName}`);
     for (const [index, field] of desc.fields.entries()) {
       const fieldReader = {
