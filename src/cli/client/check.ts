@@ -32,7 +32,7 @@ export function defineCheck(program: Command): void {
       .option('--every <time>', 'interval between requests', duration, '200ms')
       .option(
         '--deep [url]',
-        'test reads and writes during leadership transfers, and print a report',
+        'transfer leadership repeatedly while reading and writing, and print a report; a URL here is the same as --server',
       )
       .addHelpText(
         'after',

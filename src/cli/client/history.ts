@@ -12,7 +12,8 @@ import { eventCells, print, printLine, table } from './output.ts';
 import { runs } from './run.ts';
 
 /** What the service takes for a moment. */
-export const momentHelp = 'a timestamp (2026-12-21T10:00Z), a date, an age (2h) or a revision';
+export const momentHelp =
+  'a timestamp (2026-12-21T10:00Z), a date, a duration (2h means two hours ago) or a revision';
 
 const keysHelp =
   '\nOmit the key to include all keys. A key that ends with / is treated as a prefix.\nTimes without a zone are in UTC.';

@@ -58,7 +58,7 @@ export function defineHolding(program: Command): void {
   );
   runs(
     common(program.command('elect <name> [value] [command...]')).description(
-      'run a command as the elected leader; without a value, show the leader',
+      "become the leader, announce the value and run a command; without a value, print the current leader's value",
     ),
     'quorate elect scheduler "$HOSTNAME" -- ./schedule.sh',
     elect,

@@ -302,7 +302,7 @@ export function defineTenants(program: Command): void {
       .description('change a tenant’s limits, labels, regions or number of members')
       .option(
         '--regions <list>',
-        'move the tenant to these regions, like weur,eeur,enam; the leader runs in the first one; "none" leaves the members where they are',
+        'move the tenant to these regions, like weur,eeur,enam; the leader runs in the first one; "none" clears the setting',
         regionList,
       )
       .option('--remove-label <name>', 'remove a label (repeatable)', repeated),

@@ -23,7 +23,7 @@ export function defineRestore(program: Command): void {
     program
       .command('restore <file>')
       .description('create a tenant from a Quorate or etcd snapshot file (- for stdin)')
-      .option('--at <time>', `after restoring, revert the keys to ${momentHelp}`)
+      .option('--at <time>', `restore, then roll the keys back to an earlier point: ${momentHelp}`)
       .option(
         '--bump-revision <n>',
         'raise the revision by this amount, and mark the history as compacted',

@@ -46,9 +46,9 @@ export function describeEvent({ action, subject: raw, detail }: AuditEvent): str
       return `Revoked token ${subject}`;
     case 'settings-apply': {
       const quota = detail.quota_bytes
-        ? `quota ${size(Number(detail.quota_bytes))}`
-        : 'default quota';
-      return `Applied tenant settings: ${field('state')}, ${quota}`;
+        ? `a quota of ${size(Number(detail.quota_bytes))}`
+        : 'the default quota';
+      return `Configured the tenant as ${field('state')}, with ${quota}`;
     }
     case 'migration-copy':
       return `Started to copy a snapshot of etcd at ${subject}`;

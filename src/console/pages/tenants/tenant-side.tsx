@@ -48,7 +48,7 @@ export function TenantSide({ tenant, scope, changed }: TenantSideProps): JSX.Ele
     if (
       await confirm(
         'Suspend tenant',
-        `${name} will reject all requests until you resume it. Its data is kept.`,
+        `${name} will reject requests for keys, leases and locks until you resume it. Its data is kept.`,
       )
     )
       await attempt(`Suspended ${name}.`, 'PATCH', '', { state: 'suspended' });

@@ -123,7 +123,7 @@ function timeOf(text: string): number {
   if (end && 'timeMs' in end) return end.timeMs;
   throw new Refusal(
     'bad-request',
-    'at: expected a time such as 2026-12-21T10:00Z, or an age such as 2h',
+    'at: expected a time such as 2026-12-21T10:00Z, or a duration such as 2h',
   );
 }
 
