@@ -170,6 +170,7 @@ export function send(sending: Sending, place: number, timeoutMs: number): Promis
       reject: (error: unknown) => resolve(faultOf(error)),
     };
     batchesOf(to, name).add(waiting, keepBatch);
+    // If the client disconnects, the runtime would drop the rest of this request, and log a warning.
     keepBatch(promise);
     return promise;
   } catch (error) {

@@ -226,7 +226,7 @@ export class StateMachine extends StateReader {
       if (step.done) {
         this.applying = null;
         progress.appliedIndex = index;
-        return { ok: true, ...step.value, work };
+        return { ok: true, results: step.value.results, bytes: step.value.bytes, work };
       }
       if (work >= workMax) return { ok: 'unfinished', work };
     }

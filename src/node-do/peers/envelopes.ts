@@ -115,7 +115,9 @@ export class Envelopes {
 }
 
 keepShape(new BinaryWriter());
-keepShape(Object.assign(new BinaryReader(new Uint8Array()), { varint64Lo: 2 ** 31 }));
+keepShape(
+  Object.assign(new BinaryReader(new Uint8Array()), { varint64Lo: 2 ** 31, varint64Hi: 2 ** 31 }),
+);
 keepShape(create(EntrySchema));
 for (const body of [
   { case: 'append', value: create(AppendSchema) },

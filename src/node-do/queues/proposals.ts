@@ -159,8 +159,7 @@ export class Proposals {
     this.pacing.left(arrivalsOf(proposals));
     for (const proposal of proposals) proposal.proposed = true;
     this.hasTraced ||= proposals.some(({ sender }) => sender?.traceparent);
-    const times = { since: now, committedAt: null };
-    this.underWay.set(index, { term, ...times, proposals, appended: false });
+    this.underWay.set(index, { term, since: now, committedAt: null, proposals, appended: false });
   }
 
   /** The core has added these entries to the log of this member, which leads. */

@@ -270,7 +270,7 @@ export class BatchService {
 }
 
 function newMeasured(): Measured {
-  return { quorumMs: null, stalenessMs: null, namesPlaces: false };
+  return { quorumMs: null, stalenessMs: null, waited: undefined, namesPlaces: false };
 }
 
 /** Null: the write was not applied, or nobody knows. */

@@ -10,7 +10,7 @@ export interface Measured {
    */
   stalenessMs: number | null;
   /** Of a command that was applied. */
-  waited?: Waited;
+  waited?: Waited | undefined;
   /** The reply names the places of all members. */
   readonly namesPlaces: boolean;
 }
