@@ -26,7 +26,7 @@ Options:
                         requires --token
   --tls-min-version V   TLS1.2 (the default) or TLS1.3
   --cipher-suites LIST  comma-separated TLS 1.2 cipher suites, named as in etcd
-  --max-connections N   maximum number of client connections per address (default: 20000)
+  --max-connections N   maximum client connections per listening address (default: 20000)
   --grpc-keepalive-interval TIME
                         ping a client after it has been idle this long (default: 2h)
   --grpc-keepalive-timeout TIME

@@ -57,8 +57,14 @@ export function defineHolding(program: Command): void {
       hold(connection, 'locks', name, '', command, flags),
   );
   runs(
-    common(program.command('elect <name> [value] [command...]')).description(
-      "become the leader, announce the value and run a command; without a value, print the current leader's value",
+    common(
+      program
+        .command('elect <name> [value] [command...]')
+        .description('win an election and run a command; with only a name, show the current winner')
+        .addHelpText(
+          'after',
+          '\nAn election is a lock whose holder publishes a value, such as its hostname.',
+        ),
     ),
     'quorate elect scheduler "$HOSTNAME" -- ./schedule.sh',
     elect,
