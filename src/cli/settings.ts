@@ -15,7 +15,8 @@ Environment variables:
   PORT                         port to listen on; 0 picks a free port (default: 2379)
   HOST                         address to listen on (default: 127.0.0.1)
   DATA_DIR                     directory to store data in (default: .quorate)
-  MEMBERS                      members per new tenant: 1, 3 or 5 (default: as many as the nodes allow)
+  MEMBERS                      members per new tenant: 1, 3 or 5 (default: 1 on a standalone server,
+                               3 with three or four nodes, 5 with five or more)
   PREFERRED_LEADERS            member IDs to prefer as the leader, in order, such as 2,1,3
   REPLACE_AFTER                how long a member may be unavailable before it is replaced, or off (default: 1h)
   CONSOLE                      serve the web console at /console/: on or off (default: on)

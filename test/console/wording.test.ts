@@ -23,7 +23,7 @@ test.each([
     'settings-apply',
     '',
     { revision: 3, state: 'active', quota_bytes: 500_000_000 },
-    'Configured the tenant as active, with a quota of 477 MiB',
+    'The tenant is now active, with a quota of 477 MiB',
   ],
   [
     'revert',

@@ -123,7 +123,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.getByText('5 changes to flags/').waitFor();
       for (let i = 0; i < 3; i++) await page.keyboard.press('[');
       await page.getByText(`Viewing revision ${revision}`).waitFor();
-      await page.getByRole('heading', { name: '3 keys differ from now' }).waitFor();
+      await page.getByRole('heading', { name: '3 keys changed since then' }).waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       const button = page.getByRole('button', { name: 'Revert: delete 1 key, restore 2' });
       while ((await button.and(page.locator(':focus')).count()) === 0)
@@ -202,7 +202,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     }
     await db.delete({ prefix: 'many/' });
     await withPage(browser, at('past-long', `many/?at=${revisions[0]}`), (page) =>
-      page.getByRole('heading', { name: '100 keys differ from now' }).waitFor(),
+      page.getByRole('heading', { name: '100 keys changed since then' }).waitFor(),
     );
   });
 
@@ -275,13 +275,13 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
         await page.goto(at('together', name));
         await page.getByRole('button', { name: 'Edit' }).click();
         await page.getByLabel('Value', { exact: true }).fill('2');
-        await page.getByRole('button', { name: 'Stage change' }).click();
+        await page.getByRole('button', { name: 'Add to transaction' }).click();
       }
       await page.goto(at('together', 'old/b'));
       await page.getByRole('button', { name: 'Stage deletion' }).click();
       await page.keyboard.press('n');
       await page.getByLabel('Name').fill('c');
-      await page.getByRole('button', { name: 'Stage change' }).click();
+      await page.getByRole('button', { name: 'Add to transaction' }).click();
       await page.getByRole('button', { name: 'Review and save' }).click();
       await page.getByRole('button', { name: 'Delete 1 key, write 3' }).click();
       await confirm(page, 'Delete 1 key, write 3');
@@ -304,7 +304,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     }
     await db.put('one-line', '7,'.repeat(500_000));
     await withPage(browser, at('large'), async (page) => {
-      await row(page, 'key-000020').filter({ hasText: 'n 20' }).waitFor();
+      await row(page, 'key-000020').filter({ hasText: 'n: 20' }).waitFor();
       // Processor time, because other tests share the machine.
       expect(await secondsOfWork(page)).toBeLessThan(1);
       await page.mouse.move(200, 300);

@@ -89,7 +89,7 @@ describe.skipIf(isBrowserMissing)('values in the console', () => {
       await checkPage(page, 'protobuf');
       await tabTo(page.getByText('3: 2 fields'));
       await page.keyboard.press('Enter');
-      await page.getByText('2: 150').waitFor({ state: 'hidden' });
+      await page.getByText('2: 150', { exact: true }).waitFor({ state: 'hidden' });
       await show(page, 'orders/deep');
       await detail(page, /^000000 {2}0a/);
       await show(page, 'orders/cut');

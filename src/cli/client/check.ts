@@ -32,7 +32,7 @@ export function defineCheck(program: Command): void {
       .option('--every <time>', 'interval between requests', duration, '200ms')
       .option(
         '--deep [url]',
-        'transfer leadership repeatedly while reading and writing, and print a report; a URL here is the same as --server',
+        'transfer leadership repeatedly while reading and writing, and print a report; --deep URL is short for --deep --server URL',
       )
       .addHelpText(
         'after',

@@ -223,7 +223,10 @@ export function defineTenants(program: Command): void {
         '--without-registry',
         'restore from backups that lack the list of tenants and their settings, such as those of version 0.1.0',
       )
-      .option('--dismiss', 'give up on tenants that failed to restore, and start them empty'),
+      .option(
+        '--dismiss',
+        'with --all, stop retrying the tenants that failed to restore, and make them usable with no data',
+      ),
     'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
     async (
       connection,

@@ -48,7 +48,7 @@ export function describeEvent({ action, subject: raw, detail }: AuditEvent): str
       const quota = detail.quota_bytes
         ? `a quota of ${size(Number(detail.quota_bytes))}`
         : 'the default quota';
-      return `Configured the tenant as ${field('state')}, with ${quota}`;
+      return `The tenant is now ${field('state')}, with ${quota}`;
     }
     case 'migration-copy':
       return `Started to copy a snapshot of etcd at ${subject}`;

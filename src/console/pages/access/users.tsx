@@ -29,8 +29,8 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
     <>
       <p class="hint">
         {isEnabled
-          ? 'Authentication is enabled. Each user has the permissions of their roles.'
-          : 'Authentication is disabled, so roles are not enforced. To enable it, run etcdctl auth enable.'}
+          ? 'etcd authentication is enabled. Each user has the permissions of their roles.'
+          : 'etcd authentication is disabled, so these users and roles have no effect. To enable it, run etcdctl auth enable.'}
       </p>
       <div class="after">
         <button type="button" onClick={() => ask({ kind: 'user' })}>

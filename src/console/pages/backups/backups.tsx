@@ -80,7 +80,7 @@ function OfAll({
             destination.
           </>
         ) : (
-          'A tenant is backed up only after it changes, so an old backup of an idle tenant is still up to date.'
+          'Idle tenants are skipped, so an old backup of an idle tenant is still up to date.'
         )}
       </p>
       <Stale fault={fault} />

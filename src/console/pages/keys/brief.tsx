@@ -60,13 +60,13 @@ export const Hidden = (): JSX.Element => (
 
 function BriefText({ text }: { readonly text: string }): JSX.Element {
   const found = useMemo(() => fields(text), [text]);
-  if (text === '') return <span class="soft">empty</span>;
+  if (text === '') return <span class="soft">(empty)</span>;
   if (!found) return <bdi>{text.slice(0, lineMax)}</bdi>;
   return (
     <>
       {found.slice(0, fieldsMax).map(({ path, value }) => (
         <span class="field" key={path}>
-          <span class="soft">{path}</span> {value.slice(0, lineMax)}
+          <span class="soft">{path}:</span> {value.slice(0, lineMax)}
         </span>
       ))}
     </>

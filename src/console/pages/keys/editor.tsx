@@ -102,7 +102,7 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
             Save <kbd>{/Mac|iP/.test(navigator.platform) ? '⌘' : 'Ctrl'} ↵</kbd>
           </button>
           <button type="button" disabled={isSaving || isUnchanged} onClick={later}>
-            Stage change
+            Add to transaction
           </button>
           <button type="button" onClick={leave}>
             {isUnchanged ? 'Close' : 'Discard'}

@@ -85,8 +85,8 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
             aria-pressed={onlyChanged.value}
             onClick={() => (onlyChanged.value = !onlyChanged.value)}
           >
-            {many(compare(store, at, to).marks.size, 'key differs', 'keys differ')} from{' '}
-            {to === null ? 'now' : `revision ${count(to)}`}
+            {many(compare(store, at, to).marks.size, 'key')} changed{' '}
+            {to === null ? 'since then' : `by revision ${count(to)}`}
           </button>
         ) : (
           store.mayWriteAny && (

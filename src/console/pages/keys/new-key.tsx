@@ -98,7 +98,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
           Create
         </button>
         <button type="button" disabled={!name || isTaken || ttl !== ''} onClick={later}>
-          Stage change
+          Add to transaction
         </button>
         <button type="button" onClick={() => (task.value = null)}>
           Cancel

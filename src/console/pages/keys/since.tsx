@@ -22,7 +22,7 @@ export function Since({
   const { at, to } = span();
   const { marks, isWhole } = compare(store, at ?? store.head, to);
   const changed = [...marks].filter(([name]) => isBelow(path, name));
-  const other = to === null ? 'now' : `revision ${count(to)}`;
+  const other = to === null ? 'since then' : `by revision ${count(to)}`;
   const canRevert = to === null && (changed.length > 0 || !isWhole) && store.mayWrite(path);
   const reverted = changed.filter(([name, mark]) => !isSkipped(store, name, mark));
   const deleted = reverted.filter(([, mark]) => mark === 'created').length;
@@ -36,8 +36,8 @@ export function Since({
         {!isWhole
           ? `Loading the history before revision ${count(store.all.first)}…`
           : changed.length === 0
-            ? `No keys differ from ${other}`
-            : `${many(changed.length, 'key differs', 'keys differ')} from ${other}`}
+            ? `No keys changed ${other}`
+            : `${many(changed.length, 'key')} changed ${other}`}
       </h2>
       {canRevert && (
         <div class="after">

@@ -39,11 +39,11 @@ export function Staged({ store }: { readonly store: Store }): JSX.Element | null
   if (wishes.length === 0) return null;
   const look = () => {
     const done = `${many(wishes.length, 'change')} saved`;
-    task.value = { kind: 'plan', plan: { title: 'Staged changes', done, wishes } };
+    task.value = { kind: 'plan', plan: { title: 'Pending transaction', done, wishes } };
   };
   return (
     <div class="staged">
-      <span>{many(wishes.length, 'staged change')}, not saved yet.</span>
+      <span>{many(wishes.length, 'change')} in the transaction, not saved yet.</span>
       <button type="button" class="framed" onClick={look}>
         Review and save
       </button>
