@@ -18,7 +18,7 @@ Options:
   --listen HOST:PORT    address to serve gRPC on (default: 127.0.0.1:2389); can be repeated;
                         port 0 picks a free port
   --tenant NAME         tenant to serve (default: the default tenant)
-  --token SECRET        the service's API_TOKEN, if it has one; you can also set QUORATE_TOKEN
+  --token SECRET        the token to send to the service; you can also set QUORATE_TOKEN
   --cert FILE           TLS certificate chain in PEM format; requires --key
   --key FILE            private key of --cert
   --trusted-ca FILE     require clients to present a certificate signed by this CA

@@ -44,7 +44,9 @@ export function defineHolding(program: Command): void {
       .option('--wait <time>', 'how long to wait for the lock (default: no limit)', duration)
       .addHelpText(
         'after',
-        '\nThe command gets two environment variables. Send QUORATE_FENCE in the KV-Fence\nheader of a write, and the write fails if the lock has been lost.\nQUORATE_LOCK_TOKEN is the fencing token, for use with other systems.' +
+        '\nThe command gets two environment variables:' +
+          '\n  QUORATE_FENCE       for writes to Quorate: a write with this value in its\n                      KV-Fence header succeeds only while you hold the lock' +
+          '\n  QUORATE_LOCK_TOKEN  for writes to other systems: a fencing token, which is\n                      a number that grows with each new holder' +
           '\n\nIf the lock cannot be renewed or quorate receives a signal, the command and its\nchild processes receive SIGTERM. quorate releases the lock once they have all' +
           '\nexited, and returns the exit code of the command.\n\nWithout a command, quorate prints the token and holds the lock until stopped.',
       );

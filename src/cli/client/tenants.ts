@@ -210,7 +210,7 @@ export function defineTenants(program: Command): void {
     tenants
       .command('restore [name] [backup]')
       .description(
-        'create a tenant from a scheduled backup, or restore a lost deployment with --all',
+        'create the tenant [name] from a scheduled backup, or restore a lost deployment with --all',
       )
       .option('--all', 'restore every tenant of a lost deployment, with its settings and tokens')
       .option(
@@ -225,7 +225,7 @@ export function defineTenants(program: Command): void {
       )
       .option(
         '--dismiss',
-        'with --all, stop retrying the tenants that failed to restore, and make them usable with no data',
+        'with --all, give up on the tenants that failed to restore, and bring them online empty',
       ),
     'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
     async (

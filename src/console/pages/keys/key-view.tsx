@@ -163,8 +163,8 @@ function Then({ store, then, now }: ThenProps): JSX.Element {
           left={left}
           right={right}
           names={[
-            `Before, revision ${count(then.revision)}`,
-            `${to === null ? 'Now' : 'After'}, revision ${count(now.revision)}`,
+            `Old value (revision ${count(then.revision)})`,
+            `${to === null ? 'Current' : 'New'} value (revision ${count(now.revision)})`,
           ]}
         />
       ) : (

@@ -91,7 +91,7 @@ function MomentRow({ store, moment, isKey, isCurrent }: MomentProps): JSX.Elemen
         aria-current={isCurrent}
         onClick={open}
       >
-        <span class="moment-revision">{count(revision)}</span>
+        <span class="moment-revision">rev {count(revision)}</span>
         {!isKey && (
           <span class="moment-name">
             <bdi>{shownName(isMany ? `${sharedFolder(events)}…` : first.name)}</bdi>
@@ -104,9 +104,9 @@ function MomentRow({ store, moment, isKey, isCurrent }: MomentProps): JSX.Elemen
             <What store={store} event={first} revision={revision} />
           )}
         </span>
-        <span class="moment-who">{who && shownWho(who)}</span>
+        <span class="moment-who">{who && `by ${shownWho(who)}`}</span>
         <span class="moment-time" title={timeMs === null ? '' : momentText(timeMs)}>
-          {timeMs !== null && ago(timeMs)}
+          {timeMs !== null && `${ago(timeMs)} ago`}
         </span>
         {isFresh && <Glow at={timeMs} />}
       </button>

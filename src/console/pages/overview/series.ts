@@ -73,7 +73,7 @@ export function dayPlots(days: readonly Day[], nowMs: number): Plot[] {
   const { axis, valuesOf, bars } = axisOf('day', nowMs, rows);
   return [
     bars('Requests', '--past', ({ requests }) => requests),
-    bars('Rows written', '--past', ({ rows_written }) => rows_written),
+    bars('SQLite rows written', '--past', ({ rows_written }) => rows_written),
     {
       ...{ ...axis, title: 'Storage', shape: 'lines', format: size, isBytes: true },
       formatTick: (bytes) => (bytes === 0 ? '0' : size(bytes)),

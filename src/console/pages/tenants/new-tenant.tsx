@@ -65,7 +65,7 @@ export function NewTenant({ onMade, onClose }: NewTenantProps): JSX.Element {
         </Field>
         <label class="check">
           <input type="checkbox" name="adopt" />
-          Adopt an existing tenant that is not listed here, keeping its data and members
+          If a client has already created this tenant by using it, adopt it and keep its data
         </label>
       </Form>
     </Dialog>
