@@ -122,7 +122,7 @@ export class Garbage {
     try {
       this.sql.run(`DROP TABLE ${name}`);
     } catch (error) {
-      // SQLite drops no table while any statement is unfinished, and the platform cannot close one.
+      // SQLite drops no table while any statement is unfinished.
       if (String(error).includes('table is locked')) return 'kept';
       throw error;
     }

@@ -30,9 +30,12 @@ export class DurableObjectSql implements Sql {
 
   *iterate(query: string, ...bindings: SqlValue[]): Iterable<Row> {
     const cursor = this.storage.exec(query, ...bindings);
+    let isFinished = false;
     try {
       for (const row of cursor.raw()) yield toRow(row);
+      isFinished = true;
     } finally {
+      if (!isFinished) close(cursor);
       this.count(cursor);
     }
   }
@@ -40,6 +43,18 @@ export class DurableObjectSql implements Sql {
   private count(cursor: Cursor): void {
     this.counters.rowsRead += cursor.rowsRead;
     this.counters.rowsWritten += cursor.rowsWritten;
+  }
+}
+
+/**
+ * An abandoned cursor stays open until it is garbage collected, and SQLite drops no table meanwhile.
+ * Cursors have no `close`, but `one` ends the query after at most one more row.
+ */
+function close(cursor: Cursor): void {
+  try {
+    cursor.one();
+  } catch {
+    // It had no more rows, or several.
   }
 }
 
