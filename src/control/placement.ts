@@ -137,10 +137,10 @@ export function regionsAfterLoss(
 }
 
 interface Slots {
-  /** The members that the group had before the move, and still has. */
-  readonly original: readonly number[];
-  /** The members that the move has added. */
-  readonly joining: readonly number[];
+  /** The present members that are kept if possible. */
+  readonly preferred: readonly number[];
+  /** The other present members. They are chosen before a free slot is. */
+  readonly others: readonly number[];
   readonly unavailable: readonly number[];
 }
 
@@ -155,9 +155,9 @@ const slotsAnywhere = Array.from({ length: 32 }, (_, at) => at + 1);
 export function votersInRegions(
   wanted: WantedRegions,
   regionOf: RegionOf,
-  { original, joining, unavailable }: Slots,
+  { preferred, others, unavailable }: Slots,
 ): number[] {
-  const members = [original, joining].flatMap((slots) => slots.toSorted((a, b) => a - b));
+  const members = [preferred, others].flatMap((slots) => slots.toSorted((a, b) => a - b));
   const voters: number[] = [];
   for (const region of wanted) {
     const free = region === null ? slotsAnywhere : [...foundingPlaces, ...slotsInRegion(region)];

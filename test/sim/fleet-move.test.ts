@@ -50,6 +50,20 @@ describe('a move', () => {
     await acme.expectSettled(inPacific, pacific, 801);
   });
 
+  test('keeps copying while a new member lacks entries, however few they are', async () => {
+    const acme = await stuckMove();
+    acme.group.drop = ({ to, path }) => (to === 801 || to === 861) && path === 'peer';
+    for (let count = 0; count < 3; count += 1) expect(await acme.write()).toBe(true);
+    acme.group.drop = ({ to, path }) => to === 801 && path === 'peer';
+    await acme.pass(20_000);
+    expect(acme.group.status(801).lastIndex).toBeGreaterThan(0);
+    expect((await acme.record()).move?.phase).toBe('copying');
+    acme.group.drop = () => false;
+    await acme.write();
+    await acme.pass(minuteMs);
+    await acme.expectSettled(inPacific, pacific, 801);
+  });
+
   test('leaves forwarding records that a new isolate can follow after ten moves', async () => {
     const acme = await Acme.create();
     const stops = [
@@ -149,6 +163,22 @@ describe('a move', () => {
     await acme.pass(5 * minuteMs);
     await acme.expectSettled([1, 2, 3], []);
   });
+
+  test.each([[europe], [[]]])(
+    'is cancelled to %j while an old member that was demoted has to catch up',
+    async (regions) => {
+      const acme = await Acme.create(regions.length > 0 ? { regions } : {});
+      await acme.patch({ regions: pacific });
+      await acme.until(() => acme.newest.voters.includes(801) && acme.newest.learners.includes(2));
+      acme.group.drop = ({ to, path }) => to === 2 && path === 'peer';
+      await acme.patch({ regions });
+      await acme.pass(20_000);
+      acme.group.drop = () => false;
+      await acme.write();
+      await acme.pass(5 * minuteMs);
+      await acme.expectSettled([1, 2, 3], regions);
+    },
+  );
 
   test('cannot be revived by a request that arrives after its cancellation', async () => {
     const acme = await Acme.create();

@@ -31,8 +31,6 @@ import { writeRecord } from '../tenants/records.ts';
 import { applySettings } from '../tenants/settings.ts';
 import { reportOfLeader } from '../usage/members.ts';
 
-/** A learner that lacks more entries, or has more to apply, is not promoted yet. The Raft core allows twice as many. */
-const lagMax = 500;
 /** A step pauses this often before it reschedules the job. A small tenant moves in one step. */
 const pausesMax = 2;
 /** A step starts no action with less time than this. */
@@ -80,10 +78,14 @@ export async function continueMove(
   // From here on, the group refuses the changes of a step that works for an older revision.
   await applySettings(context, entered.tenant, entered.placement);
   let record = entered;
+  // Under load a follower is always a little behind, so it has until the end of the step to get here.
+  let targetIndex: number | undefined;
   for (let pauses = 0; ; ) {
     let result: StepResult = 'wait';
     try {
-      const view = await leaderStatus(context, record.tenant.id);
+      const group = await leaderStatus(context, record.tenant.id);
+      targetIndex ??= group.leader.commitIndex;
+      const view = { ...group, targetIndex };
       const plan = await planOf(context, record, view);
       record = await savePlan(context, record, plan);
       result = await act(context, record, view, plan);
@@ -103,6 +105,11 @@ export async function continueMove(
 
 type StepResult = 'acted' | 'wait' | 'done';
 
+interface MoveView extends GroupView {
+  /** A member has caught up when it has applied this entry. */
+  readonly targetIndex: number;
+}
+
 interface Plan {
   readonly voters: number[];
   /** Learners that an operator has added. The move leaves them alone. */
@@ -111,7 +118,7 @@ interface Plan {
   readonly placement: Placement;
 }
 
-async function planOf(context: ControlContext, record: Moving, view: GroupView): Promise<Plan> {
+async function planOf(context: ControlContext, record: Moving, view: MoveView): Promise<Plan> {
   const { env } = context;
   const { id, size, regions, move } = record.tenant;
   const { leader, status } = view;
@@ -126,14 +133,19 @@ async function planOf(context: ControlContext, record: Moving, view: GroupView):
   const regionOf = slotRegions(placement.foundingRegions, status);
   const wanted = placement.wanted ?? regionsByMember(regions, size);
   const candidates = members.filter((slot) => !lost.includes(slot));
+  // A new target prefers the members from before the move. After that, the plan stays as it is.
+  const lastChoice = move.phase === 'starting' ? move.joining : move.leaving;
   const voters = await chooseReachable(env, id, leader, (unreachable) =>
     votersInRegions(wanted, regionOf, {
-      original: candidates.filter((slot) => !move.joining.includes(slot)),
-      joining: candidates.filter((slot) => move.joining.includes(slot)),
+      preferred: candidates.filter((slot) => !lastChoice.includes(slot)),
+      others: candidates.filter((slot) => lastChoice.includes(slot)),
       unavailable: [...otherLearners, ...lost, ...unreachable],
     }),
   );
-  const joining = voters.filter((slot) => move.joining.includes(slot) || !members.includes(slot));
+  // An old member that was demoted before a cancellation joins again.
+  const joining = voters.filter(
+    (slot) => move.joining.includes(slot) || !leader.voters.includes(slot),
+  );
   const leaving = unique([...members, ...move.joining, ...move.leaving]).filter(
     (slot) => !voters.includes(slot),
   );
@@ -162,7 +174,7 @@ async function savePlan(context: ControlContext, record: Moving, plan: Plan): Pr
 async function act(
   context: ControlContext,
   { tenant }: Moving,
-  view: GroupView,
+  view: MoveView,
   { voters, otherLearners, move, placement }: Plan,
 ): Promise<StepResult> {
   const { env } = context;
@@ -229,13 +241,12 @@ function reportOf({ status }: GroupView, slot: number): MemberStatus | undefined
   return status.members.filter(isBorn).find(({ place }) => place === slot);
 }
 
-function isReady(view: GroupView, slot: number): boolean {
+/** As the leader, a member could acknowledge no write until it has applied all earlier entries. */
+function isReady(view: MoveView, slot: number): boolean {
   const member = reportOf(view, slot);
-  // A member that receives a snapshot has applied nothing, or only what the leader's log no longer has.
-  const neededIndex = Math.max(1, view.leader.firstIndex - 1, view.leader.commitIndex - lagMax);
-  if (member === undefined || member.lastIndex < neededIndex) return false;
-  // As the leader, it could acknowledge no write until it has applied all earlier entries.
-  return member.commitIndex - member.appliedIndex <= lagMax;
+  if (member === undefined || member.lastIndex < Math.max(1, view.targetIndex)) return false;
+  // After a restart, a member of an idle group may not know that its last entries are committed.
+  return member.appliedIndex >= Math.min(view.targetIndex, member.commitIndex);
 }
 
 const isStalled = ({ progressed_at }: Move) => dateMs() - Date.parse(progressed_at) > moveStalledMs;

@@ -171,12 +171,12 @@ async function replaceInRegions(context: ControlContext, id: TenantId, { lost }:
   if (!leader.voters.some((slot) => lost.includes(slot))) return;
   const regionOf = slotRegions([], status);
   const wanted = regionsAfterLoss(env, leader.voters, lost, regionOf);
-  const original = leader.voters.filter((slot) => !lost.includes(slot));
+  const preferred = leader.voters.filter((slot) => !lost.includes(slot));
   // A learner from an earlier attempt is chosen again, because it has the lowest free slot.
   const voters = await chooseReachable(env, id, leader, (unreachable) =>
     votersInRegions(wanted, regionOf, {
-      original,
-      joining: [],
+      preferred,
+      others: [],
       unavailable: [...lost, ...unreachable],
     }),
   );
