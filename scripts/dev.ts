@@ -14,7 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
 import { sayInOneLine } from '../src/cli/serve.ts';
 import { lockData } from '../src/serving/data-lock.ts';
-import { trimEnvironment } from '../src/serving/environment.ts';
+import { trimEnvironment, withoutTelemetry } from '../src/serving/environment.ts';
 import { refuseUsedPorts } from '../src/serving/free-port.ts';
 import { spawnGuard } from '../src/serving/guard.ts';
 import { stopRequest } from '../src/serving/stop-request.ts';
@@ -96,7 +96,7 @@ const wrangler = spawn(
   {
     cwd: projectRoot,
     stdio: ['ignore', 'inherit', 'inherit'],
-    env: { ...wranglerEnvironment, ...process.env },
+    env: { ...wranglerEnvironment, ...withoutTelemetry(process.env) },
     // A group of its own: so that Ctrl-C reaches it through us alone, and that we can end all of it.
     detached: true,
   },

@@ -264,14 +264,15 @@ function variableBindings(settings: WorkerSettings): string {
     lines.push('    (name = "JWT_NETWORK", service = "outside"),');
   }
   if (settings.telemetry?.headers)
-    lines.push(`    (name = "${headersName}", fromEnvironment = "${headersName}"),`);
+    lines.push(`    (name = "OTEL_EXPORTER_OTLP_HEADERS", fromEnvironment = "${headersName}"),`);
   if (settings.bridgeSecret)
     lines.push('    (name = "QUORATE_BRIDGE_SECRET", fromEnvironment = "QUORATE_BRIDGE_SECRET"),');
   if (settings.hasApiToken) lines.push('    (name = "API_TOKEN", fromEnvironment = "API_TOKEN"),');
   return lines.join('\n');
 }
 
-export const headersName = 'OTEL_EXPORTER_OTLP_HEADERS';
+/** The variable that passes OTEL_EXPORTER_OTLP_HEADERS to the Worker. workerd would read that name itself. */
+export const headersName = 'QUORATE_OTLP_HEADERS';
 
 /** Variables that are absent cost a request nothing. */
 function observed({ slowRequestMs = null, telemetry }: WorkerSettings): Record<string, string> {

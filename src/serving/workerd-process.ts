@@ -16,6 +16,7 @@ import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { notesIn, readCluster, refuseRemoved, withNotes } from './cluster-file.ts';
 import { lockData } from './data-lock.ts';
+import { withoutTelemetry } from './environment.ts';
 import { refuseUsedPorts } from './free-port.ts';
 import { spawnGuard } from './guard.ts';
 import { makeFolder, makePrivate } from './private-folder.ts';
@@ -204,7 +205,7 @@ async function spawnWorkerd(
       stdio: ['ignore', log === 'inherit' ? process.stderr.fd : log, log, 'pipe'],
       detached: settings.ownGroup === true,
       env: {
-        ...process.env,
+        ...withoutTelemetry(process.env),
         ...(hasApiToken && { API_TOKEN: apiToken }),
         ...(settings.telemetry?.headers && { [headersName]: settings.telemetry.headers }),
         ...(settings.bridgeSecret && { QUORATE_BRIDGE_SECRET: settings.bridgeSecret }),

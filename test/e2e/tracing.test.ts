@@ -1,5 +1,5 @@
 /** What an operator sees of single requests from outside: spans at a collector, and lines in the log. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { PutRequestSchema, PutResponseSchema } from '../../src/api/gen/rpc_pb.js';
 import { GrpcClient, startBridge } from '../support/bridge.ts';
 import {
@@ -104,6 +104,23 @@ it('a trace goes on at other nodes, and each span names its node', { tags: 'long
     expect(names.size).toBeGreaterThan(1);
     expect(['a', 'b', 'c']).toEqual(expect.arrayContaining([...names]));
   });
+});
+
+it('nothing is exported while tracing is off, not even the spans of workerd', async () => {
+  let exports = 0;
+  const count = (_: unknown, response: { end(): void }) => {
+    exports += 1;
+    response.end();
+  };
+  await withListener(count, async (url) => {
+    // Servers inherit the environment of this process.
+    vi.stubEnv('OTEL_EXPORTER_OTLP_ENDPOINT', url);
+    await withServer({}, async (server) => {
+      // So many spans fill a batch.
+      for (let n = 1; n <= 200; n += 1) await put(server, traceparent(n));
+    }).finally(() => vi.unstubAllEnvs());
+  });
+  expect(exports).toBe(0);
 });
 
 it('a collector that fails disturbs no request, and lost spans are counted', async () => {
