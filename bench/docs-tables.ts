@@ -110,6 +110,7 @@ export function docsTables({ throughput, openLoop, fanOut, beside }: Results): s
         of('Requests per second', 'quorate', 'opsPerSecond'),
         of('Throughput vs. an unreplicated Durable Object', 'quorate', 'ratioToPlain', '×'),
         of("Throughput vs. etcd's JSON gateway", 'quorate', 'ratioToEtcd', '×'),
+        of('Default server vs. one etcd', 'single-shared', 'ratioToEtcd', '×'),
       ],
     ),
   };

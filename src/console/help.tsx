@@ -15,7 +15,7 @@ const themes: readonly (readonly [Theme, string])[] = [
   ['light', 'Light'],
   ['dark', 'Dark'],
 ];
-const shown: Readonly<Record<string, string>> = { Escape: 'Esc' };
+const shown: Readonly<Record<string, string>> = { Escape: 'Esc', ArrowDown: '↓', ArrowUp: '↑' };
 
 export function HelpButton(): JSX.Element {
   return (

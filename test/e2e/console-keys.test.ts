@@ -229,7 +229,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.getByRole('button', { name: 'Export' }).click();
       const path = await (await saved).path();
       await page.goto(at('files', 'copy/'));
-      await page.getByRole('button', { name: 'Copy, move, import…' }).click();
+      await page.getByRole('button', { name: 'Copy, move or import keys…' }).click();
       await page.getByRole('button', { name: 'Import a file' }).click();
       await page.getByLabel('JSON file').setInputFiles(path);
       await page.getByRole('button', { name: 'Preview changes' }).click();
@@ -238,7 +238,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       expect(await contents(db, 'copy/')).toEqual(before);
 
       await page.goto(at('files', 'app/'));
-      await page.getByRole('button', { name: 'Copy, move, import…' }).click();
+      await page.getByRole('button', { name: 'Copy, move or import keys…' }).click();
       await page.getByRole('button', { name: 'Sync from a tenant' }).click();
       await page.getByLabel('Source tenant').fill('others');
       await page.getByLabel('Also delete').check();
@@ -260,7 +260,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     await db.put('old/b', '1');
     await db.put('a', '1');
     await withPage(browser, at('together', 'old/'), async (page) => {
-      await page.getByRole('button', { name: 'Copy, move, import…' }).click();
+      await page.getByRole('button', { name: 'Copy, move or import keys…' }).click();
       await page.getByRole('button', { name: 'Move or rename' }).click();
       await page.getByLabel('Destination folder').fill('new');
       await page.keyboard.press('Enter');

@@ -52,7 +52,7 @@ describe.skipIf(isBrowserMissing)('values in the console', () => {
       await page.getByRole('treeitem').getByText('Deployment shop/web').waitFor();
       await detail(page, 'image: registry.example.com/checkout/storefront/web:v2');
       const change = page.getByRole('button', {
-        name: /image: …\/web:v1 → …\/web:v2 \d+ (s|min)$/,
+        name: /image: …\/web:v1 → …\/web:v2 \d+ (s|min) ago$/,
       });
       await change.waitFor();
       expect(await page.getByRole('button', { name: /^Edit/ }).isDisabled()).toBe(true);
@@ -137,7 +137,7 @@ describe.skipIf(isBrowserMissing)('values in the console', () => {
       await expectHidden(page);
 
       await show(page, 'app/');
-      await button(page, 'Copy, move, import…').click();
+      await button(page, 'Copy, move or import keys…').click();
       await button(page, 'Import a file').click();
       const items = [{ key: 'app/api-token', value: 'hunter3' }];
       const buffer = Buffer.from(JSON.stringify({ prefix: 'app/', items }));

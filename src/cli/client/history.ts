@@ -53,7 +53,9 @@ export function defineHistory(program: Command): void {
     program
       .command('revert')
       .argument('[key]', '', bytesOf)
-      .description('atomically revert keys to an earlier time, deleting any created since then')
+      .description(
+        'atomically revert keys to an earlier time, deleting newer keys unless they have a lease',
+      )
       .option('--prefix <text>', "revert all keys with this prefix ('' for every key)", onePrefix)
       .requiredOption('--at <time>', `the point to revert to: ${momentHelp}`)
       .option('--dry-run', 'show what would change, without changing anything')

@@ -48,7 +48,7 @@ export function defineHolding(program: Command): void {
           '\n  QUORATE_FENCE       for writes to Quorate: a write with this value in its\n                      KV-Fence header succeeds only while you hold the lock' +
           '\n  QUORATE_LOCK_TOKEN  for writes to other systems: a fencing token, which is\n                      a number that grows with each new holder' +
           '\n\nIf the lock cannot be renewed or quorate receives a signal, the command and its\nchild processes receive SIGTERM. quorate releases the lock once they have all' +
-          '\nexited, and returns the exit code of the command.\n\nWithout a command, quorate prints the token and holds the lock until stopped.',
+          '\nexited, and returns the exit code of the command.\n\nIf there is no command to run, quorate prints the fencing token and holds the\nlock until you stop it.',
       );
   runs(
     common(program.command('lock <name> [command...]')).description(

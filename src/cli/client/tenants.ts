@@ -151,7 +151,11 @@ export function defineTenants(program: Command): void {
     tenants
       .command('backup <destination>')
       .description(
-        'back up changed tenants to a directory or s3://bucket/prefix (uses the AWS_* variables); skips "default" and implicit tenants',
+        'back up each tenant that has changed since its last backup, except "default" and implicit tenants',
+      )
+      .addHelpText(
+        'after',
+        '\nThe destination is a directory, or s3://bucket/prefix with the AWS_* variables.',
       )
       .option(
         '--keep <rule>',
@@ -225,7 +229,7 @@ export function defineTenants(program: Command): void {
       )
       .option(
         '--dismiss',
-        'with --all, give up on the tenants that failed to restore, and bring them online empty',
+        'with --all, stop retrying failed restores; those tenants start with no data',
       ),
     'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
     async (
@@ -346,7 +350,9 @@ export function defineTenants(program: Command): void {
   runs(
     tenants
       .command('undelete <name> <id>')
-      .description('recover a deleted tenant by its name and ID'),
+      .description(
+        'recover a deleted tenant; <id> is the ID that "tenants delete" printed, which is often the same as the name',
+      ),
     'quorate tenants undelete acme acme',
     async (connection, name: string, id: string) => {
       const path = `${tenantPath(name)}/undelete`;

@@ -76,8 +76,8 @@ function OfAll({
       <p class="lead">
         {status?.scheduled === false ? (
           <>
-            Scheduled backups are off. To turn them on, set <code>BACKUP_EVERY</code> and a
-            destination.
+            Scheduled backups are off. To turn them on, set <code>BACKUP_EVERY</code> and{' '}
+            <code>BACKUP_TO</code>, or bind an R2 bucket as <code>BACKUPS</code>.
           </>
         ) : (
           'Idle tenants are skipped, so an old backup of an idle tenant is still up to date.'

@@ -66,7 +66,7 @@ function Actions({ store, path }: { readonly store: Store; readonly path: string
     <>
       {mayWrite && (
         <button type="button" onClick={() => (task.value = { kind: 'transfer', path })}>
-          {path ? 'Copy, move, import…' : 'Copy, import…'}
+          {path ? 'Copy, move or import keys…' : 'Copy or import keys…'}
         </button>
       )}
       <button

@@ -88,7 +88,8 @@ function SinceText({ store, name, mark, isRevert }: SinceTextProps): JSX.Element
   const { at, to } = span();
   if (mark !== 'changed') {
     if (!isRevert) return <span class={`is-${mark}`}>{mark} later</span>;
-    if (isSkipped(store, name, mark)) return <span class="soft">has a lease, will be kept</span>;
+    if (isSkipped(store, name, mark))
+      return <span class="soft">has a lease, so a revert keeps it</span>;
     if (mark === 'created') return <span class="is-deleted">will be deleted</span>;
     if (store.values.at(name, at ?? store.head)?.lease)
       return <span class="soft">will be restored only if its lease still exists</span>;

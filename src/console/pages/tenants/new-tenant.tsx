@@ -65,7 +65,7 @@ export function NewTenant({ onMade, onClose }: NewTenantProps): JSX.Element {
         </Field>
         <label class="check">
           <input type="checkbox" name="adopt" />
-          If a client has already created this tenant by using it, adopt it and keep its data
+          Keep the existing data, if clients have already written to a tenant with this name
         </label>
       </Form>
     </Dialog>

@@ -23,7 +23,7 @@ import './tenants.css';
 const everyMs = 60_000;
 /** More rows appear on request. */
 const stepRows = 200;
-const heads = ['Name', 'Status', 'Storage', 'Members', 'Rate limit', 'Labels', 'Data as of'];
+const heads = ['Name', 'Status', 'Storage', 'Members', 'Rate limit', 'Labels', 'Stats updated'];
 
 const views = [
   ['all', 'All', ({ state }: Tenant) => state !== 'deleted'],
