@@ -109,8 +109,8 @@ export function docsTables({ throughput, openLoop, fanOut, beside }: Results): s
         of('Clients', 'quorate', 'clients'),
         of('Requests per second', 'quorate', 'opsPerSecond'),
         of('Throughput vs. an unreplicated Durable Object', 'quorate', 'ratioToPlain', '×'),
-        of("Throughput vs. etcd's JSON gateway", 'quorate', 'ratioToEtcd', '×'),
-        of('Default server vs. one etcd', 'single-shared', 'ratioToEtcd', '×'),
+        of('Throughput vs. three etcd nodes', 'quorate', 'ratioToEtcd', '×'),
+        of('One member vs. a single etcd node', 'single-shared', 'ratioToEtcd', '×'),
       ],
     ),
   };

@@ -43,7 +43,7 @@ Tenants and storage:
 Backups:
   BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d
   BACKUP_TO                    a directory, or s3://bucket/prefix with the usual AWS_* variables
-  BACKUP_SECRET                encrypts tokens in backups; without it, tokens are not backed up
+  BACKUP_SECRET                secret that encrypts API tokens in backups; if unset, backups omit them
   BACKUP_KEEP                  backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)
   AWS_CA_BUNDLE                PEM file with the private CA of the S3 endpoint
 

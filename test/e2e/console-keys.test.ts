@@ -123,7 +123,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
       await page.getByText('5 changes to flags/').waitFor();
       for (let i = 0; i < 3; i++) await page.keyboard.press('[');
       await page.getByText(`Viewing revision ${revision}`).waitFor();
-      await page.getByRole('heading', { name: '3 keys changed since then' }).waitFor();
+      await page.getByRole('heading', { name: '3 keys changed since revision' }).waitFor();
       expect(await obstaclesIn(page)).toEqual([]);
       const button = page.getByRole('button', { name: 'Revert: delete 1 key, restore 2' });
       while ((await button.and(page.locator(':focus')).count()) === 0)
@@ -202,7 +202,7 @@ describe.skipIf(isBrowserMissing)('the page about keys', () => {
     }
     await db.delete({ prefix: 'many/' });
     await withPage(browser, at('past-long', `many/?at=${revisions[0]}`), (page) =>
-      page.getByRole('heading', { name: '100 keys changed since then' }).waitFor(),
+      page.getByRole('heading', { name: '100 keys changed since revision' }).waitFor(),
     );
   });
 

@@ -54,7 +54,7 @@ export function defineHistory(program: Command): void {
       .command('revert')
       .argument('[key]', '', bytesOf)
       .description(
-        'atomically revert keys to an earlier time, deleting newer keys unless they have a lease',
+        'atomically revert keys to an earlier time; keys created since then are deleted, unless they have a lease',
       )
       .option('--prefix <text>', "revert all keys with this prefix ('' for every key)", onePrefix)
       .requiredOption('--at <time>', `the point to revert to: ${momentHelp}`)

@@ -61,14 +61,16 @@ export const Hidden = (): JSX.Element => (
 function BriefText({ text }: { readonly text: string }): JSX.Element {
   const found = useMemo(() => fields(text), [text]);
   if (text === '') return <span class="soft">(empty)</span>;
-  if (!found) return <bdi>{text.slice(0, lineMax)}</bdi>;
+  if (!found?.[0]?.path) return <bdi>{text.slice(0, lineMax)}</bdi>;
   return (
     <>
-      {found.slice(0, fieldsMax).map(({ path, value }) => (
-        <span class="field" key={path}>
-          <span class="soft">{path}:</span> {value.slice(0, lineMax)}
+      <span class="soft">{'{'}</span>
+      {found.slice(0, fieldsMax).map(({ path, value }, at) => (
+        <span key={path}>
+          <span class="soft">{`${at > 0 ? ', ' : ''}${path}:`}</span> {value.slice(0, lineMax)}
         </span>
       ))}
+      <span class="soft">{found.length > fieldsMax ? ', …}' : '}'}</span>
     </>
   );
 }

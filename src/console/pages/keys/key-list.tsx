@@ -86,7 +86,7 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
             onClick={() => (onlyChanged.value = !onlyChanged.value)}
           >
             {many(compare(store, at, to).marks.size, 'key')} changed{' '}
-            {to === null ? 'since then' : `by revision ${count(to)}`}
+            {to === null ? `since revision ${count(at)}` : `by revision ${count(to)}`}
           </button>
         ) : (
           store.mayWriteAny && (

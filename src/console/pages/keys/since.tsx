@@ -22,7 +22,8 @@ export function Since({
   const { at, to } = span();
   const { marks, isWhole } = compare(store, at ?? store.head, to);
   const changed = [...marks].filter(([name]) => isBelow(path, name));
-  const other = to === null ? 'since then' : `by revision ${count(to)}`;
+  const other =
+    to === null ? `since revision ${count(at ?? store.head)}` : `by revision ${count(to)}`;
   const canRevert = to === null && (changed.length > 0 || !isWhole) && store.mayWrite(path);
   const reverted = changed.filter(([name, mark]) => !isSkipped(store, name, mark));
   const deleted = reverted.filter(([, mark]) => mark === 'created').length;

@@ -65,7 +65,7 @@ export function NewTenant({ onMade, onClose }: NewTenantProps): JSX.Element {
         </Field>
         <label class="check">
           <input type="checkbox" name="adopt" />
-          Keep the existing data, if clients have already written to a tenant with this name
+          This tenant is already in use, but not in the list yet. Add it with its data.
         </label>
       </Form>
     </Dialog>
