@@ -117,7 +117,7 @@ describe.skipIf(isBrowserMissing)('values in the console', () => {
       await put('app/db-password', 'hunter2');
       await put('app/db', '{"host":"db2","password":"hunter2"}');
       await detail(page, 'secret value changed');
-      await detail(page, 'password changed');
+      await detail(page, 'password: changed');
       await expectHidden(page);
       await show(page, `app/?at=${first}`);
       await detail(page, 'will change: secret value changed');

@@ -40,7 +40,7 @@ export function Deployment(): JSX.Element {
         <Card title="Tenants">
           <p class="figure">{totals ? count(totals.tenants) + more : '–'}</p>
           <p class="soft">
-            and the built-in tenant{' '}
+            not counting the tenant named{' '}
             <a
               class="link"
               href={hrefOf({ tenant: defaultTenant, page: 'keys', path: '', options: {} })}

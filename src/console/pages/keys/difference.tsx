@@ -94,7 +94,7 @@ const More = ({ fields }: { readonly fields: number }): JSX.Element | null =>
 function Field({ path, from, to, items }: Difference): JSX.Element {
   return (
     <span class="field">
-      <span class="soft">{path}:</span>{' '}
+      {path && <span class="soft">{path}: </span>}
       {items ? <Items {...items} /> : <Step from={from} to={to} />}
     </span>
   );

@@ -50,8 +50,7 @@ export function KeyRow({ store, row, index, isSelected }: KeyRowProps): JSX.Elem
         </span>
         <span class="row-count">
           {at === null && !row.isOpen && <Glow at={newest(store, path)} />}
-          {marks > 0 && <b>{`${count(marks)} changed`}</b>}
-          {inside !== null && count(inside)}
+          {marks > 0 ? <b>{`${count(marks)} changed`}</b> : inside !== null && count(inside)}
         </span>
       </TreeItem>
     );
