@@ -110,6 +110,8 @@ describe.skipIf(isBrowserMissing)('the console', () => {
           return rest.isVisible();
         }, slow)
         .toBe(true);
+      // The browser reports requests in order, so the last poll is counted after this one.
+      await page.evaluate(() => fetch('/version').then(({ status }) => status));
       const asked = questions;
       await page.clock.fastForward(600_000);
       expect(questions).toBe(asked);
