@@ -25,7 +25,7 @@ Environment variables:
 
 Access:
   API_TOKEN                    secret that clients must send as a bearer token
-  OPEN_DEFAULT                 serve requests without a token (default: true unless API_TOKEN is set)
+  OPEN_DEFAULT                 allow access to all tenants without a token (default: true unless API_TOKEN is set)
   CORS_ORIGINS                 comma-separated origins that may call /v1 from a browser, or * for all
   JWT_KEYS                     your identity provider’s public keys (a JWKS or its URL), to accept its JWTs
   JWT_ISSUER, JWT_AUDIENCE     the iss and aud claims that those tokens must have

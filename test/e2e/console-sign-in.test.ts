@@ -73,7 +73,7 @@ describe.skipIf(isBrowserMissing)('signing in', () => {
         await page.getByLabel('Name', { exact: true }).fill('begun');
         await page.keyboard.press('Enter');
         await page.getByText('begun already has data').waitFor();
-        await page.getByLabel('This tenant is already in use').check();
+        await page.getByLabel('Adopt an existing tenant').check();
         await page.getByRole('button', { name: 'Create' }).click();
         await page.getByRole('link', { name: 'begun' }).waitFor();
         expect(await obstaclesIn(page)).toEqual([]);

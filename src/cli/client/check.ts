@@ -32,7 +32,7 @@ export function defineCheck(program: Command): void {
       .option('--every <time>', 'interval between requests', duration, '200ms')
       .option(
         '--deep [url]',
-        'transfer leadership repeatedly while reading and writing, and print a report; --deep URL is short for --deep --server URL',
+        'transfer leadership repeatedly while reading and writing, and print a report; [url] is the server to test',
       )
       .addHelpText(
         'after',

@@ -229,7 +229,7 @@ export function defineTenants(program: Command): void {
       )
       .option(
         '--dismiss',
-        'if --all could not restore some tenants, run it again with this flag to let them start empty',
+        'with --all, give up on tenants that could not be restored; they start with no data',
       ),
     'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
     async (

@@ -65,7 +65,7 @@ export function NewTenant({ onMade, onClose }: NewTenantProps): JSX.Element {
         </Field>
         <label class="check">
           <input type="checkbox" name="adopt" />
-          This tenant is already in use, but not in the list yet. Add it with its data.
+          Adopt an existing tenant that was created by its first request, and keep its data
         </label>
       </Form>
     </Dialog>

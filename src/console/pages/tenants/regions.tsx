@@ -36,7 +36,7 @@ interface RegionFieldsProps {
 
 export function RegionFields({ members, regions = [] }: RegionFieldsProps): JSX.Element {
   const hint =
-    'The leader runs in the first region. If you choose fewer regions than there are members, the list repeats. Regions apply only on Cloudflare.';
+    'The leader runs in the first region. If you choose fewer regions than there are members, the extra members reuse them in order. Regions apply only on Cloudflare.';
   return (
     <>
       {Array.from({ length: members }, (_, index) => (
