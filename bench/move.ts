@@ -111,7 +111,7 @@ async function move(): Promise<number> {
     const progress = `${phase} ${Math.round((100 * copied_bytes) / (total_bytes || 1))}%`;
     const seconds = Math.round((performance.now() - startedAt) / 1_000);
     if (progress !== shown) {
-      const slowestMs = Math.round(latenciesMs.slice(reported).reduce((a, b) => Math.max(a, b), 0));
+      const slowestMs = Math.round(percentile([0, ...latenciesMs.slice(reported)], 100));
       console.error(
         `${seconds} s: ${progress}, slowest ${slowestMs} ms, ${failures.length} failed`,
       );

@@ -7,6 +7,7 @@ import { Rows, rowHeight } from '../../shared/rows.tsx';
 import { count, many } from '../../shared/text.ts';
 import { compare } from './compare.ts';
 import { KeyRow } from './key-row.tsx';
+import { periodOf } from './since.tsx';
 import type { Store } from './store.ts';
 import { type Folder, idOf, type Row, rowsOf, type Tree } from './tree.ts';
 import {
@@ -85,8 +86,7 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
             aria-pressed={onlyChanged.value}
             onClick={() => (onlyChanged.value = !onlyChanged.value)}
           >
-            {many(compare(store, at, to).marks.size, 'key')} changed{' '}
-            {to === null ? `since revision ${count(at)}` : `by revision ${count(to)}`}
+            {many(compare(store, at, to).marks.size, 'key')} changed {periodOf(at, to)}
           </button>
         ) : (
           store.mayWriteAny && (

@@ -11,6 +11,10 @@ import { goTo, select, span } from './view.ts';
 
 const shownMax = 200;
 
+/** Completes "3 keys changed". `to` is null for the present. */
+export const periodOf = (at: number, to: number | null): string =>
+  to === null ? `since revision ${count(at)}` : `by revision ${count(to)}`;
+
 export function Since({
   store,
   path,
@@ -22,8 +26,7 @@ export function Since({
   const { at, to } = span();
   const { marks, isWhole } = compare(store, at ?? store.head, to);
   const changed = [...marks].filter(([name]) => isBelow(path, name));
-  const other =
-    to === null ? `since revision ${count(at ?? store.head)}` : `by revision ${count(to)}`;
+  const period = periodOf(at ?? store.head, to);
   const canRevert = to === null && (changed.length > 0 || !isWhole) && store.mayWrite(path);
   const reverted = changed.filter(([name, mark]) => !isSkipped(store, name, mark));
   const deleted = reverted.filter(([, mark]) => mark === 'created').length;
@@ -37,8 +40,8 @@ export function Since({
         {!isWhole
           ? `Loading the history before revision ${count(store.all.first)}…`
           : changed.length === 0
-            ? `No keys changed ${other}`
-            : `${many(changed.length, 'key')} changed ${other}`}
+            ? `No keys changed ${period}`
+            : `${many(changed.length, 'key')} changed ${period}`}
       </h2>
       {canRevert && (
         <div class="after">
