@@ -19,7 +19,7 @@ import {
  * Raise it when the same entry would have another effect or result. Released stores hold entries of
  * every version from 1 on, so each one stays.
  */
-export const currentRulesVersion = 17; // Must stay below 128, to fit into one byte.
+export const currentRulesVersion = 18; // Must stay below 128, to fit into one byte.
 
 /** The first rules with leases and idempotent commands. */
 export const leaseRulesVersion = 2;
@@ -88,6 +88,9 @@ export const readLeaseRulesVersion = 16;
 
 /** The first rules in which keys have deadlines. A group adopts them only when a command needs them. */
 export const deadlineRulesVersion = 17;
+
+/** The first rules that reclaim everything but live data. A group adopts them only when it needs them. */
+export const reclaimRulesVersion = 18;
 
 const rulesVersionTag = 0x08;
 const commandTag = 0x12;
