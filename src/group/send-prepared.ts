@@ -104,6 +104,7 @@ const hasWriteLimit: Record<NonNullable<Command['op']['case']>, boolean> = {
   revert: false,
   compact: false,
   bumpRevision: false,
+  evictResponses: false,
   leaseGrant: false,
   leaseRevoke: false,
   leaseExpire: false,

@@ -16,7 +16,7 @@ import { auditPage, hasMigration } from './commands/audit.ts';
 import { downgradeRefusal, downgradeTarget } from './commands/downgrade.ts';
 import type { FastPathCommand } from './commands/fast-path.ts';
 import { type KeptValues, keptValues } from './commands/kept-values.ts';
-import { hasStoredResult } from './commands/once.ts';
+import { hasStoredResult, StoredResponses } from './commands/once.ts';
 import { hasData } from './commands/replacement.ts';
 import { previewRevert, type RevertPreview } from './commands/revert.ts';
 import { checkPath, choosePath, executeRead } from './commands/txn.ts';
@@ -30,7 +30,7 @@ import { readChanges } from './reads/change-log.ts';
 import { type ChangePage, changePage, type WatchChange } from './reads/change-page.ts';
 import { encodeEvent, previousOf } from './reads/events.ts';
 import { rangeAt, unboundedVisits } from './reads/range.ts';
-import { revisionAt, revisionError } from './reads/revision-times.ts';
+import { firstAfter, revisionAt, revisionError } from './reads/revision-times.ts';
 import type { Alarms } from './state/alarms.ts';
 import type { Tokens } from './state/api-tokens.ts';
 import { keysInReply } from './state/attachments.ts';
@@ -51,12 +51,14 @@ export type RangeResult = Outcome<RangeResponse>;
 export type TxnResult = Outcome<TxnResponse>;
 
 export class StateReader {
+  readonly responses: StoredResponses;
   protected readonly store: Store;
   private readonly liveSize = new LiveSize();
   private migrated: { auditChanges: number; result: ReturnType<typeof hasMigration> } | undefined;
 
   protected constructor(store: Store) {
     this.store = store;
+    this.responses = new StoredResponses(store);
   }
 
   /** Version of the rules of the last entry applied; 0 before the first. */
@@ -262,7 +264,17 @@ export class StateReader {
 
   /** The size of the current keys and values, or null if it is unknown. */
   liveBytes(nowMs: number): number | null {
-    return this.liveSize.measure(this.store.versions, this.revision, nowMs);
+    return this.liveSize.measure(this.store.versions, this.revision, nowMs)?.bytes ?? null;
+  }
+
+  /** Estimates how much of the quota the current keys, values and their leases take. */
+  storedLiveBytes(nowMs: number): number {
+    return this.liveSize.measure(this.store.versions, this.revision, nowMs)?.storedBytes ?? 0;
+  }
+
+  /** While a snapshot is open, no space is freed. */
+  get hasOpenSnapshot(): boolean {
+    return this.store.snapshots.isAnyOpen;
   }
 
   /** The quota counts the database and unsaved changes, but not the copies in pages. */
@@ -352,6 +364,11 @@ export class StateReader {
   /** The revision that a read at that time saw, in milliseconds since the epoch. */
   revisionAt(timeMs: number): Outcome<number> {
     return revisionAt(this.store, timeMs);
+  }
+
+  /** Like `revisionAt`, but revisions without a time count as older, and compacted ones are not found. */
+  lastRevisionUntil(timeMs: number): number {
+    return firstAfter(this.store, timeMs) - 1;
   }
 
   /** Returns the error for a read at this revision, or null if the revision is readable. */

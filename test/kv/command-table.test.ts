@@ -42,6 +42,7 @@ const samples = {
   'put with a TTL': encode({ case: 'ttlPut', value: { key, ttlMs: 100n } }),
   sweep: encode({ case: 'expire', value: { limit: 1 } }),
   'convert lease': encode({ case: 'leaseConvert', value: { ids: [1n] } }),
+  'evict responses': encode({ case: 'evictResponses', value: {} }),
   auth: addUser('ann'),
   alarm: raise(NOSPACE),
   downgrade: downgrade({}),
@@ -130,6 +131,7 @@ it('keeps the released decisions', () => {
     put with a TTL: rules 17, client, needs [write keys,read keys], 257 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT]
     sweep: rules 17, leader, needs [root], 0 bytes, refused if [suspended,deleted,migrating]
     convert lease: rules 17, leader, needs [root], 0 bytes, refused if [suspended,deleted,migrating]
+    evict responses: rules 18, leader, needs [root], 0 bytes, refused if [CORRUPT]
     auth: rules 3, client, needs [root], 0 bytes, refused if [deleted,migrating], audits user-add
     alarm: rules 4, client, needs [root], 0 bytes, refused if []
     downgrade: rules 4, client, needs [group], 0 bytes, refused if []

@@ -57,7 +57,10 @@ describe('rule 20: members compact history only as the policy allows', () => {
     const cluster = await startCluster({ settings, codeOf });
     await write(cluster, 300);
     expect(cluster.status(1).compactRevision).toBe(-1);
-    expect(await write(cluster, 1_000)).toBe(0);
+    for (let round = 0; round < 25; round += 1) {
+      await cluster.world.pass(120_000);
+      expect(await write(cluster, 40)).toBe(0);
+    }
     await cluster.world.pass(10_000);
     expect(keptRevisions(cluster)).toBeGreaterThan(200);
     expect(cluster.status(1, true).metrics?.stateBytes).toBeLessThan(0.85 * quotaBytes);
@@ -91,12 +94,12 @@ describe('rule 20: members compact history only as the policy allows', () => {
     },
   );
 
-  it('live data still fills a tenant, which keeps its last 100 revisions and stops logging', async () => {
+  it('live data still fills a tenant, which gives up its history and stops logging', async () => {
     const cluster = await startCluster(alone);
     expect(await write(cluster, 700, String)).toBeGreaterThan(0);
     const { lastIndex } = cluster.status(1);
     expect(await write(cluster, 40)).toBe(40);
-    expect([keptRevisions(cluster), cluster.status(1).lastIndex]).toEqual([100, lastIndex]);
+    expect([keptRevisions(cluster), cluster.status(1).lastIndex]).toEqual([0, lastIndex]);
   });
 
   it('an alarm that an operator raises in a tenant with room stays raised', async () => {
@@ -106,11 +109,18 @@ describe('rule 20: members compact history only as the policy allows', () => {
     expect([await write(cluster, 20), cluster.status(1).compactRevision]).toEqual([20, -1]);
   });
 
-  it('an open backup does not cause further compactions', async () => {
+  it('an open backup causes no compactions and no alarm', async () => {
     const cluster = await startCluster(alone);
     await send(cluster, { case: 'backupOpen', value: create(BackupOpenSchema) });
     await write(cluster, 520);
-    expect(cluster.status(1).compactRevision).toBe(101);
+    const { outcome } = await cluster.world.settle(
+      cluster.request(1, putOp('k', 'x'.repeat(9_000))),
+    );
+    expect(outcome.value).toMatchObject({ error: 'TooManyRequests' });
+    expect([cluster.status(1).compactRevision, machineAt(cluster, 1).alarms.raised]).toEqual([
+      -1,
+      [],
+    ]);
     await cluster.world.pass(2 * backupIdleMs);
     expect(await write(cluster, 200)).toBe(0);
   });

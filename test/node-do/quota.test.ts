@@ -18,6 +18,7 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { clear, raise } from '../kv/maintenance.ts';
 import { bytes, txn } from '../kv/support.ts';
+import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import {
   compactOp,
@@ -65,6 +66,13 @@ async function status(cluster: Cluster, slot: number) {
   return fromBinary(StatusResponseSchema, responseOf(reply));
 }
 
+async function startWithAllHistory(): Promise<Cluster> {
+  const cluster = await startCluster({ settings: { quotaBytes } });
+  const change = tenantChange({ case: 'applySettings', value: { revision: 1n, history: 'all' } });
+  expect(await outcomeOf(cluster, command(change), { operator: true })).toBe('response');
+  return cluster;
+}
+
 /** Puts until a put is refused, and returns how many succeeded. */
 async function fill(cluster: Cluster): Promise<number> {
   for (let n = 0; n < 1_000; n += 1) {
@@ -77,7 +85,7 @@ async function fill(cluster: Cluster): Promise<number> {
 
 describe('a tenant that is full', () => {
   it('refuses writes that add data, reports the alarm at every member, and resumes when space is freed', async () => {
-    const cluster = await startCluster({ settings: { quotaBytes } });
+    const cluster = await startWithAllHistory();
     const count = await fill(cluster);
     expect(count).toBeGreaterThan(30);
     expect(count).toBeLessThan(quotaBytes / value.length);
@@ -108,7 +116,7 @@ describe('a tenant that is full', () => {
   });
 
   it('also refuses puts with ignoreValue, although their requests are small', async () => {
-    const cluster = await startCluster({ settings: { quotaBytes } });
+    const cluster = await startWithAllHistory();
     for (let n = 0; n < 8; n += 1)
       expect(await outcomeOf(cluster, putOp(`f${n}`, value))).toBe('response');
     const success = Array.from({ length: 8 }, (_, n) => ({

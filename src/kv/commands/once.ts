@@ -16,10 +16,13 @@ import type { Command, Once } from '../../api/gen/command_pb.js';
 import { type OnceResult, OnceResultSchema } from '../../api/gen/once_pb.js';
 import { onceKeptMs, onceRepeatedMs } from '../../api/limits.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
+import { rootOnly } from '../access/needs.ts';
+import { reclaimRulesVersion } from '../common/batch.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { failure } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';
 import type { CommandResult } from './result.ts';
+import type { CommandSpec } from './spec.ts';
 import type { EntryBudget } from './write.ts';
 
 /** The length of the hash of an idempotency key or a request. */
@@ -31,6 +34,8 @@ const hashBytes = 16;
 const evictedMax = 4;
 /** The most rows of evicted records that one command deletes. */
 const sweptMax = 16;
+/** The most records that one eviction for space removes. It also stops at an eighth of them. */
+const evictedForSpaceMax = 500;
 
 // Without the `+`, SQLite compiles the statement again at each call.
 const selectByKey = perSet(
@@ -40,6 +45,9 @@ const selectByKey = perSet(
 const selectOldest = perSet(
   ({ once }) => `SELECT time FROM ${once} WHERE seq >= ? ORDER BY seq LIMIT ?`,
 );
+const selectFirstRow = perSet(({ once }) => `SELECT seq, time FROM ${once} ORDER BY seq LIMIT 1`);
+// The hashes and the index take about 80 bytes.
+const selectBytes = perSet(({ once }) => `SELECT total(length(result) + 80) FROM ${once}`);
 const insertRecord = perSet(({ once }) => `INSERT INTO ${once} VALUES (?, ?, ?, ?, ?)`);
 const selectPage = perSet(
   ({ once }) => `
@@ -142,8 +150,7 @@ function isFull({ sql, progress, limits }: Store, time: number): boolean {
   const { onceFirst, onceLast } = progress;
   if (onceLast - onceFirst + 1 < limits.onceRecords) return false;
   const [oldest] = sql.first(selectOldest, onceFirst, 1) ?? [];
-  // A record from far in the future came from a wrong clock, and must not block the queue.
-  return Math.abs(time - (oldest as number)) < onceRepeatedMs;
+  return !isOlder(oldest as number, onceRepeatedMs, time);
 }
 
 function storeResult(store: Store, { key, request, time, result }: Omit<OnceRecord, 'seq'>): void {
@@ -158,6 +165,67 @@ function storeResult(store: Store, { key, request, time, result }: Omit<OnceReco
   // An open snapshot may still have to read the removed records.
   if (progress.onceFirst > 1 && !snapshots.isAnyOpen)
     sql.run(sweepRows, progress.onceFirst, sweptMax);
+}
+
+/**
+ * The leader proposes this when the tenant lacks space. The decision is replicated, because the
+ * members' quotas and sizes may differ.
+ */
+export const evictResponsesCommand: CommandSpec<'evictResponses'> = {
+  rulesVersion: () => reclaimRulesVersion,
+  sender: () => 'leader',
+  needs: () => rootOnly,
+  refusal: () => null,
+  isRefusedIfCorrupt: () => true,
+  bytesAdded: () => 0,
+  operations: () => [],
+  allowsIdempotencyKey: false,
+  auditEvent: null,
+  apply({ sql, progress, snapshots }, { timeMs, ageMs }) {
+    const first = progress.onceFirst;
+    const share = Math.ceil((progress.onceLast - first + 1) / 8);
+    for (const [storedAt] of sql.all(selectOldest, first, Math.min(share, evictedForSpaceMax))) {
+      if (!isOlder(storedAt as number, Number(ageMs), Number(timeMs))) break;
+      progress.onceFirst += 1;
+    }
+    if (!snapshots.isAnyOpen) sql.run(sweepRows, progress.onceFirst, 2 * evictedForSpaceMax);
+    return { ok: true, response: { case: 'expire', value: { count: progress.onceFirst - first } } };
+  },
+};
+
+/** A record from far in the future came from a wrong clock, and must not block the queue. */
+function isOlder(storedAt: number, ageMs: number, time: number): boolean {
+  return Math.abs(time - storedAt) >= ageMs;
+}
+
+/** What the leader needs to know about the space that the records take. */
+export class StoredResponses {
+  private readonly store: Store;
+  private measured = { range: '', bytes: 0 };
+
+  constructor(store: Store) {
+    this.store = store;
+  }
+
+  /** Whether an eviction would delete a row. That includes rows that were kept for a snapshot. */
+  hasOlderThan(ageMs: number, time: number): boolean {
+    const { sql, progress } = this.store;
+    if (progress.onceLast === 0) return false;
+    const [seq, storedAt] = (sql.first(selectFirstRow) ?? []) as number[];
+    if (seq === undefined || storedAt === undefined) return false;
+    return seq < progress.onceFirst || isOlder(storedAt, ageMs, time);
+  }
+
+  /** The most space that the records take, or 0 unless all of them may still be needed for retries. */
+  recentBytes(time: number): number {
+    if (this.hasOlderThan(onceRepeatedMs, time)) return 0;
+    const { sql, progress } = this.store;
+    const range = `${progress.onceFirst}-${progress.onceLast}`;
+    // A page may be half empty.
+    if (range !== this.measured.range)
+      this.measured = { range, bytes: 2 * (sql.first(selectBytes)?.[0] as number) };
+    return this.measured.bytes;
+  }
 }
 
 /** Returns up to `rowsMax` records from `seq` to `last`, in order. */

@@ -25,7 +25,7 @@ import { expireCommand, leaseConvertCommand, ttlPutCommand } from './expiry.ts';
 import { incrementCommand, updateCommand } from './increment.ts';
 import { deleteRangeCommand, putCommand, txnCommand } from './keys.ts';
 import { leaseExpireCommand, leaseGrantCommand, leaseRevokeCommand } from './leases.ts';
-import { applyOnce } from './once.ts';
+import { applyOnce, evictResponsesCommand } from './once.ts';
 import { type CommandResult, tagged } from './result.ts';
 import { revertCommand } from './revert.ts';
 import type { CommandCase, CommandContext, CommandSpec, KeyOperation } from './spec.ts';
@@ -118,6 +118,7 @@ const commands: { readonly [Case in CommandCase]: CommandSpec<Case> } = {
   member: memberCommand,
   tenant: tenantCommand,
   once: onceCommand,
+  evictResponses: evictResponsesCommand,
   as: {
     ...callerEnvelope,
     rulesVersion: ({ command }) => Math.max(authRulesVersion, rulesOf(command)),

@@ -32,7 +32,7 @@ export function timeOf({ versions }: Store, revision: number): number | null {
  * Returns the first revision after the oldest one that was written later than `timeMs`. If there is
  * none, returns the next revision to be written.
  */
-function firstAfter(store: Store, timeMs: number): number {
+export function firstAfter(store: Store, timeMs: number): number {
   const { progress } = store;
   let from = oldestRevision(store) + 1;
   let to = progress.revision + 1;

@@ -9,29 +9,43 @@ const sampledPagesMax = 64;
 const keptMsPerPage = 20;
 const firstKey = new Uint8Array();
 
-const bytesOf = (latest: Latest | undefined) =>
-  latest?.version ? latest.key.length + valueBytesOf(latest) : 0;
+/** What a key and its lease take in the database, apart from the key and the value. */
+const overheadBytes = { key: 32, lease: 128 };
+/** Pages are not completely filled. */
+const storedPerByte = 1.1;
+
+interface Size {
+  /** The keys and values. */
+  readonly bytes: number;
+  /** An estimate of their size in the database. */
+  readonly storedBytes: number;
+}
 
 export class LiveSize {
-  private last = { revision: 0, untilMs: Number.NEGATIVE_INFINITY, bytes: 0 };
+  private last = { revision: 0, untilMs: Number.NEGATIVE_INFINITY, bytes: 0, storedBytes: 0 };
 
   /** Returns null for a store of version 0.1.0 that has not been converted yet. */
-  measure(versions: VersionStore, revision: number, nowMs: number): number | null {
+  measure(versions: VersionStore, revision: number, nowMs: number): Size | null {
     const { pages } = versions;
     if (!(pages instanceof KeyPages)) return null;
-    if (revision === this.last.revision || nowMs < this.last.untilMs) return this.last.bytes;
+    if (revision === this.last.revision || nowMs < this.last.untilMs) return this.last;
     const unpaged = versions.unpaged();
-    let bytes = 0;
-    for (const ofKey of unpaged.within(firstKey, null)) bytes += bytesOf(ofKey.at(-1));
+    let [bytes, overhead] = [0, 0];
+    const add = (latest: Latest | undefined, weight: number) => {
+      if (!latest?.version) return;
+      bytes += weight * (latest.key.length + valueBytesOf(latest));
+      overhead += weight * (overheadBytes.key + (latest.lease === '' ? 0 : overheadBytes.lease));
+    };
+    for (const ofKey of unpaged.within(firstKey, null)) add(ofKey.at(-1), 1);
     const { count } = pages;
     const stride = Math.ceil(count / sampledPagesMax);
     const weight = count / Math.ceil(count / stride);
     for (const page of pages.every(stride))
       for (const entry of entriesFrom(page, firstKey))
-        if (unpaged.versionsOf(binaryString(entry.key)).length === 0)
-          bytes += weight * bytesOf(entry);
+        if (unpaged.versionsOf(binaryString(entry.key)).length === 0) add(entry, weight);
     const untilMs = nowMs + (stride > 1 ? count * keptMsPerPage : 0);
-    this.last = { revision, untilMs, bytes: Math.round(bytes) };
-    return this.last.bytes;
+    const storedBytes = storedPerByte * bytes + overhead;
+    this.last = { revision, untilMs, bytes: Math.round(bytes), storedBytes };
+    return this.last;
   }
 }

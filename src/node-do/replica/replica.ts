@@ -41,6 +41,7 @@ import { HashCheck } from '../upkeep/hash-check.ts';
 import { Hashing } from '../upkeep/hashing.ts';
 import { HomeRegion } from '../upkeep/home-region.ts';
 import { Meter } from '../upkeep/meter.ts';
+import { Reclaimer } from '../upkeep/reclaimer.ts';
 import { RemovedMembers } from '../upkeep/removed-members.ts';
 import { TokenUse } from '../upkeep/token-use.ts';
 import { UnresponsiveVoters } from '../upkeep/unresponsive-voters.ts';
@@ -80,6 +81,7 @@ export class Replica implements LocalMember {
   readonly hashCheck: HashCheck;
   readonly backups: Backups;
   readonly leases: Leases;
+  readonly reclaimer: Reclaimer;
   readonly meter: Meter;
   readonly tokenUse: TokenUse;
   readonly restartBarrier: RestartBarrier;
@@ -173,6 +175,8 @@ export class Replica implements LocalMember {
     const { alarms, requests } = this;
     const dependencies = { peers, alarms, proposals, requests };
     this.leases = new Leases(platform, this, dependencies, tuning.exactRowsMax);
+    const autoCompaction = new AutoCompaction(platform, this.machine, proposals);
+    this.reclaimer = new Reclaimer(platform, this, this.leases.keys, autoCompaction);
     this.effects = new EffectRunner(this, {
       host,
       platform,
@@ -183,7 +187,7 @@ export class Replica implements LocalMember {
       watches: this.watches,
       alarms,
       removedMembers: this.removedMembers,
-      autoCompaction: new AutoCompaction(platform, this.machine, proposals),
+      autoCompaction,
     });
     this.machine.onGrantsSaved = (grants) => this.effects.saveDeadlines(grants);
     const compactor = new Compactor(platform, this);
@@ -204,6 +208,7 @@ export class Replica implements LocalMember {
       this.hashCheck,
       this.backups,
       compactor,
+      this.reclaimer,
       this.usageReports,
       new UnresponsiveVoters(platform, this),
       new HomeRegion(platform, this),

@@ -33,6 +33,7 @@ import type { Reader } from '../queues/long-reads.ts';
 import type { Backups } from '../upkeep/backups.ts';
 import type { HashCheck } from '../upkeep/hash-check.ts';
 import type { Hashing } from '../upkeep/hashing.ts';
+import type { Reclaimer } from '../upkeep/reclaimer.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
 import { AuthService } from './auth.ts';
 import { BatchService } from './batch.ts';
@@ -55,6 +56,7 @@ export interface ServingMember extends ReadableMember {
   readonly hashing: Hashing;
   readonly hashCheck: HashCheck;
   readonly peers: Peers;
+  readonly reclaimer: Reclaimer;
 }
 
 type AuditNote = readonly [action: string, subject: string];
@@ -83,7 +85,7 @@ export class ClientService {
     this.leases = new LeaseService(platform, member, member.leases, this.replies);
     this.auth = new AuthService(platform, member, this.replies);
     this.maintenance = new MaintenanceService(platform, member, member, this.replies);
-    this.writes = new WriteService(platform, member, member.leases, this.replies);
+    this.writes = new WriteService(platform, member, member.leases, this.replies, member.reclaimer);
     this.batches = new BatchService(platform, member, this.replies, this.writes, this.rate);
     this.cluster = new ClusterService(
       platform,

@@ -34,7 +34,7 @@ import type { LocalMember, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { sharedVersionsMax } from '../queues/proposals.ts';
 import { quotaBytesOf } from '../upkeep/quota.ts';
-import { fitShare, HistoryFit } from './history-fit.ts';
+import { fitShare, type Reclaimer } from '../upkeep/reclaimer.ts';
 
 /**
  * Estimated disk bytes per byte of a command: its log row and the rows of both tables, and their
@@ -60,17 +60,17 @@ export type GateRefusal = EtcdErrorName | Exclude<ReadOutcome, 'ready'>;
 export class WriteGate {
   private readonly platform: Platform;
   private readonly member: LocalMember;
-  private readonly fit: HistoryFit;
+  private readonly reclaimer: Reclaimer;
   /** The bytes that may be written before the free space is measured again. */
   private roomBytes = 0;
   /** The quota for which the free space was measured. */
   private measuredFor = 0;
   private raising: Promise<GateRefusal | null> | null = null;
 
-  constructor(platform: Platform, member: LocalMember) {
+  constructor(platform: Platform, member: LocalMember, reclaimer: Reclaimer) {
     this.platform = platform;
     this.member = member;
-    this.fit = new HistoryFit(platform, member);
+    this.reclaimer = reclaimer;
   }
 
   /**
@@ -105,17 +105,23 @@ export class WriteGate {
     if (outgrown) return outgrown;
     const kept = machine.keptValues(data).bytes;
     const added = bytesAdded(command) + kept;
-    const room = added > 0 ? await this.fit.makeRoom(added, deadline) : 'ready';
-    if (room !== 'ready') return room;
-    if (added > 0 && !machine.alarms.isRaised(AlarmType.NOSPACE) && !this.hasRoomFor(added)) {
-      const refused = await this.raise(deadline);
-      if (refused) return refused;
-    }
+    const needsRoom = added > 0 && !machine.hasStoredResult(command);
+    const refused = needsRoom ? await this.makeRoom(added, deadline) : null;
+    if (refused) return refused;
     if (!refusedByAlarm(machine, command)) return null;
     // Another leader may have cleared the alarm, and a client must not be refused for an alarm that
     // was cleared before its request.
     const point = await this.member.readPoint(deadline);
     return point === 'ready' ? refusedByAlarm(machine, command) : point;
+  }
+
+  /** Resolves to null if the bytes fit, or if the alarm is raised because they don't. */
+  private async makeRoom(bytes: number, deadline: number): Promise<GateRefusal | null> {
+    const isRaised = () => this.member.machine.alarms.isRaised(AlarmType.NOSPACE);
+    if (!isRaised() && this.hasRoomFor(bytes)) return null;
+    const room = await this.reclaimer.makeRoom(bytes, deadline);
+    if (room === 'full') return isRaised() ? null : this.raise(deadline);
+    return room === 'ready' ? null : room;
   }
 
   /** Like the function `admit`. A revert also needs space for the values that it rewrites. */
@@ -167,7 +173,7 @@ export class WriteGate {
     if (machine.isConverting || machine.clearPending()) return true;
     const roomBytes = quotaBytes - this.member.stateBytes - bytes;
     const untilFit = roomBytes - (1 - fitShare) * quotaBytes;
-    if (untilFit < 0) this.fit.start();
+    if (untilFit < 0) this.reclaimer.start();
     this.roomBytes = Math.min(roomBytes, roomBytesMax, Math.max(untilFit, quotaBytes / 50));
     return roomBytes >= 0;
   }

@@ -22,6 +22,7 @@ import type { Credentials } from '../callers.ts';
 import type { Leases } from '../leases/leases.ts';
 import type { LocalMember, ProposeOutcome, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
+import type { Reclaimer } from '../upkeep/reclaimer.ts';
 import { readInPages } from './reads.ts';
 import { failure, type Replies } from './replies.ts';
 import { type RequestTimings, recordCommandTimings, waitForQuorum } from './timings.ts';
@@ -45,13 +46,19 @@ export class WriteService {
   private readonly replies: Replies;
   private readonly gate: WriteGate;
 
-  constructor(platform: Platform, member: LocalMember, leases: Leases, replies: Replies) {
+  constructor(
+    platform: Platform,
+    member: LocalMember,
+    leases: Leases,
+    replies: Replies,
+    reclaimer: Reclaimer,
+  ) {
     this.platform = platform;
     this.member = member;
     this.leases = leases;
     this.replies = replies;
     this.windows = new CounterWindows(platform, member, leases);
-    this.gate = new WriteGate(platform, member);
+    this.gate = new WriteGate(platform, member, reclaimer);
   }
 
   async write(

@@ -5,7 +5,8 @@
  *
  * To compact by time, every member notes its revision at intervals of a tenth of the retention. The
  * notes are rows, because an instance lives shorter than the retention. Every member keeps them,
- * because any member may lead later.
+ * because any member may lead later. The oldest note shows whether the retention has been in effect
+ * for a whole period. Between two notes, the revisions' own times decide, if they have any.
  */
 
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
@@ -28,6 +29,10 @@ const parts = 10;
 const minRevisions = 100;
 /** The delay after a compaction that changed nothing, or whose outcome is unknown. */
 const retryMs = 60_000;
+/** Under steady writes, the revisions' times cause at most one compaction in this time. */
+const exactEveryMs = 60_000;
+/** Those times are searched at most this often. */
+const searchEveryMs = 1_000;
 
 interface Note {
   /** Wall time. */
@@ -48,11 +53,14 @@ export class AutoCompaction {
   private inherited = { term: 0, lastIndex: 0 };
   private isProposed = false;
   private retryAt = 0;
+  /** The revision at the last search of the revisions' times, and when the next search is allowed. */
+  private searched: { revision: number; nextAt: number };
 
   constructor(platform: Platform, machine: StateMachine, proposals: Proposals) {
     this.platform = platform;
     this.machine = machine;
     this.proposals = proposals;
+    this.searched = { revision: machine.revision, nextAt: 0 };
     this.retention();
   }
 
@@ -106,7 +114,7 @@ export class AutoCompaction {
     if (this.machine.appliedIndex < this.inherited.lastIndex) return;
     // A migration compacts when its source does.
     if (this.machine.settings.migration) return;
-    const revision = this.due();
+    const revision = this.dueNow();
     if (revision <= Math.max(0, this.machine.compactRevision)) return;
     if (this.platform.now() < this.retryAt) return;
     if (this.machine.alarms.isRaised(AlarmType.CORRUPT)) return;
@@ -126,8 +134,21 @@ export class AutoCompaction {
     });
   }
 
+  /** The revisions' times count only after a write, so that a restart or an upgrade compacts nothing. */
+  private dueNow(): number {
+    const { machine, searched, current } = this;
+    const now = this.platform.now();
+    const isExact = machine.revision !== searched.revision && now >= searched.nextAt;
+    const revision = this.due(isExact);
+    if (!isExact || current?.mode !== 'periodic') return revision;
+    const waitMs = revision > Math.max(1, machine.compactRevision) ? exactEveryMs : searchEveryMs;
+    const nextAt = now + Math.min(waitMs, current.retentionMs / parts);
+    this.searched = { revision: machine.revision, nextAt };
+    return revision;
+  }
+
   /** Returns the revision before which history may be compacted, or 0 if there is none. */
-  private due(): number {
+  due(usesRevisionTimes: boolean): number {
     const autoCompaction = this.retention();
     const { revision, compactRevision } = this.machine;
     switch (autoCompaction?.mode) {
@@ -139,7 +160,13 @@ export class AutoCompaction {
       }
       case 'periodic': {
         const before = this.platform.wallTime() - autoCompaction.retentionMs;
-        return this.notes.findLast(({ at }) => at <= before)?.revision ?? 0;
+        const last = this.notes.findLastIndex(({ at }) => at <= before);
+        const noted = this.notes[last]?.revision ?? 0;
+        const found = usesRevisionTimes && last >= 0 ? this.machine.revisionAt(before) : null;
+        if (!found?.ok) return noted;
+        // A leader with a slow clock dates its revisions too early.
+        const atMost = this.notes[last + 1]?.revision ?? revision;
+        return Math.max(noted, Math.min(found.response, atMost));
       }
       default:
         return 0;

@@ -1,4 +1,5 @@
 /** Decides how much history a tenant keeps (consensus-rules.md 20). */
+import { type AlarmMember, AlarmType } from '../../api/gen/maintenance_pb.js';
 import type { HistoryStatus } from '../../api/member.ts';
 import { durationMs } from '../../api/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
@@ -20,6 +21,22 @@ export function fitsHistory({ machine, birth }: LocalMember, platform: Platform)
   // A migration removes the default from the record, unless an older router has served it.
   if (settings) return settings.fitsByDefault && machine.wasMigrated !== 'yes';
   return birth.fitsByDefault && machine.wasMigrated === 'no';
+}
+
+/** Whether NOSPACE clears when there is room. Otherwise it stays until it is disarmed, as in etcd. */
+export function clearsAlarm(member: LocalMember, platform: Platform): boolean {
+  const retention = retentionOf(member.machine.settings.current?.history ?? '', platform);
+  return retention?.mode === 'periodic' || fitsHistory(member, platform);
+}
+
+/**
+ * The NOSPACE alarms that a leader may have raised, even one that has left the group. An alarm with
+ * an ID that no member can have was raised by hand, and stays.
+ */
+export function leaderAlarms({ machine }: LocalMember): AlarmMember[] {
+  return machine.alarms
+    .list(AlarmType.NOSPACE)
+    .filter(({ memberID }) => memberID >= 2n ** 16n && memberID < 2n ** 64n - 1n);
 }
 
 export function historyStatus(member: LocalMember, platform: Platform): HistoryStatus {

@@ -97,7 +97,7 @@ function Health({ tenant, problems, data }: HealthProps): JSX.Element {
 
 const historyTexts: Readonly<Record<string, string>> = {
   all: 'History is kept until you compact it.',
-  fit: 'The oldest history is compacted at 80% of the quota.',
+  fit: 'The oldest history is compacted when space runs low.',
   retention: 'History follows the deployment’s retention.',
 };
 

@@ -1,0 +1,269 @@
+/**
+ * Frees the part of the quota that live data does not need (consensus rule 20). The write gate calls
+ * this when it measures the tenant's size, so a tenant with enough room pays nothing.
+ *
+ * In the background, the leader reclaims only what no reader or retry is likely to need. The rest
+ * goes only when a write would otherwise fail. History is compacted by ordinary compactions, which
+ * members of every version can follow. Everything else needs rules 18, which a group adopts here.
+ */
+import { AlarmRequest_AlarmAction, AlarmType } from '../../api/gen/maintenance_pb.js';
+import { onceKeptMs, onceRepeatedMs } from '../../api/limits.ts';
+import { asCaller } from '../../kv/access/caller-envelope.ts';
+import { needsOfRead } from '../../kv/access/needs.ts';
+import { reclaimRulesVersion } from '../../kv/common/batch.ts';
+import { encodeCommand } from '../commands.ts';
+import type { Component } from '../component.ts';
+import type { KeyExpiry } from '../leases/key-expiry.ts';
+import type { LocalMember, ReadOutcome } from '../local-member.ts';
+import type { Platform } from '../platform.ts';
+import type { AutoCompaction } from './auto-compaction.ts';
+import { clearsAlarm, fitsHistory, leaderAlarms } from './history-policy.ts';
+import { quotaBytesOf } from './quota.ts';
+
+/** Background work starts when this share of the room that live data leaves is used. */
+export const fitShare = 0.8;
+/** Unless a write would fail, this history is kept for paged reads, watches and Undo. */
+const recent = { ms: 300_000, revisions: 100 };
+/** Unless a write waits, a compaction is not worth an entry for fewer revisions. */
+const stepRevisionsMin = 100;
+/** The share of recent history that a step compacts. It doubles while the write does not fit. */
+const recentShare = { first: 1 / 16, max: 1 / 4 };
+const backgroundMs = 30_000;
+const backgroundPauseMs = 1_000;
+/** How long a write waits for a snapshot to close. */
+const snapshotWaitMs = 1_000;
+
+const allKeys = needsOfRead({ key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) });
+
+/** 'overloaded' means that the space is held only briefly, and 'full' that nothing can be freed. */
+type Room = ReadOutcome | 'full';
+
+export class Reclaimer implements Component {
+  readonly writes = true;
+  private readonly platform: Platform;
+  private readonly member: LocalMember;
+  private readonly expiry: KeyExpiry;
+  private readonly retention: AutoCompaction;
+  private nextBackgroundAt = 0;
+  private share = recentShare.first;
+  /** One step, and one clearing of the alarm, serves all callers. */
+  private step: { isUrgent: boolean; result: Promise<Room> } | null = null;
+  private clearing: Promise<Room> | null = null;
+
+  constructor(
+    platform: Platform,
+    member: LocalMember,
+    expiry: KeyExpiry,
+    retention: AutoCompaction,
+  ) {
+    this.platform = platform;
+    this.member = member;
+    this.expiry = expiry;
+    this.retention = retention;
+  }
+
+  /** Clears the alarm of a tenant that has plenty of room, without waiting for a write. */
+  afterTurn(): void {
+    if (this.member.machine.alarms.raised.length === 0 || !this.isBackgroundDue) return;
+    const hasRoom = () => this.fits((1 - fitShare) * this.quotaBytes);
+    if (this.mayClearAlarm && hasRoom()) this.inBackground((deadline) => this.clearAlarm(deadline));
+  }
+
+  /** Called when more than `fitShare` of the quota is used. */
+  start(): void {
+    if (!this.isBackgroundDue || !fitsHistory(this.member, this.platform)) return;
+    this.inBackground((deadline) => this.reclaimWhile(() => this.isCrowded, false, deadline));
+  }
+
+  /** Resolves to 'ready' once a write of this size fits, and no alarm blocks it. */
+  async makeRoom(bytes: number, deadline: number): Promise<Room> {
+    const { member, platform } = this;
+    const isRaised = () => member.machine.alarms.isRaised(AlarmType.NOSPACE);
+    if (bytes >= this.quotaBytes || (isRaised() && !this.mayClearAlarm)) return 'full';
+    const room = await this.reclaimWhile(() => !this.fits(bytes), true, deadline);
+    this.share = recentShare.first;
+    if (room === 'ready' && isRaised()) return this.clearAlarm(deadline);
+    if (room !== 'full' || !clearsAlarm(member, platform)) return room;
+    const heldBytes = member.machine.responses.recentBytes(platform.wallTime());
+    return heldBytes > 0 && this.fits(bytes - heldBytes) ? 'overloaded' : 'full';
+  }
+
+  private inBackground(work: (deadline: number) => Promise<unknown>): void {
+    const { platform } = this;
+    const deadline = platform.now() + backgroundMs;
+    this.nextBackgroundAt = deadline;
+    Promise.resolve(deadline)
+      .then(work)
+      .catch((error) => platform.log?.(`could not reclaim space: ${String(error)}`))
+      .finally(() => {
+        this.nextBackgroundAt = platform.now() + backgroundPauseMs;
+      });
+  }
+
+  private async reclaimWhile(
+    lacksRoom: () => boolean,
+    isUrgent: boolean,
+    deadline: number,
+  ): Promise<Room> {
+    const { member, platform } = this;
+    const { machine } = member;
+    while (!member.isStopped && lacksRoom()) {
+      if (!this.mayReclaim) return 'full';
+      if (platform.now() >= deadline) return 'overloaded';
+      // The size does not fall until the reclaimed rows are deleted, which an open snapshot delays.
+      const isHeld = () => machine.hasUnusedRows || machine.hasOpenSnapshot;
+      if (isHeld()) {
+        // Only a turn closes a snapshot that its client has abandoned.
+        member.runEmptyTurn();
+        if (machine.hasOpenSnapshot && !clearsAlarm(member, platform)) return 'full';
+        const until = machine.hasOpenSnapshot ? platform.now() + snapshotWaitMs : deadline;
+        if (await member.waitUntil(() => !isHeld(), Math.min(until, deadline))) continue;
+        return 'overloaded';
+      }
+      this.step ??= {
+        isUrgent,
+        result: this.runStep(lacksRoom, isUrgent, deadline).finally(() => {
+          this.step = null;
+        }),
+      };
+      const { step } = this;
+      const result = await step.result;
+      if (result === 'ready' || step.isUrgent !== isUrgent) continue;
+      // The step may have been made for a larger write.
+      if (result !== 'full' || lacksRoom()) return result;
+    }
+    return member.isStopped ? 'notLeader' : 'ready';
+  }
+
+  /** Reclaims the next part, in the order of the least harm. Resolves to 'ready' if that may have helped. */
+  private async runStep(
+    lacksRoom: () => boolean,
+    isUrgent: boolean,
+    deadline: number,
+  ): Promise<Room> {
+    const { member, platform } = this;
+    const { machine } = member;
+    if (isUrgent || this.nextCompaction(false) > 0 || this.hasResponsesOlderThan(onceKeptMs)) {
+      // A new leader may not have applied the latest settings yet.
+      const point = await member.readPoint(deadline);
+      if (point !== 'ready') return point;
+    }
+    if (!this.mayReclaim || machine.hasUnusedRows || !lacksRoom()) return 'ready';
+    if (isUrgent && this.expiry.blocks(allKeys, platform.wallTime())) {
+      const failed = await this.expiry.expireFor(allKeys, deadline);
+      return failed === 'notLeader' ? failed : failed ? 'overloaded' : 'ready';
+    }
+    const mayEvict = async (ageMs: number) =>
+      this.hasResponsesOlderThan(ageMs) && this.adoptRules(deadline);
+    if (await mayEvict(onceKeptMs)) return this.evict(onceKeptMs, deadline);
+    const old = this.nextCompaction(false);
+    if (old > 0) return this.compact(old, deadline);
+    if (!isUrgent) return 'full';
+    if (await mayEvict(onceRepeatedMs)) return this.evict(onceRepeatedMs, deadline);
+    const revision = this.nextCompaction(true);
+    this.share = Math.min(recentShare.max, 2 * this.share);
+    if (revision > 0) return this.compact(revision, deadline);
+    // The pages of the log count in part, because its size is an estimate.
+    member.trimLog();
+    return lacksRoom() ? 'full' : 'ready';
+  }
+
+  /** A full tenant appends nothing, so its leader may not have heard from a member since that was upgraded. */
+  private async adoptRules(deadline: number): Promise<boolean> {
+    const { member } = this;
+    if (await member.mayWriteRules(reclaimRulesVersion, deadline)) return true;
+    await member.withCore((core, now) => core.contactMembers(now));
+    await member.readPoint(deadline);
+    return member.mayWriteRules(reclaimRulesVersion, deadline);
+  }
+
+  /** Returns the revision to compact to, or 0 if the policy allows no compaction. */
+  private nextCompaction(includesRecent: boolean): number {
+    const { member, platform } = this;
+    const { machine } = member;
+    const oldest = Math.max(1, machine.compactRevision);
+    if (!fitsHistory(member, platform)) {
+      const due = this.retention.due(true);
+      return due > oldest ? due : 0;
+    }
+    const all = machine.revision - oldest;
+    if (includesRecent) return all > 0 ? oldest + Math.ceil(all * this.share) : 0;
+    if (all < recent.revisions + stepRevisionsMin) return 0;
+    const lastOld = machine.lastRevisionUntil(platform.wallTime() - recent.ms);
+    const count = Math.min(all - recent.revisions, lastOld - oldest);
+    return count < stepRevisionsMin ? 0 : oldest + Math.max(stepRevisionsMin, count >> 2);
+  }
+
+  private hasResponsesOlderThan(ageMs: number): boolean {
+    return this.member.machine.responses.hasOlderThan(ageMs, this.platform.wallTime());
+  }
+
+  private evict(ageMs: number, deadline: number): Promise<Room> {
+    const value = { timeMs: BigInt(this.platform.wallTime()), ageMs: BigInt(ageMs) };
+    return this.propose(encodeCommand({ case: 'evictResponses', value }), deadline);
+  }
+
+  private async compact(revision: number, deadline: number): Promise<Room> {
+    const command = encodeCommand({ case: 'compact', value: { revision: BigInt(revision) } });
+    const result = await this.propose(asCaller({ kind: 'operator' }, command), deadline);
+    return this.member.machine.compactRevision >= revision ? 'ready' : result;
+  }
+
+  private clearAlarm(deadline: number): Promise<Room> {
+    this.clearing ??= this.proposeClearing(deadline).finally(() => {
+      this.clearing = null;
+    });
+    return this.clearing;
+  }
+
+  private async proposeClearing(deadline: number): Promise<Room> {
+    const point = await this.member.readPoint(deadline);
+    if (point !== 'ready') return point;
+    const action = AlarmRequest_AlarmAction.DEACTIVATE;
+    const alarms = this.mayClearAlarm ? leaderAlarms(this.member) : [];
+    for (const { alarm, memberID } of alarms) {
+      const command = encodeCommand({ case: 'alarm', value: { action, alarm, memberID } });
+      const result = await this.propose(asCaller({ kind: 'operator' }, command), deadline);
+      if (result !== 'ready') return result;
+    }
+    return 'ready';
+  }
+
+  /** The client's own command has not been proposed, so an unknown outcome is safe to retry. */
+  private async propose(command: Uint8Array, deadline: number): Promise<Room> {
+    const outcome = await this.member.propose(command, deadline);
+    if (outcome.type === 'applied') return outcome.result.ok ? 'ready' : 'full';
+    return outcome.type === 'notProposed' ? 'notLeader' : 'overloaded';
+  }
+
+  private get isBackgroundDue(): boolean {
+    return this.member.core.role === 'leader' && this.platform.now() >= this.nextBackgroundAt;
+  }
+
+  private get mayClearAlarm(): boolean {
+    const { member, platform } = this;
+    return this.mayReclaim && leaderAlarms(member).length > 0 && clearsAlarm(member, platform);
+  }
+
+  private get mayReclaim(): boolean {
+    const { machine, isStopped, refusal } = this.member;
+    if (isStopped || refusal || machine.alarms.isRaised(AlarmType.CORRUPT)) return false;
+    // A migration compacts when its source does.
+    if (machine.settings.writeRefusal) return false;
+    // The database then holds two copies of the data.
+    return !machine.isConverting && !machine.clearPending();
+  }
+
+  private get isCrowded(): boolean {
+    const liveBytes = this.member.machine.storedLiveBytes(this.platform.now());
+    return !this.fits((1 - fitShare) * Math.max(0, this.quotaBytes - liveBytes));
+  }
+
+  private fits(bytes: number): boolean {
+    return this.member.stateBytes + bytes <= this.quotaBytes;
+  }
+
+  private get quotaBytes(): number {
+    return quotaBytesOf(this.member, this.platform);
+  }
+}

@@ -1,0 +1,216 @@
+// @module-tag long
+/** Only live data can fill a tenant, and reclaiming the rest disturbs no reader (docs/tenants.md). */
+import { create, fromBinary } from '@bufbuild/protobuf';
+import { describe, expect, it } from 'vitest';
+import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
+import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
+import { encodeCommand } from '../../src/node-do/commands.ts';
+import { thisCode } from '../../src/node-do/platform.ts';
+import { backupIdleMs } from '../../src/node-do/upkeep/backups.ts';
+import { bytes, del, put } from '../kv/support.ts';
+import { tenantChange } from '../kv/tenant/support.ts';
+import type { Cluster } from '../sim/cluster.ts';
+import { get, hashAt, machineAt, startCluster } from '../sim/support.ts';
+
+const quotaBytes = 512 * 1_024;
+const settings = { quotaBytes };
+const alone = { settings, size: 1 } as const;
+const minuteMs = 60_000;
+
+const filler = (length: number) => bytes('x'.repeat(length));
+const putOf = (key: string, length: number) => put({ key: bytes(key), value: filler(length) });
+const ttlPut = (key: string, length: number, ttlMs: number) =>
+  encodeCommand({
+    case: 'ttlPut',
+    value: { key: bytes(key), value: filler(length), ttlMs: BigInt(ttlMs) },
+  });
+
+/** An idempotent put whose stored response has 2 kB. */
+function idempotent(cluster: Cluster, n: number): Uint8Array {
+  const keyHash = bytes(String(n).padStart(16));
+  const inner = put({ key: bytes('order'), value: filler(2_000), prevKv: true });
+  const timeMs = BigInt(cluster.now(1));
+  const command = fromBinary(CommandSchema, inner);
+  return encodeCommand({ case: 'once', value: { keyHash, requestHash: keyHash, timeMs, command } });
+}
+
+async function send(cluster: Cluster, value: Uint8Array): Promise<string> {
+  const request = cluster.request(1, { case: 'command', value }, { operator: true });
+  const { outcome } = await cluster.world.settle(request);
+  return outcome.case === 'failure' ? outcome.value.error : String(outcome.case);
+}
+
+/** Returns how many commands succeeded before the first error, and that error. */
+async function sendAll(cluster: Cluster, commandOf: (n: number) => Uint8Array, count = 1_000) {
+  for (let n = 0; n < count; n += 1) {
+    const outcome = await send(cluster, commandOf(n));
+    if (outcome !== 'response') return { count: n, error: outcome };
+  }
+  return { count, error: null };
+}
+
+const choose = (cluster: Cluster, history: string) =>
+  send(cluster, tenantChange({ case: 'applySettings', value: { revision: 1n, history } }));
+const alarms = (cluster: Cluster) => machineAt(cluster, 1).alarms.raised.length;
+
+describe('a full tenant', () => {
+  it.each([
+    ['fit', 'response'],
+    ['1m', 'response'],
+    ['all', 'NoSpace'],
+  ])('with history %s, whose keys have expired, returns %s', async (history, expected) => {
+    const cluster = await startCluster(alone);
+    await choose(cluster, history);
+    const filled = await sendAll(cluster, (n) => ttlPut(`s/${n}`, 4_000, minuteMs));
+    expect([filled.error, alarms(cluster)]).toEqual(['NoSpace', 1]);
+    await cluster.world.pass(3 * minuteMs);
+    cluster.evictIdle();
+    await send(cluster, del({ key: bytes('none') }));
+    await cluster.world.pass(2 * minuteMs);
+    expect(await send(cluster, putOf('k', 100_000))).toBe(expected);
+    expect(alarms(cluster)).toBe(expected === 'NoSpace' ? 1 : 0);
+  });
+
+  it('deletes its overdue keys without waiting for the sweep', async () => {
+    const cluster = await startCluster(alone);
+    await send(cluster, ttlPut('large', 300_000, 10_100));
+    const deadline = machineAt(cluster, 1).nextDeadline ?? 0;
+    await cluster.world.pass(deadline - cluster.now(1) + 1);
+    expect(machineAt(cluster, 1).nextDeadline).toBe(deadline);
+    expect(await send(cluster, putOf('k', 300_000))).toBe('response');
+  });
+
+  it('clears its alarm without a write once there is plenty of room', async () => {
+    const cluster = await startCluster(alone);
+    expect([await send(cluster, putOf('k', quotaBytes))]).toEqual(['NoSpace']);
+    await cluster.world.pass(2_000);
+    await get(cluster, 1, 'a');
+    await cluster.world.pass(100);
+    expect(alarms(cluster)).toBe(0);
+  });
+
+  it('gives up its last revisions for a write', async () => {
+    const cluster = await startCluster(alone);
+    expect((await sendAll(cluster, () => putOf('k', 50_000), 60)).error).toBeNull();
+  });
+});
+
+describe('stored responses', () => {
+  it('hold their space for 90 seconds without an alarm, and are then evicted on every member', async () => {
+    const cluster = await startCluster({ settings });
+    const { count, error } = await sendAll(cluster, (n) => idempotent(cluster, n));
+    expect([error, alarms(cluster)]).toEqual(['TooManyRequests', 0]);
+    const { revision } = cluster.status(1);
+    expect(await send(cluster, idempotent(cluster, 0))).toBe('response');
+    expect([cluster.status(1).revision, machineAt(cluster, 1).rulesVersion]).toEqual([
+      revision,
+      14,
+    ]);
+    await cluster.world.pass(onceRepeatedMs);
+    const later = await sendAll(cluster, (n) => idempotent(cluster, count + n), count >> 1);
+    expect([later.error, machineAt(cluster, 1).rulesVersion]).toEqual([null, 18]);
+    const before = cluster.status(1).revision;
+    await send(cluster, idempotent(cluster, count));
+    expect(cluster.status(1).revision).toBe(before);
+    await cluster.world.pass(2_000);
+    expect(hashAt(cluster, 2)).toBe(hashAt(cluster, 1));
+  });
+
+  it('go before recent history once they have expired', async () => {
+    const cluster = await startCluster(alone);
+    await sendAll(cluster, (n) => idempotent(cluster, n), 90);
+    await cluster.world.pass(onceKeptMs);
+    for (let n = 0; n < 40; n += 1) {
+      await send(cluster, putOf('k', 2_000));
+      await cluster.world.pass(2_000);
+    }
+    expect(cluster.sql(1).first('SELECT count(*) FROM kv_once')?.[0]).toBeLessThan(90);
+    expect(cluster.status(1).compactRevision).toBe(-1);
+  });
+
+  it('are not evicted while a backup would keep their rows', async () => {
+    const cluster = await startCluster(alone);
+    await sendAll(cluster, (n) => idempotent(cluster, n));
+    await cluster.world.pass(onceRepeatedMs);
+    const open = { case: 'backupOpen', value: create(BackupOpenSchema) } as const;
+    await cluster.world.settle(cluster.request(1, open, { operator: true }));
+    expect([await send(cluster, putOf('k', 50_000)), alarms(cluster)]).toEqual([
+      'TooManyRequests',
+      0,
+    ]);
+    await cluster.world.pass(2 * backupIdleMs);
+    expect(await send(cluster, putOf('k', 50_000))).toBe('response');
+  });
+});
+
+describe('rule 20: history that readers need', () => {
+  it('recent history stays as long as it fits', async () => {
+    const cluster = await startCluster(alone);
+    await sendAll(cluster, (n) => putOf(`data/${n}`, 20_000), 12);
+    const { revision } = cluster.status(1);
+    while ((cluster.status(1, true).metrics?.stateBytes ?? 0) < 0.96 * quotaBytes) {
+      expect(await send(cluster, putOf('heartbeat', 300))).toBe('response');
+      await cluster.world.pass(200);
+      expect(machineAt(cluster, 1).revisionError(revision)).toBeNull();
+    }
+  });
+
+  it('older history stays while it takes less than 80% of the room that live data leaves', async () => {
+    const cluster = await startCluster(alone);
+    await sendAll(cluster, (n) => putOf(`data/${n}`, 20_000), 20);
+    for (let n = 0; n < 300; n += 1) {
+      await send(cluster, putOf('heartbeat', 10));
+      await cluster.world.pass(5_000);
+    }
+    expect(cluster.status(1, true).metrics?.stateBytes).toBeGreaterThan(0.8 * quotaBytes);
+    expect(cluster.status(1).compactRevision).toBe(-1);
+  });
+
+  it('a duration compacts the end of a burst at the next write, and not at a restart', async () => {
+    const cluster = await startCluster(alone);
+    await choose(cluster, '1h');
+    await sendAll(cluster, () => putOf('secret', 1), 30);
+    const { revision } = cluster.status(1);
+    await cluster.world.pass(61 * minuteMs);
+    cluster.stopAll();
+    await get(cluster, 1, 'a');
+    await cluster.world.pass(1_000);
+    expect(cluster.status(1).compactRevision).toBeLessThanOrEqual(revision - 30);
+    await send(cluster, putOf('other', 1));
+    await cluster.world.pass(1_000);
+    expect(cluster.status(1).compactRevision).toBe(revision);
+  });
+});
+
+it('a tenant that rules 17 filled with leftovers recovers after the upgrade, with all live keys', async () => {
+  const upgraded = new Set<number>();
+  const codeOf = (slot: number) => (upgraded.has(slot) ? thisCode : { ...thisCode, rules: 17 });
+  const cluster = await startCluster({ settings, codeOf });
+  const live = Array.from({ length: 20 }, (_, n) => `live/${n}`);
+  for (const key of live) await send(cluster, ttlPut(key, 100, 30 * onceKeptMs));
+  let error: string | null = null;
+  for (let from = 0; error !== 'NoSpace' && from < 1_000; from += 20) {
+    await cluster.world.pass(2 * minuteMs);
+    ({ error } = await sendAll(cluster, (n) => idempotent(cluster, from + n), 20));
+  }
+  const state = () => {
+    const { compactRevision, rulesVersion } = machineAt(cluster, 1);
+    return { compactRevision, rulesVersion, alarms: alarms(cluster) };
+  };
+  const full = state();
+  expect(full).toMatchObject({ rulesVersion: 17, alarms: 1 });
+  for (const slot of [1, 2, 3]) {
+    expect(await send(cluster, putOf('k', 50_000))).toBe('NoSpace');
+    upgraded.add(slot);
+    cluster.stop(slot);
+    await cluster.world.pass(10 * minuteMs);
+    for (const key of live) expect(await get(cluster, 1, key)).toHaveLength(100);
+    expect(state()).toEqual(full);
+  }
+  expect((await sendAll(cluster, (n) => putOf(`new/${n}`, 20_000), 12)).error).toBeNull();
+  expect(state()).toMatchObject({ rulesVersion: 18, alarms: 0 });
+  await cluster.world.pass(2_000);
+  for (const key of live) expect(await get(cluster, 1, key)).toHaveLength(100);
+  expect(hashAt(cluster, 3)).toBe(hashAt(cluster, 1));
+});
