@@ -2,15 +2,17 @@
  * Bootstraps a cluster: its nodes agree once on an ID, a secret and the order of the nodes.
  *
  * The node whose name sorts first, the founder, generates the ID and the secret. Each other node
- * requests them under its name in --initial-cluster. No node serves until all of them have the
- * secret, because creating a tenant needs slots on all nodes anyway. Later requests for the secret
- * are rejected.
+ * requests them under its name in --initial-cluster, and proves that it listens at that name's URL.
+ * No node serves until all of them have the secret, because creating a tenant needs slots on all
+ * nodes anyway. Later requests for the secret are rejected.
  *
  * If the operator gives each node a secret, no requests are needed.
  */
 
 import { createHash, randomBytes } from 'node:crypto';
+import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { proofRefusal, proofTimeoutMs } from '../api/cluster/url-proof.ts';
 import type { Certificates } from './certificates.ts';
 import {
   assertNotRemoved,
@@ -23,13 +25,15 @@ import {
 import { copyDatabases, databasesIn, readDatabase } from './handover.ts';
 import { joinExisting, withLatestNodeList } from './joining.ts';
 import type { NodeOptions } from './node-options.ts';
-import { listenForPeers, type PeerResponse, post, tlsFault } from './peer-http.ts';
+import { listenForPeers, type PeerResponse, post, sendWithProof, tlsFault } from './peer-http.ts';
 import { createDirectory } from './private-directory.ts';
 
 interface FoundingRequest extends Pick<Cluster, 'token' | 'nodes'> {
   readonly name: string;
   /** Omitted to request the secret. */
   readonly secret?: string;
+  /** Stands in for the secret (api/cluster/url-proof.ts). */
+  readonly proof?: string | undefined;
   /**
    * The name of a database to copy from the founder, or an empty string to request the list of
    * names.
@@ -166,13 +170,15 @@ async function obtainIdentity(
   }
   const waiting = new WaitingLog(log);
   for (;;) {
-    const response = await sendRequest(founder, { token, nodes, name: self }, tls);
+    const response = await sendWithProof(options, (proof) =>
+      sendRequest(founder, { token, nodes, name: self, proof }, tls),
+    );
     if (response?.status === 200) {
       const { id, secret } = response.body as ClusterIdentity;
       return { id, secret, token, self, nodes, waitsFor: [founder.name] };
     }
-    if (response) throw refusedBy(founder, response);
-    waiting.for([founder]);
+    if (response && response.status !== 503) throw refusedBy(founder, response);
+    waiting.for([founder], (response?.body as RejectionBody | undefined)?.detail);
     await sleep(pauseMs);
   }
 }
@@ -205,8 +211,10 @@ async function admit(
   /** The nodes that have been notified that all have joined. */
   const notified = new Set([cluster.self]);
   const missing = () => cluster.nodes.filter(({ name }) => waitsFor.includes(name));
-  const handle = (request: Partial<FoundingRequest>): PeerResponse => {
-    const { name = '', secret, token, nodes, database } = request;
+  const fetchJson = async (url: string) =>
+    json(await post(url, {}, options.tls, AbortSignal.timeout(proofTimeoutMs)));
+  const handle = async (request: Partial<FoundingRequest>): Promise<PeerResponse> => {
+    const { name = '', secret, proof, token, nodes, database } = request;
     if (token !== cluster.token || JSON.stringify(nodes) !== JSON.stringify(cluster.nodes))
       return [
         409,
@@ -216,7 +224,11 @@ async function admit(
         },
       ];
     if (secret === undefined) {
-      if (!waitsFor.includes(name)) return [409, { detail: `${name} has already joined` }];
+      const node = missing().find((candidate) => candidate.name === name);
+      if (!node) return [409, { detail: `${name} has already joined` }];
+      const isCertified = Boolean(options.tls?.authorities.length);
+      const refused = isCertified ? null : await proofRefusal(node.url, proof, fetchJson);
+      if (refused) return [refused[0], { detail: refused[1] }];
       return [200, { id: cluster.id, secret: cluster.secret } satisfies ClusterIdentity];
     }
     if (secret !== cluster.secret) return [403, { detail: 'the cluster secret does not match' }];
@@ -308,12 +320,12 @@ interface FoundingResponse {
  */
 async function sendRequest(
   { name: peerName, url }: Node,
-  { token, nodes, name, secret, database }: FoundingRequest,
+  { token, nodes, name, secret, proof, database }: FoundingRequest,
   tls: Certificates | null,
   withinMs = responseTimeoutMs,
 ): Promise<FoundingResponse | null> {
   try {
-    const body = { token, nodes, name, secret, database };
+    const body = { token, nodes, name, secret, proof, database };
     const response = await post(url + foundingPath, body, tls, AbortSignal.timeout(withinMs));
     let text = '';
     for await (const chunk of response) text += String(chunk);
@@ -335,10 +347,10 @@ class WaitingLog {
     this.log = log;
   }
 
-  for(nodes: readonly Node[]): void {
-    const line = nodes.map(({ name, url }) => `${name} (${url})`).join(', ');
-    if (line !== '' && line !== this.lastLine)
-      this.log(`Waiting for ${line}: all nodes must be running to create the cluster`);
+  for(nodes: readonly Node[], reason = 'all nodes must be running to create the cluster'): void {
+    const names = nodes.map(({ name, url }) => `${name} (${url})`).join(', ');
+    const line = `Waiting for ${names}: ${reason}`;
+    if (names !== '' && line !== this.lastLine) this.log(line);
     this.lastLine = line;
   }
 }

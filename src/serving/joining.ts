@@ -13,7 +13,7 @@ import {
   saveCluster,
 } from './cluster-file.ts';
 import type { NodeOptions } from './node-options.ts';
-import { post, tlsFault } from './peer-http.ts';
+import { post, sendWithProof, tlsFault } from './peer-http.ts';
 import { createDirectory } from './private-directory.ts';
 
 const pauseMs = 500;
@@ -81,11 +81,12 @@ export async function withLatestNodeList(cluster: Cluster, { tls }: NodeOptions)
 }
 
 async function requestToJoin(
-  { name, token, takesToken, nodes, tls }: NodeOptions,
+  options: NodeOptions,
   secret: string,
   isReady: boolean,
   log: (line: string) => void,
 ): Promise<JoinResponse> {
+  const { name, token, takesToken, nodes, tls } = options;
   const { url } = nodes.find((node) => node.name === name) as Node;
   const body = { name, url, token, takesToken, secret, isReady };
   const others = nodes.filter((node) => node.url !== url);
@@ -93,7 +94,9 @@ async function requestToJoin(
   for (; ; await sleep(pauseMs)) {
     let line = `Waiting for ${others.map((node) => node.url).join(' or ')}`;
     for (const node of others) {
-      const response = await sendJoinRequest(node, body, tls, responseTimeoutMs);
+      const response = await sendWithProof(options, (proof) =>
+        sendJoinRequest(node, { ...body, proof }, tls, responseTimeoutMs),
+      );
       if (response === null) continue;
       if (response.status === 200) return response.body as JoinResponse;
       const { detail = 'it runs an older version' } = response.body as { detail?: string };

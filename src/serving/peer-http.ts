@@ -2,7 +2,7 @@
  * How this process calls other nodes, and serves them while they bootstrap a cluster. Afterwards
  * workerd takes over the peer port (workerd-config.ts).
  */
-import { constants } from 'node:crypto';
+import { constants, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
   createServer,
@@ -16,7 +16,8 @@ import { isIP } from 'node:net';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { connect, type TLSSocket, type TlsOptions, Server as TlsServer } from 'node:tls';
-import { nodeHeaders } from '../api/cluster/nodes.ts';
+import { misdirectedStatus, nodeHeaders } from '../api/cluster/nodes.ts';
+import { hashOfProof, proofPath, proofRequiredStatus } from '../api/cluster/url-proof.ts';
 import { hostOf } from '../api/util/host.ts';
 import { listenOptions } from './any-address.ts';
 import { type Certificates, parseChain, subjectOf } from './certificates.ts';
@@ -42,7 +43,7 @@ const handshakeTimeoutMs = 2_000;
  */
 export async function listenForPeers(
   { host, port, tls }: ListenAddress,
-  handle: (path: string | undefined, payload: object) => PeerResponse,
+  handle: (path: string | undefined, payload: object) => PeerResponse | Promise<PeerResponse>,
 ): Promise<Server> {
   const listener: RequestListener = async (request, response) => {
     const socket = request.socket as TLSSocket;
@@ -50,7 +51,7 @@ export async function listenForPeers(
     if (refusal) logRefusal('--listen-peer-urls', socket, refusal);
     const detail = refusal && `certificate: ${refusal}`;
     const payload = await readJsonBody(request);
-    const [status, body] = detail ? [403, { detail }] : handle(request.url, payload);
+    const [status, body] = detail ? [403, { detail }] : await handle(request.url, payload);
     response.writeHead(status, { connection: 'close' });
     // The receiver notices that the file is truncated, and starts again.
     if (body instanceof Readable) await pipeline(body, response).catch(() => {});
@@ -62,6 +63,29 @@ export async function listenForPeers(
     server.on('error', reject).listen(listenOptions(host, port), resolve);
   });
   return server;
+}
+
+/**
+ * Sends a request for the cluster secret, and repeats it with a proof if the other node demands one
+ * (api/cluster/url-proof.ts). The port is open only meanwhile, because a founder takes a node that responds for a
+ * member of an existing cluster.
+ */
+export async function sendWithProof<Reply extends { readonly status: number }>(
+  address: ListenAddress,
+  send: (proof?: string) => Promise<Reply | null>,
+): Promise<Reply | null> {
+  const response = await send();
+  if (response?.status !== proofRequiredStatus) return response;
+  const proof = randomBytes(32).toString('hex');
+  const hash = await hashOfProof(proof);
+  const server = await listenForPeers(address, (path) =>
+    path === proofPath ? [200, { hash }] : [misdirectedStatus, {}],
+  );
+  try {
+    return await send(proof);
+  } finally {
+    await new Promise((resolve) => server.close(resolve).closeAllConnections());
+  }
 }
 
 /** The other nodes that have joined, each with the headers that authenticate a call to it. */

@@ -266,7 +266,8 @@ function nodeVariables({ node }: WorkerSettings): Record<string, string> {
     NODES: JSON.stringify(listOf(node.cluster)),
     NODE: String(numberOf(node.cluster)),
   };
-  return { ...known, ...nodes };
+  const certified = node.tls?.authorities.length ? { PEERS_HAVE_CERTIFICATES: 'true' } : {};
+  return { ...known, ...nodes, ...certified };
 }
 
 interface OtherNode {

@@ -31,6 +31,8 @@ export interface NodesEnv extends ListEnv {
   readonly CLUSTER_TOKEN?: string;
   /** The secret with which nodes authenticate each other. */
   readonly CLUSTER_SECRET?: string;
+  /** Set if the peer port accepts only callers with a certificate from the nodes' CA. */
+  readonly PEERS_HAVE_CERTIFICATES?: string;
   /** This node's client URL, or empty if it is unknown. */
   readonly CLIENT_URL?: string;
 }

@@ -1,11 +1,14 @@
 /**
  * The peer route for joining nodes (serving/joining.ts). A node that was added with `member add`
  * requests the cluster secret here, and reports when it has stored it. Unexpected nodes are
- * refused. A node that restarts requests the newest node list.
+ * refused, and so are callers that do not listen at the added URL. A node that restarts requests the
+ * newest node list.
  */
 
 import { equalBytes } from '../../api/auth/constant-time.ts';
 import { steadyMs } from '../../api/clock.ts';
+import { proofRefusal, proofTimeoutMs } from '../../api/cluster/url-proof.ts';
+import { abortAfter } from '../../api/util/abort-after.ts';
 import { changeNodes, newestNodes, withJoinedNode } from '../../control/nodes/change.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
@@ -26,6 +29,8 @@ interface JoinRequest {
   readonly takesToken?: boolean;
   /** Empty if the node does not have the secret yet. */
   readonly secret: string;
+  /** Stands in for the secret (api/cluster/url-proof.ts). */
+  readonly proof?: unknown;
   /** True once the node has stored the secret on disk and starts serving. */
   readonly isReady: boolean;
 }
@@ -33,7 +38,7 @@ interface JoinRequest {
 export async function admitNode(request: Request, env: RouterEnv): Promise<Response> {
   const joinRequest = await readJoinRequest(request);
   if (joinRequest === null) return new Response(null, { status: 403 });
-  const { name, url, token, takesToken = false, secret, isReady } = joinRequest;
+  const { name, url, token, takesToken = false, secret, proof, isReady } = joinRequest;
   const clusterSecret = env.CLUSTER_SECRET ?? '';
   const hasSecret = equalBytes(encoder.encode(secret), encoder.encode(clusterSecret));
   if (secret !== '' && !hasSecret) return refusal(403, 'the cluster secret does not match');
@@ -51,6 +56,10 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
       );
     if (list.nodes.some((candidate) => candidate.name === name && candidate !== node))
       return refusal(409, `another node is already named ${name}`);
+    if (!hasSecret && !env.PEERS_HAVE_CERTIFICATES) {
+      const refused = await proofRefusal(node.url, proof, (to) => fetchJson(env, to));
+      if (refused) return refusal(...refused);
+    }
     if (isReady && hasSecret && !hasJoined)
       list = await changeNodes(context, withJoinedNode(node, name));
     const { CLUSTER_ID: id, CLUSTER_TOKEN: clusterToken } = env;
@@ -65,6 +74,13 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
     if (!(error instanceof RegistryError)) throw error;
     return refusal(503, error.message);
   }
+}
+
+function fetchJson({ NETWORK }: RouterEnv, url: string): Promise<unknown> {
+  return abortAfter(proofTimeoutMs, async (signal) => {
+    const response = await NETWORK?.fetch(url, { method: 'POST', redirect: 'manual', signal });
+    return response?.json();
+  });
 }
 
 function refusal(status: number, detail: string): Response {

@@ -13,6 +13,7 @@ import { type ClusterFlags, nodeOptionsOf } from '../../../src/cli/cluster-flags
 import { type Cluster, readCluster, saveCluster } from '../../../src/serving/cluster-file.ts';
 import { joinCluster } from '../../../src/serving/founding.ts';
 import type { NodeOptions } from '../../../src/serving/node-options.ts';
+import { sendWithProof } from '../../../src/serving/peer-http.ts';
 import { optionsForNodes } from '../../support/nodes.ts';
 import { Program } from '../../support/program.ts';
 
@@ -75,6 +76,21 @@ describe('a cluster', () => {
     );
     expect(existsSync(elsewhere)).toBe(false);
     await Promise.all([founding, joining, start(c)]);
+  });
+
+  it('gives its secret only to a caller that listens at the URL of its name', async () => {
+    const logged: string[] = [];
+    const founding = start(a, logged);
+    while (logged.length === 0) await sleep(20);
+    const statusWith = async (proof?: string) => {
+      const body = JSON.stringify({ name: 'b', token: b.token, nodes: b.nodes, proof });
+      return (await fetch(`${a.nodes[0]?.url}/founding`, { method: 'POST', body })).status;
+    };
+    expect([await statusWith(), await statusWith('guess')]).toEqual([401, 503]);
+    const demand = async (proof?: string) => ({ status: proof ? await statusWith('guess') : 401 });
+    // The real node is listening at this moment, with a proof of its own.
+    expect(await sendWithProof(b, demand)).toEqual({ status: 503 });
+    await Promise.all([founding, start(b), start(c)]);
   });
 
   it('refuses to start a second copy of a running node', async () => {

@@ -8,6 +8,7 @@ import { nodeOptionsOf } from '../../../src/cli/cluster-flags.ts';
 import { type Cluster, readCluster } from '../../../src/serving/cluster-file.ts';
 import { joinCluster } from '../../../src/serving/founding.ts';
 import type { NodeOptions } from '../../../src/serving/node-options.ts';
+import { sendWithProof } from '../../../src/serving/peer-http.ts';
 import { optionsForNodes, withNodes } from '../../support/nodes.ts';
 import { type Server, startServer, withServer } from '../../support/server.ts';
 
@@ -91,6 +92,16 @@ async function addNode(at: Server, name: string, directory: string, env = {}): P
   const state = { initialClusterState: 'existing' };
   const options = nodeOptionsOf({ ...flags, ...state }) as NodeOptions;
   const dataDir = join(directory, name);
+  // Naming the added URL is not enough to get the secret.
+  const { nodes, self } = readCluster(at.dataDir) as Cluster;
+  const statusWith = async (proof?: string) => {
+    const body = JSON.stringify({ name, url, token: '', takesToken: true, proof });
+    const peerUrl = nodes.find((node) => node.name === self)?.url;
+    return (await fetch(`${peerUrl}/joining`, { method: 'POST', body })).status;
+  };
+  await eventually(async () => expect(await statusWith()).toBe(401));
+  const guess = async (proof?: string) => ({ status: proof ? await statusWith('guess') : 401 });
+  expect(await sendWithProof(options, guess)).toEqual({ status: 503 });
   const cluster = await joinCluster(options, dataDir, (line) => console.log(line));
   const node = { cluster, host: options.host, port: options.port };
   // The delay makes the other nodes try to reach its members before it serves.

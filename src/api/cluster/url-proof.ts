@@ -1,0 +1,31 @@
+/**
+ * A node without the cluster secret proves that it listens at its peer URL before it gets the secret. It sends a
+ * random string with its request, and serves the string's hash at that URL, where the other node fetches it. Anyone
+ * can read the hash, but cannot derive the string from it.
+ */
+
+export const proofPath = '/proof';
+export const proofTimeoutMs = 2_000;
+/** The status of a response that demands a proof. Versions up to 0.4.0 print its detail and exit. */
+export const proofRequiredStatus = 401;
+
+export async function hashOfProof(proof: string): Promise<string> {
+  const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(proof));
+  return btoa(String.fromCharCode(...new Uint8Array(hash)));
+}
+
+/** Returns null if the caller listens at `url`. `fetchJson` posts to a URL and returns the response's body. */
+export async function proofRefusal(
+  url: string,
+  proof: unknown,
+  fetchJson: (url: string) => Promise<unknown>,
+): Promise<readonly [status: number, detail: string] | null> {
+  if (typeof proof !== 'string')
+    return [
+      proofRequiredStatus,
+      `the node must prove that it listens at ${url}. Version 0.4.0 and older cannot, so upgrade it or set CLUSTER_SECRET`,
+    ];
+  const served = (await fetchJson(url + proofPath).catch(() => null)) as { hash?: unknown } | null;
+  if (served?.hash === (await hashOfProof(proof))) return null;
+  return [503, `it cannot reach this node at ${url}; check that URL and --listen-peer-urls`];
+}
