@@ -295,7 +295,8 @@ export function openStore(
   if (create && !tenantPattern.test(tenant))
     throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
   configureClock(env);
-  const ownEnv = { ...trimmedEnv(env), API_TOKEN: ownSecret };
+  const trimmed = trimmedEnv(env);
+  const ownEnv = { ...trimmed, API_TOKEN: ownSecret, ticketSecret: trimmed.API_TOKEN ?? '' };
 
   async function serveOwn(url: string, init?: RequestInit): Promise<Response> {
     const request = ownRequest(url, init);

@@ -5,6 +5,7 @@
  * The types use no other file but store.ts, so the package contains only these two.
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
+import { tenantPattern } from './api/member.ts';
 import { RaftNode as Member } from './member-node.ts';
 import { DiskDoor as Disk } from './node-do/storage/disk-entrypoint.ts';
 import { PeerDoor as Door } from './node-entrypoint.ts';
@@ -39,6 +40,25 @@ export interface Service {
 /** Serves the whole HTTP API, `/v1` and `/v3`, under a path such as `/kv`. */
 export function serviceAt(prefix: string): Service {
   return { fetch: fetchHandlerAt(prefix) };
+}
+
+export interface TenantService {
+  fetch(tenant: string, ...request: Parameters<Service['fetch']>): Response | Promise<Response>;
+}
+
+/**
+ * Serves the HTTP API of one tenant under a path, without a token. Your code must authenticate the caller
+ * and choose the tenant. The request can reach neither another tenant nor `/admin`.
+ */
+export function tenantServiceAt(prefix: string): TenantService {
+  const serve = fetchHandlerAt(prefix);
+  return {
+    fetch(tenant, request, env, ctx) {
+      if (typeof tenant !== 'string' || !tenantPattern.test(tenant))
+        throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
+      return serve(request, { ...env, OPEN_DEFAULT: 'true', onlyTenant: tenant }, ctx);
+    },
+  };
 }
 
 const service: Service & { connect(socket: Socket): Promise<void> } = {

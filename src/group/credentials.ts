@@ -21,6 +21,8 @@ export interface Credentials {
   readonly needsAuth?: true;
   /** A client certificate has admitted the client to one tenant. */
   readonly isCertified?: true;
+  /** The application that embeds Quorate has admitted the client to one tenant. */
+  readonly isConfined?: true;
   /**
    * The id of an operator's token. It grants access to routes below /admin, but not to a group's
    * data.

@@ -36,7 +36,7 @@ import { pageNotFound, preflight, redirectTo } from './etcd/headers.ts';
 import { normalizePath } from './etcd/paths.ts';
 import { type Probe, serveHealth, serveLivez, serveReadyz, serveVersion } from './health.ts';
 import { isHost } from './http/host.ts';
-import { type NamedSite, rawPath, rawQuery, siteOf } from './http/path.ts';
+import { confinedSite, type NamedSite, rawPath, rawQuery, siteOf } from './http/path.ts';
 import { hasValidTarget, requestUrl } from './http/target.ts';
 import { skipBody } from './http/upload.ts';
 import { serveMetrics } from './metrics/metrics.ts';
@@ -76,8 +76,12 @@ const sites = new WeakMap<Request, NamedSite>();
 
 /** Creates the router. `prefix` is the path under which it is mounted. */
 export function createRouter(prefix = ''): RouterApp {
+  const siteOfRequest = (request: Request, env: RouterEnv | undefined) =>
+    env?.onlyTenant === undefined
+      ? siteOf(requestUrl(request), prefix, env?.TENANT_HOST)
+      : confinedSite(requestUrl(request), prefix, env.onlyTenant);
   const getPath = (request: Request, { env }: { env?: RouterEnv } = {}) => {
-    const site = siteOf(requestUrl(request), prefix, env?.TENANT_HOST);
+    const site = siteOfRequest(request, env);
     sites.set(request, site);
     return site.path;
   };
@@ -117,7 +121,7 @@ export function createRouter(prefix = ''): RouterApp {
     const trimmed = (rawEnv && trimmedEnv(rawEnv)) as RouterEnv;
     const env = locatedEnv(trimmed, request, () => isAuthorized(request, trimmed));
     if (env) configureMemory(env);
-    const site = siteOf(requestUrl(request), prefix, env?.TENANT_HOST);
+    const site = siteOfRequest(request, env);
     const { path } = site;
     const handler = path.startsWith('/v3/kv/') ? etcd : path.startsWith('/v1/kv/') ? rest : null;
     // Hono removes the body from the response to HEAD.

@@ -21,6 +21,10 @@ export interface RouterEnv extends ControlEnv, MemoryEnv {
    * used.
    */
   readonly JWT_NETWORK?: Pick<Fetcher, 'fetch'>;
+  /** The only tenant that the request can reach. The application has authenticated its caller (worker.ts). */
+  readonly onlyTenant?: string;
+  /** The real API_TOKEN, where store.ts has replaced that variable. */
+  readonly ticketSecret?: string;
   /** Identifies a standalone server's data directory. */
   readonly DIRECTORY_ID?: string;
   /** A binding to the `quorate serve` process. It does not exist on Cloudflare. */

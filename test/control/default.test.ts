@@ -194,6 +194,23 @@ test('an operator token can change the settings of `default`, but can neither re
     expect([path, (await site.call('POST', path, 'x', token)).status]).toEqual([path, 403]);
 });
 
+test('an operator token cannot restore a backup of `default` under another name', async () => {
+  const site = await withData({ BACKUP_EVERY: '1h' });
+  await site.backUp();
+  await site.must('DELETE', admin);
+  await site.must('PUT', '/v1/kv/b', 'new');
+  await site.world.pass(2 * hour);
+  const { token } = await site.must('POST', '/admin/tokens', { scope: 'tenants:write' });
+  for (const [at, directory] of ['default/', 'default._'].entries()) {
+    const body = {
+      backup: site.bucket.names(directory).findLast((name) => /snapshot$/.test(name)),
+    };
+    const path = `/admin/tenants/copy-${at}/restore`;
+    expect((await site.call('POST', path, body, token)).status).toBe(403);
+    await site.must('POST', path, body);
+  }
+});
+
 test.for(['changed', 'replaced', 'purged'])(
   '`default` is backed up and restored after it was %s',
   async (how) => {

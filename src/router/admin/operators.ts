@@ -91,7 +91,7 @@ export function hasAccess(rights: AccessLevel, required: AccessLevel): boolean {
  */
 export async function requireApiToken({ request, env }: Call, name: string): Promise<void> {
   if (name !== defaultTenant || (await operatorAccessOf(request, env)) === 'operator') return;
-  const detail = `replacing, deleting or cloning the tenant ${name} requires API_TOKEN`;
+  const detail = `replacing, deleting or copying the tenant ${name} requires API_TOKEN`;
   throw new Refusal('permission-denied', detail);
 }
 

@@ -153,6 +153,8 @@ export async function restoreBackup(
   keepGoing: KeepAlive,
 ): Promise<Response> {
   await requireApiToken(call, tenantNameOf(name));
+  // A backup's directory starts with its tenant's name, whatever ID that tenant had.
+  await requireApiToken(call, backup.split(/[./]/)[0] ?? '');
   const { frames, jurisdiction } = await openBackup(call.env, backup);
   const source = { frames, refuse: (refusal: Response) => refusal };
   return restoreNamed(call, name, () => source, { bump_revision: null, replace }, keepGoing, {

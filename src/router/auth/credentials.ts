@@ -41,8 +41,8 @@ export function withSecret(request: Request, { API_TOKEN = '' }: RouterEnv): Req
  * Returns true if the caller has a tenant's token or certificate instead of the operator's
  * credentials. Such a caller may not change the size or location of its group.
  */
-export function isCustomer({ apiToken, needsAuth, isCertified }: Credentials): boolean {
-  return apiToken !== undefined || needsAuth === true || isCertified === true;
+export function isCustomer({ apiToken, needsAuth, isCertified, isConfined }: Credentials): boolean {
+  return apiToken !== undefined || Boolean(needsAuth || isCertified || isConfined);
 }
 
 const verifiedCredentials = new WeakMap<Request, Credentials>();
@@ -72,6 +72,8 @@ export function credentialsOf(
   presented = presentedCredentials(request),
 ): Credentials {
   const fromHeaders = headerCredentials(request, env, presented);
+  if (env.onlyTenant !== undefined && !fromHeaders.operator)
+    return { ...fromHeaders, isConfined: true };
   if (presented.certificate === null || isCustomer(fromHeaders)) return fromHeaders;
   const certificate = certificateOf(request, env, presented.certificate);
   if (certificate === null) return invalidCredentials;

@@ -43,6 +43,17 @@ export function siteOf(url: string, prefix: string, domain: string | undefined):
 }
 
 /**
+ * Confines a site to one tenant, as if the request had come to that tenant's own host. A path that names
+ * another tenant then matches no route.
+ */
+export function confinedSite(url: string, prefix: string, name: string): NamedSite {
+  const site = siteOf(url, prefix, undefined);
+  if (site.namedBy === 'path' && site.name === name) return site;
+  const path = site.namedBy === null ? site.path : '';
+  return { name, namedBy: 'host', path, query: site.query, base: prefix };
+}
+
+/**
  * A client whose base URL ends with a slash requests `//v1/kv/a`. Later slashes may belong to a
  * key. All other paths are etcd's, whose clients are redirected instead (etcd/paths.ts).
  */

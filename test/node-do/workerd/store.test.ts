@@ -20,8 +20,10 @@ import service, {
   type Result,
   type Store,
   StoreError,
+  serviceAt,
   type Txn,
   type TxnAnswer,
+  tenantServiceAt,
 } from '../../../src/worker.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 
@@ -198,4 +200,39 @@ it('has the request and response types of /v1 (tsc checks this)', () => {
   expectTypeOf<Extract<RestResponse<'page'>, { items: unknown; count: number }>>().toExtend<Page>();
   expectTypeOf<RestResponse<'txn'>>().toExtend<TxnAnswer<Result | IncrementResult>>();
   expectTypeOf<Txn<Operation | IncrementOperation>>().toExtend<v.InferInput<typeof txnSchema>>();
+});
+
+it('a tenant service reaches only the tenant that the application chose', async () => {
+  for (const name of ['alice', 'bob']) await openStore(env, name).put('card', name);
+  const api = tenantServiceAt('/kv');
+  const closed = { ...env, API_TOKEN: 'sesame', OPEN_DEFAULT: 'false', TENANT_HOST: 'app.test' };
+  const send = (path: string, init?: RequestInit) =>
+    api.fetch('alice', new Request(`http://bob.app.test/kv${path}`, init), closed);
+  for (const path of ['/v1/kv/card', '/t/alice/v1/kv/card'])
+    expect(new TextDecoder().decode(await (await send(path)).arrayBuffer())).toBe('alice');
+  const range = { method: 'POST', body: JSON.stringify({ key: btoa('card') }) };
+  expect(await (await send('/v3/kv/range', range)).text()).toContain(btoa('alice'));
+  for (const path of ['/t/bob/v1/kv/card', '/t/%62ob/v1/kv', '/t/default/v1/kv', '/admin/me'])
+    expect([path, (await send(path)).status]).toEqual([path, 404]);
+  expect((await send('/t/bob/v3/kv/range', range)).status).toBe(404);
+  expect((await send('/v1/members', { method: 'PUT', body: '{"size":1}' })).status).toBe(403);
+  expect(() => api.fetch(undefined as never, new Request('http://app/kv/v1/kv'), closed)).toThrow(
+    'invalid tenant name',
+  );
+});
+
+it('a ticket from the store is signed with API_TOKEN, and never with a public key', async () => {
+  const statusWith = async (API_TOKEN: string, atService = API_TOKEN) => {
+    const closed = { ...env, API_TOKEN, OPEN_DEFAULT: 'false' };
+    const init = { method: 'POST', body: '{"scope":"watch"}' };
+    const issued = await openStore(closed, 'tickets').fetch('http://quorate/v1/tickets', init);
+    const { ticket } = await issued.json<{ ticket: string }>();
+    const url = `http://app/kv/t/tickets/v1/watch?prefix=a&ticket=${ticket}`;
+    const request = new Request(url, { headers: { accept: 'text/event-stream' } });
+    const response = await serviceAt('/kv').fetch(request, { ...closed, API_TOKEN: atService });
+    await response.body?.cancel();
+    return response.status;
+  };
+  expect(await statusWith('sesame')).toBe(200);
+  expect([await statusWith('sesame', 'other'), await statusWith('')]).toEqual([401, 401]);
 });

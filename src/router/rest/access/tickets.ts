@@ -178,8 +178,8 @@ async function useOnce(env: RouterEnv, tenant: TenantId, nonce: string): Promise
 }
 
 /** Without API_TOKEN the key is random, so that no ticket is valid. */
-function keyOf({ API_TOKEN }: RouterEnv): Promise<CryptoKey> {
-  const secret = API_TOKEN || crypto.randomUUID();
+function keyOf({ API_TOKEN, ticketSecret }: RouterEnv): Promise<CryptoKey> {
+  const secret = (ticketSecret ?? API_TOKEN) || crypto.randomUUID();
   const algorithm = { name: 'HMAC', hash: 'SHA-256' };
   const bytes = encoder.encode(`quorate ticket ${secret}`);
   return crypto.subtle.importKey('raw', bytes, algorithm, false, ['sign', 'verify']);
