@@ -46,6 +46,8 @@ interface Version {
   readonly clusterId: string | null;
   /** When the request that confirmed this version was sent. */
   readonly confirmedMs: number;
+  /** The clocks cannot tell how old this version is, so the next call revalidates it. */
+  readonly isAgeUnknown?: boolean;
 }
 
 interface Entry {
@@ -80,12 +82,20 @@ const revalidateWithin: Duration = '3s';
 /** For this long after a failure, calls get the old values without waiting for the service. */
 const outageMs = 30_000;
 
-/** Next.js forbids `Date.now()` before a page's first request, so an empty entry never calls this. */
+/** `wallOffsetMs` at the last call for any entry. */
+let lastWallOffsetMs: number | undefined;
+
+/**
+ * Next.js forbids `Date.now()` before a page's first request, so an empty entry never calls this. A jump
+ * that shows after the first load may therefore have happened before that load or during it.
+ */
 function noticeSuspension(entry: Entry): void {
   const offsetMs = Date.now() - nowMs();
-  const jumpMs = offsetMs - (entry.wallOffsetMs ?? offsetMs);
-  if (jumpMs > 100) entry.suspendedMs += jumpMs;
-  entry.wallOffsetMs = offsetMs;
+  const jumpMs = offsetMs - (entry.wallOffsetMs ?? lastWallOffsetMs ?? performance.timeOrigin);
+  if (jumpMs > 100 && entry.wallOffsetMs !== undefined) entry.suspendedMs += jumpMs;
+  // A clock that was set back can hide a suspension.
+  else if (Math.abs(jumpMs) > 100) entry.latest &&= { ...entry.latest, isAgeUnknown: true };
+  entry.wallOffsetMs = lastWallOffsetMs = offsetMs;
 }
 
 export async function cachedConfig<T extends object>(
@@ -117,7 +127,7 @@ export async function cachedConfig<T extends object>(
       // The token function may return another token next time.
       const version = await read(new Calls({ ...settings, token }), prefix, entry.latest, limits);
       if (sentMs < (entry.latest?.confirmedMs ?? 0)) return;
-      entry.latest = { ...version, confirmedMs: sentMs };
+      entry.latest = { ...version, confirmedMs: sentMs, isAgeUnknown: false };
       noticeSuspension(entry);
       entry.outage = undefined;
     } catch (error) {
@@ -164,7 +174,7 @@ export async function cachedConfig<T extends object>(
     if (signal?.aborted) throw abortedBy(signal, false);
     const { latest, outage, loading, triedMs } = entry;
     const isDown = outage && cacheNowMs() - outage.atMs < outageMs;
-    if (latest && (latest.confirmedMs > oldestMs || isDown)) {
+    if (latest && ((latest.confirmedMs > oldestMs && !latest.isAgeUnknown) || isDown)) {
       if (cacheNowMs() - triedMs >= (isDown ? Math.min(maxAgeMs, outageMs) : maxAgeMs) / 2)
         void revalidate({ timeout: limits.timeout });
       break;

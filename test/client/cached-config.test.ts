@@ -10,7 +10,7 @@ import { Group } from '../router/watch/group.ts';
 
 const app = createRouter();
 let nowMs = 0;
-let wallOffsetMs = Date.now();
+let wallOffsetMs = performance.timeOrigin;
 
 beforeEach(() => {
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
@@ -215,14 +215,37 @@ test('values age while the machine is suspended', async () => {
   expect((await flags()).get('beta')).toBe(false);
 });
 
-test('a suspension before the first load does not trigger a revalidation', async () => {
+test('a suspension before the first load costs one revalidation', async () => {
   const { service, flags, settle } = await setUp();
   await flags({ token: 'ann' });
   wallOffsetMs += 60_000;
   await flags({ token: 'bob' });
+  await flags({ token: 'bob' });
+  const { length } = service.urls;
   expect(await flags({ token: 'bob' })).toMatchObject({ ageMs: 0 });
   await settle();
-  expect(service.urls).toHaveLength(2);
+  expect(service.urls).toHaveLength(length);
+});
+
+test('the second call revalidates after a suspension during the first load', async () => {
+  const { admin, service, flags } = await setUp();
+  service.fault = async () => {
+    service.fault = null;
+    const response = await service.fetch(service.urls[0] as string, {});
+    await admin.put('flags/beta', false);
+    wallOffsetMs += 60_000;
+    return response;
+  };
+  expect((await flags()).get('beta')).toBe(true);
+  expect((await flags()).get('beta')).toBe(false);
+});
+
+test('a clock that is set back does not hide a suspension', async () => {
+  const { admin, flags } = await setUp();
+  await flags();
+  await admin.put('flags/beta', false);
+  wallOffsetMs += 60_000 - 3_600_000;
+  expect((await flags()).get('beta')).toBe(false);
 });
 
 test('cf reaches the binding, and stores share a cache by namespace and tenant', async () => {
