@@ -18,19 +18,30 @@ const minute = 60_000;
 
 /** Starts at the beginning of a window. */
 function open(limits: Record<string, Limit>) {
-  vi.useFakeTimers({ toFake: ['Date'], now: ++hours * 60 * minute });
+  vi.useFakeTimers({ toFake: ['Date', 'performance'], now: ++hours * 60 * minute });
   const connection = inProcess();
   const prefix = `${hours}/`;
+  /** The requests, except those that compare the clock. */
+  const checks: unknown[] = [];
+  const { txn, touch } = connection.db;
+  connection.db.txn = function (this: unknown, ...args: Parameters<typeof txn>) {
+    if (args[0].all_or_nothing) checks.push(args);
+    return txn.apply(this, args);
+  } as typeof txn;
+  connection.db.touch = function (...args) {
+    checks.push(args);
+    return touch.apply(this, args);
+  };
   const limiter = rateLimiter(connection.db, { limits, prefix, timeout: '1m' });
   const advance = (ms: number) => {
     connection.group.host.nowMs += ms;
-    vi.setSystemTime(connection.group.host.nowMs);
+    vi.advanceTimersByTime(connection.group.host.nowMs - Date.now());
   };
   const admitted = async (callers: number) => {
     const all = await Promise.all(Array.from({ length: callers }, () => limiter.consume('ann')));
     return all.filter(({ allowed }) => allowed).length;
   };
-  return { ...connection, ...limiter, prefix, advance, admitted };
+  return { ...connection, ...limiter, prefix, advance, admitted, checks };
 }
 
 describe.each<[string, Record<string, Limit>, number[]]>([
@@ -56,7 +67,7 @@ describe.each<[string, Record<string, Limit>, number[]]>([
   });
 
   test('refuses until exactly the time to retry, with one request for each check', async () => {
-    const { consume, advance, requests } = open(limits);
+    const { consume, advance, requests, checks } = open(limits);
     expect(await consume('ann', { cost: 7 })).toMatchObject({ allowed: true, remaining: 3 });
     for (const cost of [6, 5]) {
       const { retryInMs } = await consume('ann', { cost });
@@ -66,7 +77,21 @@ describe.each<[string, Record<string, Limit>, number[]]>([
       expect(await consume('ann', { cost })).toMatchObject({ allowed: true, retryInMs: 0 });
     }
     // Once the key of the one-second bucket has expired, its guess is wrong.
-    expect(requests.length).toBeLessThanOrEqual('c' in limits ? 9 : 7);
+    expect(checks.length).toBeLessThanOrEqual('c' in limits ? 9 : 7);
+    // The clock is compared at the start, and at most every five minutes afterwards.
+    expect(requests.length - checks.length).toBeLessThanOrEqual(3);
+  });
+
+  test.each([-60, -9, 9, 60])('ignores a clock that is off by %i minutes', async (minutes) => {
+    const { consume, requests } = open(limits);
+    await consume('ann', { cost: 5 });
+    vi.setSystemTime(Date.now() + minutes * minute);
+    expect(await consume('ann')).toMatchObject({ allowed: true, remaining: 4 });
+    requests.length = 0;
+    expect(await consume('ann')).toMatchObject({ allowed: true, remaining: 3 });
+    expect(requests).toHaveLength(1);
+    vi.setSystemTime(Date.now() - minutes * minute);
+    expect(await consume('ann')).toMatchObject({ allowed: true, remaining: 2 });
   });
 
   test('loses nothing when another limit refuses', async () => {
@@ -105,6 +130,25 @@ test('a bucket that is always in use is not refilled by the expiry of its key', 
     advance(9 * minute);
     expect(await consume('ann', { cost: 9 })).toMatchObject({ allowed: true, remaining: 0 });
   }
+});
+
+test('a bucket that an old client with a fast clock has closed opens again', async () => {
+  const { consume, advance, db, prefix } = open({ a: tokenBucket(rate) });
+  const nextYearUs = 1e15 + (Date.now() + 525_600 * minute) * 1_000;
+  await db.put(`${prefix}a/bucket-60000000/ann`, nextYearUs, { ttl: '40m' });
+  advance(30 * minute);
+  const { allowed, retryInMs } = await consume('ann');
+  expect([allowed, Math.round(retryInMs / minute)]).toEqual([false, 10]);
+  advance(retryInMs);
+  expect(await consume('ann')).toMatchObject({ allowed: true });
+});
+
+test('a Worker does not compare its clock', async () => {
+  const { consume, requests } = open({ a: tokenBucket(rate) });
+  using agent = vi.spyOn(navigator, 'userAgent', 'get');
+  agent.mockReturnValue('Cloudflare-Workers');
+  await consume('ann');
+  expect(requests).toHaveLength(1);
 });
 
 test("raising a bucket's rate does not lock out those who used the old one", async () => {

@@ -31,6 +31,8 @@ export interface Step {
   budget(counter: Pick<Counter, 'value' | 'exceeded' | 'resetsInMs'>): Budget;
   /** The key gets this TTL again once half of it has passed. */
   readonly keepMs?: number;
+  /** A higher value comes from a wrong clock, so its key is left to expire. */
+  readonly keepUpTo?: number;
 }
 
 export interface Plan {
@@ -44,6 +46,8 @@ export interface Plan {
 export interface Limit {
   /** The highest cost that the limit can admit. */
   readonly capacity: number;
+  /** @internal */
+  readonly usesClock?: boolean;
   /** @internal */
   plan(demand: Demand): Plan;
 }
@@ -97,7 +101,7 @@ export function slidingWindow(rate: Rate): Limit {
     const operation = increment(keyAt(index), cost, max, endsInMs + periodMs + slackMs);
     return { guards, step: { operation, budget } };
   }
-  return { capacity: limit, plan };
+  return { capacity: limit, usesClock: true, plan };
 }
 
 /** Values compare as text. With this offset, every timestamp has 16 digits, even under a fake clock. */
@@ -119,13 +123,14 @@ export function tokenBucket(rate: Rate & { readonly burst?: number | undefined }
     const max = nowUs + usFor(burst);
     // Expiry refills the bucket, so the key must outlive the time that it stores.
     const keepMs = 4 * (Math.ceil(usFor(burst) / 1_000) + slackMs);
-    const budget: Step['budget'] = ({ value, exceeded }) =>
+    const keepUpTo = max + slackMs * 1_000;
+    const budget: Step['budget'] = ({ value, exceeded, resetsInMs }) =>
       budgetOf(
         (max - Math.max(value, nowUs)) / usFor(1),
         exceeded,
-        (value + usFor(cost) - max) / 1_000,
+        Math.min((value + usFor(cost) - max) / 1_000, (value > keepUpTo && resetsInMs) || Infinity),
       );
-    const drain = { operation: increment(key, usFor(cost), max, keepMs), budget, keepMs };
+    const drain = { operation: increment(key, usFor(cost), max, keepMs), budget, keepMs, keepUpTo };
     const restart: Step = {
       operation: { type: 'put', key, value: nowUs + usFor(cost), ttl: `${keepMs}ms` },
       budget,
@@ -136,7 +141,7 @@ export function tokenBucket(rate: Rate & { readonly burst?: number | undefined }
     if (fullAtUs > nowUs) return { guards: [fork.guard], step: drain, fork };
     return { guards: [hasValue(key, '<', nowUs + 1)], step: restart, fork };
   }
-  return { capacity: burst, plan };
+  return { capacity: burst, usesClock: true, plan };
 }
 
 export function positive(name: string, value: number): number {

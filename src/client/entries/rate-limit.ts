@@ -5,6 +5,7 @@
  *   const { allowed, retryInMs } = await limiter.consume(userId);
  */
 import { type Budget, type Limit, type Plan, positive, type Step } from '../adapters/limits.ts';
+import { clockErrorMs, serviceTime } from '../adapters/service-clock.ts';
 import type { CallOptions, Client, Duration, IncrementResult, TxnResult } from '../index.ts';
 import { invalid, msOf, QuorateError } from '../internal.ts';
 
@@ -43,7 +44,6 @@ export interface RateLimiter<Name extends string = string> {
 }
 
 const outageRetryMs = 1_000;
-const clockErrorMs = 1_000;
 /** Under contention, a check takes two or three rounds. */
 const roundsMax = 32;
 
@@ -70,13 +70,15 @@ export function rateLimiter<Name extends string>(
 
   return {
     async consume(ids, { cost = 1, signal } = {}) {
-      const nowMs = Date.now();
+      let nowMs = 0;
+      let clockKey: string | undefined;
       const planners = names.map((name) => {
         const id = typeof ids === 'string' ? ids : ids?.[name];
         if (typeof id !== 'string') throw invalid(`the ID for the limit ${name} must be a string`);
         if (positive('cost', cost) > limits[name].capacity)
           throw invalid(`the limit ${name} can never admit a cost of ${cost}`);
         const keyOf = (counter: string) => `${prefix}${name}/${counter}/${id}`;
+        if (limits[name].usesClock) clockKey = keyOf('clock');
         return (guess: Guess) => limits[name].plan({ keyOf, guess, cost, nowMs, slackMs });
       });
       const endMs = performance.now() + timeoutMs;
@@ -85,6 +87,7 @@ export function rateLimiter<Name extends string>(
         signal,
       });
       try {
+        if (clockKey) nowMs = await serviceTime(db, clockKey, callOptions());
         return decisionOf(await run(db, planners, callOptions), null);
       } catch (error) {
         if (!onOutage || !isUnavailable(error)) throw error;
@@ -177,14 +180,14 @@ function settle(
   options: CallOptions,
 ): Promise<Budget[]> {
   const counters = results.filter((result) => result.type === 'increment');
-  const budgets = steps.map(async ({ operation, budget, keepMs }) => {
+  const budgets = steps.map(async ({ operation, budget, keepMs, keepUpTo = Infinity }) => {
     const counter =
       operation.type === 'increment'
         ? (counters.shift() as IncrementResult)
         : { value: isRefused ? 0 : Number(operation.value), exceeded: false, resetsInMs: null };
     if (counter.value > 0) remember(String(operation.key), counter.value);
     // The request has been counted, so a failure must not change the decision. The next check tries again.
-    if (keepMs && (counter.resetsInMs ?? 0) < keepMs / 2)
+    if (keepMs && counter.value <= keepUpTo && (counter.resetsInMs ?? 0) < keepMs / 2)
       await db.touch(operation.key, { ...options, ttl: `${keepMs}ms` }).catch(() => {});
     return budget(counter);
   });
