@@ -204,6 +204,11 @@ export const etcdErrors = {
     message: 'quorate: this idempotency key was already used for a different request',
   },
   /** A serializable read requires a newer state than this member can prove that it has. */
+  /** The request depends on a deadline, and has had no effect. */
+  ClocksDisagree: {
+    code: Unavailable,
+    message: "quorate: the nodes' clocks disagree; correct them and try again",
+  },
   TooStale: {
     code: Unavailable,
     message: 'quorate: this member cannot guarantee that its data is as recent as requested',

@@ -67,6 +67,8 @@ export interface Platform {
    * be set.
    */
   clockSetAt?(): Promise<number>;
+  /** Whether the other members run on other self-hosted nodes, whose clocks can outvote this one. */
+  readonly hasOwnClock?: boolean;
   /** Monotonic milliseconds (SteadyClock), for waits within this instance. */
   now(): number;
   /** Resolves when the clocks are up to date (replica/timers.ts). Null if nothing is holding them back. */

@@ -326,6 +326,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       hasRegions: !this.env.SERVING_SINCE,
       ...(this.env.SERVING_TIME && {
         clockSetAt: () => clockSetAt(this.env),
+        hasOwnClock: !isStandalone,
         registerGauges: () => registerMember(name.tenant, name.place, this.counters),
       }),
       now: () => this.clock.now(),

@@ -147,11 +147,97 @@ describe('rule 21: a key is deleted through the log before anyone sees it overdu
     await putWithTtl(cluster, 60_000);
     await cluster.world.pass(2_000);
     cluster.skew(1, 3_600_000);
-    await put(cluster, 1, 'a', '2');
+    await send(cluster, getOp('a'));
     await cluster.world.pass(50_000);
     expect([cluster.leader() === 1, isStored(cluster, 2)]).toEqual([false, true]);
     await cluster.world.pass(10_000);
     expect(isStored(cluster, 2)).toBe(false);
+  });
+
+  describe('on self-hosted nodes', () => {
+    const yearMs = 365 * 86_400_000;
+    const list: Op = { case: 'range', value: interval };
+    const session: Op = { case: 'command', value: ttlPut('s', 60_000) };
+    const remove: Op = {
+      case: 'command',
+      value: encodeCommand({ case: 'deleteRange', value: { key } }),
+    };
+    const serve = (cluster: Cluster, op: Op) =>
+      sendUntilServed(cluster, create(MemberRequestSchema, { op }).op);
+
+    async function startWithSession(): Promise<Cluster> {
+      const cluster = await startCluster({ tellsClockSet: true });
+      await putWithTtl(cluster, 60_000);
+      await cluster.world.pass(2_000);
+      return cluster;
+    }
+
+    it.each<[string, Op]>([
+      ['a list', list],
+      [
+        'a write',
+        { case: 'command', value: encodeCommand({ case: 'txn', value: { compare: [{ key }] } }) },
+      ],
+    ])('%s through a fast leader deletes nothing, and leaves no trace', async (_, op) => {
+      const cluster = await startWithSession();
+      cluster.skew(1, yearMs);
+      await serve(cluster, op);
+      cluster.skew(1, 0);
+      const between = cluster.now(2) + 500;
+      await cluster.world.pass(1_000);
+      const leader = cluster.leader() ?? 0;
+      const revision = await put(cluster, leader, 'a', '2');
+      expect(await get(cluster, leader, 's')).toBe('s');
+      expect(machineAt(cluster, leader).revisionAt(between)).toMatchObject({
+        response: revision - 1,
+      });
+    });
+
+    it.each([-yearMs, yearMs])('a leader that is off by %i ms sets no deadline', async (ms) => {
+      const cluster = await startCluster({ tellsClockSet: true });
+      cluster.skew(1, ms);
+      const { lease } = fromBinary(TtlPutResponseSchema, responseOf(await serve(cluster, session)));
+      expect(Math.abs(deadlineOf(String(lease)) - 60_000 - cluster.now(2))).toBeLessThan(1_000);
+    });
+
+    it('a slow leader does not serve an overdue key', async () => {
+      const cluster = await startWithSession();
+      cluster.skew(1, -yearMs);
+      await cluster.world.pass(58_100);
+      expect(valueIn(await serve(cluster, list))).toBeNull();
+    });
+
+    it.each([
+      [1, yearMs],
+      [1, -yearMs],
+      [2, yearMs],
+    ])(
+      'without a majority of clocks (%i is off by %i ms), only deadlines fail',
+      async (slot, ms) => {
+        const cluster = await startWithSession();
+        cluster.refuse = ({ from, to }) => from === 3 || to === 3;
+        cluster.skew(slot, ms);
+        cluster.stopAll();
+        await put(cluster, 1, 'a', '2');
+        expect(await get(cluster, 1, 'a')).toBe('2');
+        const replies = [await fastGet(cluster)];
+        for (const op of [list, session, remove]) replies.push(await send(cluster, op));
+        for (const { outcome } of replies)
+          expect(outcome.value).toMatchObject({ error: 'ClocksDisagree' });
+        cluster.skew(slot, 0);
+        await cluster.world.pass(1_000);
+        expect(valueIn(await serve(cluster, list))).toBe('s');
+        responseOf(await send(cluster, session));
+      },
+    );
+
+    it('a warm leader calls nobody about its clock', async () => {
+      const cluster = await startWithSession();
+      cluster.traffic.length = 0;
+      await putWithTtl(cluster, 60_000);
+      await fastGet(cluster);
+      expect(cluster.traffic.filter(({ from, path }) => from > 0 && path === 'client')).toEqual([]);
+    });
   });
 
   it('a hibernating leader sweeps without a request', async () => {

@@ -587,6 +587,7 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
     needsAlarm: () => instance.invocation.needsAlarm,
     wallTime: () => cluster.now(slot),
     ...(cluster.tellsClockSet && {
+      hasOwnClock: true,
       clockSetAt: () =>
         new Promise((resolve) => world.schedule(5, () => resolve(cluster.clockSetAt(slot)))),
     }),

@@ -1,7 +1,7 @@
 /**
- * Keeps one node's wrong clock from deleting all keys that have deadlines. A self-hosted leader compares its
- * clock with the other voters' when it starts, and after each jump. If a majority disagrees, it sweeps nothing
- * and transfers leadership. On Cloudflare, clocks are never set.
+ * Decides whether this member may act on its wall clock (consensus rule 21). A self-hosted member compares the
+ * clock with the other voters' when it first needs it, and again after each jump. If a majority agrees on
+ * another time, a leader transfers leadership. On Cloudflare, clocks are never set.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { PingSchema, WallTimeSchema } from '../../api/gen/member_pb.js';
@@ -13,16 +13,28 @@ import type { Platform } from '../platform.ts';
 
 /** A smaller difference between clocks, or a smaller jump, goes unnoticed. */
 const toleranceMs = 1_000;
-const queryTimeoutMs = 1_000;
+const queryTimeoutMs = 2_000;
+/** Longer than a check, so that commands without a deadline don't wait for each new attempt. */
+const disputedMs = 10_000;
+/** A clock may also drift without a jump, so a busy member repeats the comparison in the background. */
+const compareEveryMs = 10_000;
+
+/** 'unchecked' lasts only until a check ends. An idle second looks like a jump, so it needs a check too. */
+type Verdict = 'agreed' | 'disputed' | 'unchecked';
+
+interface Reading {
+  readonly id: MemberId;
+  readonly aheadMs: number;
+}
 
 export class ClockCheck {
   isChecking = false;
   private readonly platform: Platform;
   private readonly member: LocalMember;
   private readonly peers: Peers;
-  private last = { at: Number.POSITIVE_INFINITY, isTrusted: false };
-  /** The last jump before a majority agreed with this clock, or null if none has agreed. */
-  private agreedAfter: number | null = null;
+  private last: { at: number; verdict: Verdict } = { at: 0, verdict: 'unchecked' };
+  /** When a majority last agreed, and the last jump before that. */
+  private agreement: { at: number; setAt: number | null } | null = null;
 
   constructor(platform: Platform, member: LocalMember, peers: Peers) {
     this.platform = platform;
@@ -30,51 +42,92 @@ export class ClockCheck {
     this.peers = peers;
   }
 
-  /** Whether a sweep has to wait for the current check, or for a later one. */
-  get isPending(): boolean {
-    return this.platform.clockSetAt !== undefined && (this.isChecking || !this.last.isTrusted);
+  get verdict(): Verdict {
+    if (!this.platform.hasOwnClock) return 'agreed';
+    const { at, verdict } = this.last;
+    const validMs = verdict === 'disputed' ? disputedMs : toleranceMs;
+    return Math.abs(this.platform.wallTime() - at) <= validMs ? verdict : 'unchecked';
   }
 
-  /** Returns the time up to which keys may be swept. Starts a check if the last one does not cover `now`. */
-  trustedUntil(now: number, isSweepDue: boolean): number {
-    if (!this.platform.clockSetAt) return now;
-    const { at, isTrusted } = this.last;
-    const isWanted = Math.abs(now - at) > toleranceMs && (isSweepDue || !isTrusted || now < at);
+  /** Whether the clock may be slow, so that a key that seems far from its deadline is overdue. */
+  get mayBeSlow(): boolean {
+    if (!this.platform.hasOwnClock) return false;
+    return this.last.verdict !== 'agreed' || this.platform.wallTime() < this.last.at - toleranceMs;
+  }
+
+  /** Returns the verdict, and renews it early enough that a busy member never waits. A turn follows each check. */
+  consult(): Verdict {
+    if (!this.platform.hasOwnClock) return 'agreed';
+    const isOld = Math.abs(this.platform.wallTime() - this.last.at) > toleranceMs / 2;
     // A turn that throws has already aborted the object and logged why.
-    if (isWanted && !this.isChecking) this.check(now).catch(() => {});
-    return isTrusted ? Math.min(now, at + toleranceMs) : 0;
+    if (isOld && !this.isChecking) this.check().catch(() => {});
+    return this.verdict;
   }
 
-  private async check(at: number): Promise<void> {
+  /** Waits for a current verdict, and returns whether a majority agrees with the clock. */
+  async isAgreed(deadline: number): Promise<boolean> {
+    const isKnown = () => this.consult() === 'agreed' || !this.isChecking;
+    if (!isKnown()) await this.member.waitUntil(isKnown, deadline);
+    return this.verdict === 'agreed';
+  }
+
+  private async check(): Promise<void> {
+    const { platform, agreement } = this;
     this.isChecking = true;
-    const setAt = (await this.platform.clockSetAt?.().catch(() => null)) ?? null;
-    const isTrusted = (setAt !== null && setAt === this.agreedAfter) || (await this.compare());
-    this.agreedAfter = isTrusted ? setAt : null;
-    this.last = { at: isTrusted ? at : this.platform.wallTime(), isTrusted };
+    let at = platform.wallTime();
+    const setAt = (await platform.clockSetAt?.().catch(() => null)) ?? null;
+    if (setAt === null || setAt !== agreement?.setAt) {
+      at = platform.wallTime();
+      this.agreement = (await this.compare()) === 'agreed' ? { at, setAt } : null;
+    } else if (at - agreement.at > compareEveryMs) {
+      agreement.at = at;
+      this.compareAgain().catch(() => {});
+    }
+    this.last = this.agreement
+      ? { at, verdict: 'agreed' }
+      : { at: platform.wallTime(), verdict: 'disputed' };
     this.isChecking = false;
     this.member.runEmptyTurn();
   }
 
-  /** Compares this clock with the latest time that a majority of the voters has reached. */
-  private async compare(): Promise<boolean> {
-    const { voters } = this.member.core.configuration;
-    const { self } = this.member;
-    const clocks = [{ id: self, aheadMs: 0 }];
-    for (const id of voters) {
-      if (id !== self && this.peers.mayRelay) clocks.push(...(await this.query(id)));
-      const agreeing = clocks.filter(({ aheadMs }) => Math.abs(aheadMs) <= toleranceMs);
-      if (agreeing.length > voters.length / 2) return true;
+  private async compareAgain(): Promise<void> {
+    if ((await this.compare()) !== 'disputed') return;
+    this.agreement = null;
+    this.last = { at: this.platform.wallTime(), verdict: 'disputed' };
+  }
+
+  /** Returns 'unchecked' if too few voters responded, and none of them disagreed. */
+  private async compare(): Promise<Verdict> {
+    const { core, self } = this.member;
+    const { voters } = core.configuration;
+    const readings: Reading[] = voters.includes(self) ? [{ id: self, aheadMs: 0 }] : [];
+    const hasMajority = ({ aheadMs }: Pick<Reading, 'aheadMs'>) =>
+      readings.filter((other) => Math.abs(other.aheadMs - aheadMs) <= toleranceMs).length >
+      voters.length / 2;
+    const isAgreed = () => hasMajority({ aheadMs: 0 });
+    const others = voters.filter((id) => id !== self);
+    const queryOthers = async () => {
+      while (others.length > 0 && !isAgreed() && this.peers.mayRelay)
+        readings.push(...(await this.query(others.shift() as MemberId)));
+      if (!isAgreed()) throw new Error('no majority yet');
+    };
+    // Two calls at a time, so that one hung voter delays nothing.
+    await Promise.any([queryOthers(), queryOthers()]).catch(() => {});
+    if (isAgreed()) return 'agreed';
+    const successor = readings.find(hasMajority);
+    if (successor && core.role === 'leader') {
+      this.platform.log?.(
+        "this node's clock differs from the other nodes'; transferring leadership",
+      );
+      await this.member.withCore((core, now) => core.transferLeader(successor.id, now));
     }
-    const median = clocks.sort((a, b) => b.aheadMs - a.aheadMs)[voters.length >> 1];
-    if (!median) return false;
-    if (Math.abs(median.aheadMs) <= toleranceMs) return true;
-    this.platform.log?.("this node's clock differs from the other nodes'; transferring leadership");
-    await this.member.withCore((core, now) => core.transferLeader(median.id, now));
-    return false;
+    return readings.some(({ aheadMs }) => Math.abs(aheadMs) > toleranceMs)
+      ? 'disputed'
+      : 'unchecked';
   }
 
   /** Returns the smallest difference that explains the voter's response, or nothing if there is no response. */
-  private async query(id: MemberId): Promise<{ id: MemberId; aheadMs: number }[]> {
+  private async query(id: MemberId): Promise<Reading[]> {
     const sentAt = this.platform.wallTime();
     const op = { case: 'askTime', value: create(PingSchema) } as const;
     const outcome = await callMember(this.peers, id, op, queryTimeoutMs);

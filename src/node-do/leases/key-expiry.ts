@@ -3,9 +3,13 @@
  * due, and a linearizable read waits until those that it could see are deleted (consensus rule 21). Writes
  * need nothing here, because the state machine deletes the overdue keys that they access.
  */
+import { fromBinary } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
+import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
 import type { Needs } from '../../kv/access/needs.ts';
 import { noValues } from '../../kv/commands/kept-values.ts';
+import { needsOfCommand, rulesOf } from '../../kv/commands/table.ts';
+import { deadlineRulesVersion } from '../../kv/common/batch.ts';
 import type { CommandResult } from '../../kv/state-machine.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember, ProposeOutcome } from '../local-member.ts';
@@ -23,6 +27,8 @@ const versionsPerLease = (0.6 * sharedVersionsMax) / leasesPerSweep;
 const sweepsInFlightMax = 4;
 /** The alarm's delay during a mass expiry or a check of the clock, in case this instance stops. */
 const resumeAlarmMs = 5_000;
+/** Every deadline has passed at this time. */
+const endOfTime = Number.MAX_SAFE_INTEGER;
 
 /** Why a request that waited for one of the leader's own commands has failed. It is safe to repeat. */
 export type ExpiryFailure = EtcdErrorName | 'notLeader';
@@ -52,6 +58,7 @@ export class KeyExpiry {
 
   /** The latest time that another member's clock may show now. */
   latestTime(routerTimeMs: number): number {
+    if (this.clockCheck.mayBeSlow && this.member.core.role === 'leader') return endOfTime;
     return Math.max(this.platform.wallTime(), routerTimeMs) + skewAllowanceMs;
   }
 
@@ -68,10 +75,28 @@ export class KeyExpiry {
     return ids === 'backlog' || ids.length > 0;
   }
 
+  /** Whether a command sets a deadline, or accesses a key that has one. */
+  dependsOnDeadline(data: Uint8Array): boolean {
+    try {
+      const command = innermost(fromBinary(CommandSchema, data));
+      return (
+        rulesOf(command) >= deadlineRulesVersion || this.blocks(needsOfCommand(command), endOfTime)
+      );
+    } catch {
+      // The state machine refuses a malformed command.
+      return false;
+    }
+  }
+
   /** Deletes the keys that a read could see although they are overdue by the leader's clock. */
   async expireFor(needs: Needs, deadline: number): Promise<ExpiryFailure | null> {
     const { member, platform } = this;
     await platform.refreshClock?.();
+    if (member.core.role === 'leader' && !(await this.clockCheck.isAgreed(deadline))) {
+      await member.waitUntil(() => !member.core.isTransferring, deadline);
+      if (member.core.role !== 'leader') return 'notLeader';
+      return this.blocks(needs, endOfTime) ? 'ClocksDisagree' : null;
+    }
     // Later deadlines don't count, or a large range might never get its turn.
     for (let time = platform.wallTime(); ; time = Math.min(time, platform.wallTime())) {
       if (member.core.role !== 'leader' || member.isStopped) return 'notLeader';
@@ -116,9 +141,9 @@ export class KeyExpiry {
     if (this.sweeps.term !== term) this.sweeps = { term, inFlight: 0, wasFull: false };
     const { sweeps, proposals } = this;
     const now = this.platform.wallTime();
-    const until = this.clockCheck.trustedUntil(now, next <= now);
-    if (next > until || !this.isSweepDue(next, now)) return;
-    const value = { limit: leasesPerSweep, untilMs: BigInt(until) };
+    if (this.clockCheck.mayBeSlow) this.clockCheck.consult();
+    if (!this.isSweepDue(next, now) || this.clockCheck.consult() !== 'agreed') return;
+    const value = { limit: leasesPerSweep, untilMs: BigInt(now) };
     const isQueued = proposals.enqueue({
       command: encodeCommand({ case: 'expire', value }),
       versions: leasesPerSweep * versionsPerLease,
@@ -144,7 +169,9 @@ export class KeyExpiry {
   /** Whether the leader needs another turn to propose a sweep. Queued commands cause one anyway. */
   get needsTurn(): boolean {
     const next = this.nextDeadline;
-    if (next === null || this.proposals.isWaiting || this.clockCheck.isPending) return false;
+    const { isChecking, verdict } = this.clockCheck;
+    if (next === null || this.proposals.isWaiting || isChecking || verdict === 'disputed')
+      return false;
     return this.isSweepDue(next, this.platform.wallTime());
   }
 
@@ -157,6 +184,12 @@ export class KeyExpiry {
     const isInLog = this.sweeps.inFlight > 0 && !this.proposals.isWaiting;
     return isInLog && !this.sweeps.wasFull ? null : now + resumeAlarmMs;
   }
+}
+
+function innermost(command: Command | undefined): Command | undefined {
+  const op = command?.op;
+  const isEnvelope = op?.case === 'as' || op?.case === 'byToken' || op?.case === 'once';
+  return isEnvelope ? innermost(op.value.command) : command;
 }
 
 function countOf(result: CommandResult | undefined): number {

@@ -164,7 +164,9 @@ export class Leases implements Component {
     // Without a response the clock is trusted, because leases must expire.
     const setAt = (await this.platform.clockSetAt?.().catch(() => 0)) ?? 0;
     this.isCheckingClock = false;
-    this.wasClockSet = setAt > (this.clock.beganAt ?? now);
+    const beganAt = this.clock.beganAt ?? now;
+    // If the term began by a clock that was fast, later jumps seem to precede it.
+    this.wasClockSet = setAt > beganAt || (setAt > 0 && beganAt > this.platform.wallTime());
     if (!this.wasClockSet) this.verifiedUntil = now;
     this.member.runEmptyTurn();
   }

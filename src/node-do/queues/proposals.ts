@@ -49,7 +49,7 @@ export type ProposalOutcome =
       readonly results: readonly unknown[];
     } & CommandTimings)
   | { readonly type: 'notProposed' }
-  | { readonly type: 'refused'; readonly error: WriteRefusal }
+  | { readonly type: 'refused'; readonly error: WriteRefusal | 'ClocksDisagree' }
   | { readonly type: 'unknown' };
 
 interface InFlightEntry {
@@ -262,6 +262,14 @@ export class Proposals {
       refused.push(...proposals);
     }
     for (const { settle } of refused) settle({ type: 'refused', error });
+  }
+
+  /** Refuses the queued commands that cannot be applied without a time. */
+  refuseUndated(needsTime: (command: Uint8Array) => boolean): void {
+    for (const proposal of this.queue.filter(({ command }) => needsTime(command))) {
+      this.withdraw(proposal);
+      proposal.settle({ type: 'refused', error: 'ClocksDisagree' });
+    }
   }
 
   /** Removes a queued command whose client has stopped waiting. */

@@ -1,12 +1,13 @@
 /**
  * Connects the queues of commands and reads to the core. Each queue is flushed as a batch when
  * pacing allows it (queues/pacing.ts), and its requests are settled when the core has the batch's
- * outcome.
+ * outcome. An entry carries a time only if a majority agrees with the leader's clock (consensus rule 21).
  */
 import { encodeBatch, withTime } from '../../kv/common/batch.ts';
 import type { RaftCore } from '../../raft/core.ts';
 import type { Effects, Entry } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
+import type { KeyExpiry } from '../leases/key-expiry.ts';
 import type { Platform } from '../platform.ts';
 import type { Proposals } from '../queues/proposals.ts';
 import type { ReadQueue } from '../queues/reads.ts';
@@ -15,6 +16,7 @@ import type { Applied } from '../storage/member-storage.ts';
 interface Member {
   readonly core: RaftCore;
   readonly machine: { readonly appliedIndex: number };
+  readonly leases: { readonly keys: KeyExpiry };
   readonly mayRead: boolean;
   readonly rules: number;
 }
@@ -36,7 +38,10 @@ export class Batches implements Component {
    * An entry's timestamp is the time of its append, even if the core withheld it. After a restart, the TTL of a
    * grant may count from that timestamp (leases/clock.ts).
    */
-  readonly restamp = (data: Uint8Array): Uint8Array => withTime(data, this.platform.wallTime());
+  readonly restamp = (data: Uint8Array): Uint8Array =>
+    this.member.leases.keys.clockCheck.verdict === 'agreed'
+      ? withTime(data, this.platform.wallTime())
+      : data;
 
   /** Called when the core has appended these entries to the log. */
   appended(entries: readonly Entry[]): void {
@@ -66,10 +71,17 @@ export class Batches implements Component {
     const { core } = this.member;
     const at = this.proposals.flushAt(core.uncommittedEntries, now);
     if (at === null || now < at || core.isTransferring) return false;
+    const { keys } = this.member.leases;
+    // Read first, so that the verdict covers it.
+    const timeMs = this.platform.wallTime();
+    const verdict = keys.clockCheck.consult();
+    if (verdict === 'disputed')
+      this.proposals.refuseUndated((data) => keys.dependsOnDeadline(data));
+    if (verdict === 'unchecked' || !this.proposals.isWaiting) return false;
     const batch = this.proposals.takeBatch();
     const commands = batch.map(({ command }) => command);
     const origin = {
-      timeMs: this.platform.wallTime(),
+      timeMs: verdict === 'agreed' ? timeMs : 0,
       isByOperator: (slot: number) => batch[slot]?.sender?.byOperator === true,
     };
     const result = core.propose(encodeBatch(commands, this.member.rules, origin), now);
@@ -106,8 +118,10 @@ export class Batches implements Component {
     const { core } = this.member;
     const now = this.platform.now();
     const readsAt = this.reads.flushAt(now);
+    const { clockCheck } = this.member.leases.keys;
+    const awaitsCheck = clockCheck.isChecking && clockCheck.verdict === 'unchecked';
     const proposalsAt =
-      this.leads && !core.isTransferring
+      this.leads && !core.isTransferring && !awaitsCheck
         ? this.proposals.flushAt(core.uncommittedEntries, now)
         : null;
     if (readsAt === null || proposalsAt === null) return readsAt ?? proposalsAt;

@@ -289,8 +289,11 @@ export class BatchService {
   /** Only a leader that a quorum has just confirmed, and whose clock is running, needs no margin. */
   private expiryTime(isLocal: boolean, routerTimeMs: number): number {
     const { member, platform } = this;
+    const { keys } = member.leases;
     const isExact = !isLocal && member.core.role === 'leader' && !platform.isTimerDue?.();
-    return isExact ? platform.wallTime() : member.leases.keys.latestTime(routerTimeMs);
+    return isExact && !keys.clockCheck.mayBeSlow
+      ? platform.wallTime()
+      : keys.latestTime(routerTimeMs);
   }
 
   private refusedRead(credentials: Credentials | null, key: Uint8Array): EtcdErrorName | null {

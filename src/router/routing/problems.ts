@@ -136,6 +136,7 @@ const codeOf: Readonly<Record<EtcdErrorName, ProblemCode>> = {
   AuthTooLarge: 'bad-request',
   IdempotencyMismatch: 'idempotency-mismatch',
   TooStale: 'too-stale',
+  ClocksDisagree: 'not-ready',
   TimeUnknown: 'time-unknown',
   RootUserNotExist: 'bad-request',
   RootRoleNotExist: 'bad-request',

@@ -75,8 +75,8 @@ export const deadlineMutants: readonly Mutant[] = [
   {
     bug: 'a leader trusts a clock that has jumped',
     within: 'ClockCheck.check',
-    find: 'setAt === this.agreedAfter',
-    replace: 'true',
+    find: 'setAt !== agreement?.setAt',
+    replace: '!agreement',
     foundBy: 'hands over instead of sweeping',
   },
   {
