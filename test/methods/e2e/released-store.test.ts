@@ -9,9 +9,18 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { kvNamespace } from '../../../src/client/entries/kv.ts';
+import * as rateLimit from '../../../src/client/entries/rate-limit.ts';
+import { connect } from '../../../src/client/index.ts';
 import { restoreSnapshot } from '../../support/backup.ts';
 import { withServer } from '../../support/server.ts';
-import { type Call, type Deployment, send, variables } from './released/deployment.ts';
+import {
+  adapterLimits,
+  type Call,
+  type Deployment,
+  send,
+  variables,
+} from './released/deployment.ts';
 
 const released = join(import.meta.dirname, 'released');
 /** The number of puts of app/counter that the released service had acknowledged when it stopped. */
@@ -29,6 +38,16 @@ function unpack(name: string, directory: string): string {
   const file = join(directory, name);
   writeFileSync(file, gunzipSync(readFileSync(join(released, `${name}.gz`))));
   return file;
+}
+
+function unpackDeployment(version: string): Deployment {
+  const packed = readFileSync(join(released, `deployment-${version}.json.gz`));
+  const deployment: Deployment = JSON.parse(gunzipSync(packed).toString());
+  for (const [path, contents] of Object.entries(deployment.files)) {
+    mkdirSync(dirname(join(dataDir, path)), { recursive: true });
+    writeFileSync(join(dataDir, path), contents, 'base64');
+  }
+  return deployment;
 }
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
@@ -143,16 +162,10 @@ it('a backup of the first release is restored as a tenant', async () => {
   });
 });
 
-it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0'])(
+it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0'])(
   'the data directory and a snapshot of %s give the same responses, and accept writes',
   async (version) => {
-    const packed = readFileSync(join(released, `deployment-${version}.json.gz`));
-    const { files, snapshot, reads }: Deployment = JSON.parse(gunzipSync(packed).toString());
-    for (const [path, contents] of Object.entries(files)) {
-      mkdirSync(dirname(join(dataDir, path)), { recursive: true });
-      writeFileSync(join(dataDir, path), contents, 'base64');
-    }
-
+    const { snapshot, reads } = unpackDeployment(version);
     await withServer({ dataDir, env: variables, watchesDisk: true }, async ({ url }) => {
       const request = async (...call: Call) => {
         const response = await send(url, call);
@@ -200,3 +213,21 @@ it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0'])(
     });
   },
 );
+
+it('the adapters continue with the metadata and the limits that 0.4.0 stored', async () => {
+  unpackDeployment('0.4.0');
+  await withServer({ dataDir, env: variables }, async ({ url }) => {
+    const db = connect(`${url}/t/adapters`, { token: variables.API_TOKEN });
+    expect((await kvNamespace(db, { prefix: 'kv/' }).list()).keys).toEqual([
+      { name: 'expiring', metadata: [1, 2], expiration: expect.any(Number) },
+      { name: 'lasting', metadata: { owner: 'Zoë' } },
+    ]);
+    const limits = adapterLimits(rateLimit);
+    const limiter = rateLimit.rateLimiter(db, { limits, timeout: '30s' });
+    expect((await limiter.consume('ann')).limits).toMatchObject({
+      fixed: { remaining: 6 },
+      sliding: { remaining: 6 },
+      bucket: { remaining: 1 },
+    });
+  });
+});

@@ -1,3 +1,5 @@
+import type * as RateLimit from '../../../../src/client/entries/rate-limit.ts';
+
 /** The format of the `deployment-*.json.gz` fixtures, which make-deployment.ts writes. */
 export interface Deployment {
   /** The files of the data directory by their relative paths, in base64. */
@@ -20,4 +22,14 @@ export const variables = { API_TOKEN: 'sesame', OPEN_TENANTS: 'true', KEEP_DELET
 export function send(url: string, [method, path, body, token = variables.API_TOKEN]: Call) {
   const headers = { authorization: `Bearer ${token}`, accept: 'application/json' };
   return fetch(url + path, { method, headers, body: body ? JSON.stringify(body) : null });
+}
+
+/** The periods are so long that no limit gains a request before the fixture's tokens expire. */
+export function adapterLimits({ fixedWindow, slidingWindow, tokenBucket }: typeof RateLimit) {
+  const per = '3650d';
+  return {
+    fixed: fixedWindow({ limit: 10, per }),
+    sliding: slidingWindow({ limit: 10, per: '36500d' }),
+    bucket: tokenBucket({ limit: 1, burst: 5, per }),
+  };
 }

@@ -2,19 +2,20 @@
  * Fills a server of a released version, and saves its data directory, a snapshot and its responses.
  * released-store.test.ts expects the same responses from the current code.
  *
- *   git worktree add --detach ../released a20ee74 && (cd ../released && npm install)
- *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.3.0
+ *   git worktree add --detach ../released c001510 && (cd ../released && npm install)
+ *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.4.0
  *
- * The other fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0) and 38f6711 (0.2.0). Their tokens
- * expire ten years after they were generated, which is the longest TTL that a token can have.
+ * The other fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0) and a20ee74 (0.3.0).
+ * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
-import { type Call, type Deployment, send, variables } from './deployment.ts';
+import { adapterLimits, type Call, type Deployment, send, variables } from './deployment.ts';
 
 const [, , release, version] = process.argv;
 if (!release || !version) throw new Error('Usage: make-deployment.ts CHECKOUT VERSION');
@@ -60,6 +61,18 @@ async function record(status: number, ...call: Call): Promise<void> {
   reads.push({ call, status, body });
 }
 
+/** Stores KV metadata and the state of each kind of limit, with the release's own client. */
+async function useAdapters(tenantUrl: string): Promise<void> {
+  const load = (path: string) =>
+    import(pathToFileURL(resolve(`${release}`, 'src/client', path)).href);
+  const db = (await load('index.ts')).connect(tenantUrl, { token: variables.API_TOKEN });
+  const kv = (await load('entries/kv.ts')).kvNamespace(db, { prefix: 'kv/' });
+  await kv.put('lasting', 'a', { metadata: { owner: 'Zoë' } });
+  await kv.put('expiring', 'b', { metadata: [1, 2], expirationTtl: 3_650 * 86_400 });
+  const rateLimit = await load('entries/rate-limit.ts');
+  await rateLimit.rateLimiter(db, { limits: adapterLimits(rateLimit) }).consume('ann', { cost: 3 });
+}
+
 await write('PUT', '/admin/tenants/acme', { labels: { plan: 'gold' }, quota_bytes: 1 << 28 });
 for (const name of ['paused', 'gone', 'reused'])
   await write('PUT', `/admin/tenants/${name}`, { size: 1 });
@@ -98,6 +111,18 @@ if (isAtLeast('0.3.0')) {
   await write('PATCH', '/admin/tenants/acme', { local_reads: true });
   await write('DELETE', '/admin/tenants/default');
   await write('PUT', '/v1/kv/successor', 1);
+}
+if (isAtLeast('0.4.0')) {
+  await write('PUT', '/admin/tenants/weekly', { size: 1, history: '7d' });
+  await write('PUT', '/admin/tenants/archive', { size: 1, history: 'all' });
+  for (const name of ['default', 'implicit', 'weekly', 'archive']) {
+    const base = `/t/${name}/v1/kv/sessions`;
+    for (const id of ['kept', 'ended']) await write('PUT', `${base}/${id}?ttl=${ttl}`, { id });
+    await write('DELETE', `${base}/ended`);
+  }
+  await useAdapters(`${url}/t/adapters`);
+  for (const name of ['weekly', 'archive', 'adapters'])
+    await record(200, 'GET', `/t/${name}/v1/kv?prefix=`);
 }
 // In a release with packed rows, the last writes are only in the Raft log.
 await write('POST', `${acme}/v1/locks/job`, { ttl, owner: 'ann' });
