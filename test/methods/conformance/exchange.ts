@@ -50,8 +50,8 @@ export interface Exchange extends Partial<ExchangeResult> {
   /** The keys of this response that differ from run to run. */
   readonly volatile?: readonly string[];
   /**
-   * Other correct responses: those of another etcd version, or Quorate's where
-   * docs/compatibility.md explains why it is better.
+   * Other correct responses: those of another etcd version, another order of messages that etcd
+   * sends in random order, or Quorate's where docs/compatibility.md explains why it is better.
    */
   readonly alternatives?: readonly ExchangeResult[];
   readonly nondeterministic?: boolean;
