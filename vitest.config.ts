@@ -13,39 +13,15 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { cloudflareTest } from '@cloudflare/vitest-plugin';
 import { defineConfig } from 'vitest/config';
-import { announceSeed } from './test/support/choose-seed.ts';
+import { setSeed } from './test/support/choose-seed.ts';
 import { findFiles } from './test/support/find-files.ts';
 import { platformTags, runsServers } from './test/support/platform.ts';
+import { projectFiles, unitFiles } from './test/support/projects.ts';
 import './test/support/quick.ts';
+import { QuietReporter } from './test/support/reporter.ts';
 import { WaitingFirst } from './test/support/sequencer.ts';
 
-announceSeed();
-
-const unitDirectories = [
-  'api',
-  'methods/architecture',
-  'backup',
-  'bench',
-  'cli',
-  'client',
-  'methods/conformance',
-  'console',
-  'control',
-  'etcd-file',
-  'examples',
-  'methods/explore',
-  'group',
-  'kv',
-  'methods/mutants',
-  'node-do',
-  'raft',
-  'router',
-  'scripts',
-  'serving',
-  'sim',
-  'support',
-  'transfer',
-];
+setSeed();
 
 const memoryTest = 'test/methods/cloudflare/memory.test.ts';
 
@@ -74,12 +50,16 @@ const common = {
 const pure = {
   ...common,
   environment: 'node',
+  // Node runs TypeScript itself, which is faster than Vite's transform and its calls between modules.
+  experimental: { viteModuleRunner: false, nodeLoader: false },
   // Every core is busy, so garbage collection is cheaper in one thread and with fewer rounds.
   execArgv: ['--single-threaded-gc', '--max-semi-space-size=32'],
 };
 
 export default defineConfig({
   test: {
+    reporters: [new QuietReporter('npm test')],
+    silent: 'passed-only',
     sequence: { sequencer: WaitingFirst },
     tags: [
       ...platformTags,
@@ -106,11 +86,11 @@ export default defineConfig({
             'test/support/property-tests.ts',
             'test/support/fresh-memory.ts',
           ],
-          include: unitDirectories.map((directory) => `test/${directory}/**/*.test.ts`),
-          exclude: [...exclude, 'test/node-do/workerd'],
+          include: unitFiles.include,
+          exclude: [...exclude, ...unitFiles.exclude],
         },
       },
-      { test: { ...pure, name: 'bridge', include: ['test/bridge/**/*.test.ts'] } },
+      { test: { ...pure, name: 'bridge', include: projectFiles.bridge } },
       {
         plugins: [
           cloudflareTest({
@@ -131,7 +111,7 @@ export default defineConfig({
         test: {
           ...common,
           name: 'workerd',
-          include: ['test/node-do/workerd/*.test.ts'],
+          include: projectFiles.workerd,
           isolate: false,
         },
       },
@@ -140,7 +120,7 @@ export default defineConfig({
           ...common,
           name: 'e2e',
           environment: 'node',
-          include: runsServers ? ['test/methods/{e2e,cloudflare}/**/*.test.ts'] : [],
+          include: runsServers ? projectFiles.e2e : [],
           exclude: [...exclude, memoryTest],
           isolate: false,
           globalSetup: 'test/support/start-shared-server.ts',

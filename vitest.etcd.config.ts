@@ -3,16 +3,20 @@
  * real etcd and Kubernetes (test/methods/etcd), and the client library in Chromium (test/methods/browser).
  */
 import { defineConfig } from 'vitest/config';
-import { announceSeed } from './test/support/choose-seed.ts';
+import { setSeed } from './test/support/choose-seed.ts';
+import { projectFiles } from './test/support/projects.ts';
 import './test/support/quick.ts';
+import { QuietReporter } from './test/support/reporter.ts';
 
-announceSeed();
+setSeed();
 
 export default defineConfig({
   test: {
     name: 'etcd',
     environment: 'node',
-    include: ['test/methods/{etcd,browser}/**/*.test.ts'],
+    include: projectFiles.programs,
+    reporters: [new QuietReporter('npm run test:etcd')],
+    silent: 'passed-only',
     fileParallelism: false,
     testTimeout: 180_000,
     hookTimeout: 30_000,

@@ -10,6 +10,9 @@ on:
 permissions:
   contents: read
 
+env:
+  TEST_SEED: commit
+
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}

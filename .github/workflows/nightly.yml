@@ -28,6 +28,9 @@ jobs:
             run: npm run sim:deployment -- --minutes 60
           - name: Mutants
             run: npm run mutants
+          - name: Real programs
+            run: TEST_SEED=random .ci/programs
+            micromamba: true
     steps:
       - uses: actions/checkout@v6
         with:
@@ -36,5 +39,7 @@ jobs:
         with:
           node-version: 20
           cache: npm
+      - uses: mamba-org/setup-micromamba@v3
+        if: matrix.micromamba
       - run: npm ci
       - run: ${{ matrix.run }}

@@ -2,6 +2,7 @@
  * Runs before each file of the unit project. Files share processes and modules. Some end with fake timers
  * or on a simulated world's clock, and most leave something in the router's caches.
  */
+import { flushCompileCache } from 'node:module';
 import { vi } from 'vitest';
 import { restartSteadyClock } from '../../src/api/clock.ts';
 import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
@@ -11,3 +12,5 @@ vi.useRealTimers();
 beginFile();
 restartSteadyClock();
 enterIsolate(new Isolate());
+// Shares the modules that this process has compiled with the other workers. Node would wait until it exits.
+flushCompileCache();

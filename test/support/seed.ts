@@ -1,6 +1,6 @@
 /**
- * The seed of this run. Property tests and simulations derive their random choices from it, so a commit
- * gives the same result every time. Vitest's configuration sets it with `announceSeed`.
+ * The seed of this run. Property tests and simulations derive their random choices from it, so a seed
+ * gives the same result every time. Vitest's configuration sets it with `setSeed`.
  */
 export const testSeed = Number(process.env.TEST_SEED ?? 1);
 

@@ -107,6 +107,9 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   const { port } = service;
   const stop = async () => {
     await service.stop();
+    // The reporter fails the run for those that no test has declared.
+    for (const line of log().match(/uncaught exception; .*/g) ?? [])
+      process.stderr.write(`${line}\n`);
     if (options.dataDir === undefined) rmSync(dataDir, { recursive: true, force: true });
   };
   return {

@@ -90,13 +90,17 @@ describe('a group in workerd', () => {
     expect(first).toBe(1);
   });
 
-  it('a crash of all objects loses nothing that was acknowledged', async () => {
+  it('a crash of all objects loses nothing that was acknowledged', {
+    meta: { uncaught: ['crash'] },
+  }, async () => {
     for (let n = 0; n < 20; n += 1) expect((await put('crash', `k${n}`, 'x')).status).toBe(200);
     await crash('crash');
     for (let n = 0; n < 20; n += 1) expect(await get('crash', `k${n}`)).toBe('x');
   });
 
-  it('a turn that throws and aborts loses its writes, although it has no savepoint', async () => {
+  it('a turn that throws and aborts loses its writes, although it has no savepoint', {
+    meta: { uncaught: ['torn'] },
+  }, async () => {
     await put('torn', 'a', '1');
     await waitUntilIdle('torn');
     const rows = () =>
@@ -117,7 +121,9 @@ describe('a group in workerd', () => {
     expect(await rows()).toEqual(before);
   });
 
-  it('a follower whose turn throws halfway catches up after a restart', async () => {
+  it('a follower whose turn throws halfway catches up after a restart', {
+    meta: { uncaught: ['halfway'] },
+  }, async () => {
     await put('halfway', 'a', '1');
     await waitUntilIdle('halfway');
     await runInDurableObject(stubOf('halfway', 2), (node) => {
@@ -245,7 +251,9 @@ describe('a large reply', () => {
   });
 });
 
-it('a self-hosted member restarts if its clock is set back, because its timers fire late', async () => {
+it('a self-hosted member restarts if its clock is set back, because its timers fire late', {
+  meta: { uncaught: ['the clock was set back'] },
+}, async () => {
   Object.assign(env, { SERVING_SINCE: '1' });
   onTestFinished(() => void Reflect.deleteProperty(env, 'SERVING_SINCE'));
   const boot = async () => (await statusOf('set-back'))[0]?.boot ?? 0;

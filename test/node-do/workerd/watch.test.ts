@@ -151,7 +151,7 @@ describe('a socket for watches', () => {
     await socket.until(() => socket.cases.includes('progress'));
   });
 
-  it('is closed when its object is aborted', async () => {
+  it('is closed when its object is aborted', { meta: { uncaught: ['test'] } }, async () => {
     const tenant = 'aborted';
     const socket = await watching(tenant);
     const aborting = runInDurableObject(stubOf(tenant, 1), (_, state) => state.abort('test'));
