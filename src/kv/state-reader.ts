@@ -44,6 +44,7 @@ import { kinds } from './state/records.ts';
 import { header, ReplyBudget } from './state/reply.ts';
 import type { Settings } from './state/settings.ts';
 import type { Store } from './state/store.ts';
+import { unusedLeases } from './state/unused-leases.ts';
 import { LiveSize } from './storage/live-size.ts';
 import { RowTables } from './storage/row-tables.ts';
 
@@ -315,6 +316,11 @@ export class StateReader {
   /** The fixed leases that must expire before a read at `time` (access/overdue.ts). */
   overdueLeases(needs: Needs, time: number): string[] | 'backlog' {
     return overdueLeases(this.store, needs, time, 10 * this.store.limits.overdueChecks);
+  }
+
+  /** Searches for fixed leases that neither a key nor the history needs (state/unused-leases.ts). */
+  unusedLeases(): Generator<string[], number> {
+    return unusedLeases(this.store);
   }
 
   /** Marks the record if its key has a deadline. */

@@ -3,60 +3,18 @@ import { describe, expect, it, vi } from 'vitest';
 import { deadlineOf, expiryOf, fixedLeaseId } from '../../src/api/fixed-leases.ts';
 import { EtcdLeaseSchema } from '../../src/api/gen/etcd_file_pb.js';
 import { Compare_CompareResult as Result } from '../../src/api/gen/rpc_pb.js';
-import { currentRulesVersion, encodeBatch } from '../../src/kv/common/batch.ts';
 import { FixedLeases } from '../../src/kv/state/fixed-leases.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { bucketsOf, save } from '../etcd-file/support.ts';
 import { Random } from '../support/random.ts';
 import { CORRUPT, NOSPACE, raise } from './maintenance.ts';
-import {
-  bytes,
-  del,
-  grant,
-  Machine,
-  MemberMachine,
-  put,
-  revoke,
-  set,
-  text,
-  txn,
-  zero,
-} from './support.ts';
+import { bytes, del, grant, Machine, revoke, set, text, txn, zero } from './support.ts';
+import { attach, leasesOf, revert, start, TimedMachine, ttlPut } from './timed-machine.ts';
 import { clearAll, Transfer } from './transfer.ts';
 
-const start = 1_800_000_000_000;
-const ttlPut = (key: string, ttlMs: number, value = '') =>
-  encodeCommand({
-    case: 'ttlPut',
-    value: { key: bytes(key), value: bytes(value), ttlMs: BigInt(ttlMs) },
-  });
 const sweep = (limit = 1_000) =>
   encodeCommand({ case: 'expire', value: { limit, untilMs: 2n ** 50n } });
 const convert = (...ids: bigint[]) => encodeCommand({ case: 'leaseConvert', value: { ids } });
-const revert = (revision: number) =>
-  encodeCommand({
-    case: 'revert',
-    value: { key: zero, rangeEnd: zero, revision: BigInt(revision) },
-  });
-const attach = (key: string, lease: bigint) => put({ key: bytes(key), lease });
-
-class TimedMachine extends MemberMachine {
-  time = start;
-
-  entryOf(commands: Uint8Array[], rules = currentRulesVersion): Uint8Array {
-    return encodeBatch(commands, rules, { timeMs: this.time, isByOperator: () => false });
-  }
-
-  override apply(...commands: Uint8Array[]) {
-    return this.applyEntry(this.entryOf(commands));
-  }
-
-  put(key: string, ttlMs: number, value = ''): bigint {
-    return this.ok('ttlPut', ttlPut(key, ttlMs, value)).lease;
-  }
-}
-
-const leasesOf = ({ machine }: Machine) => machine.anyLeasePage(null, 100_000).map(({ id }) => id);
 const expiriesOf = (m: Machine) => m.range({ key: zero, rangeEnd: zero }).kvs.map(expiryOf);
 
 function rowsOf(m: Machine): unknown {

@@ -9,11 +9,12 @@ import { type PutRequest, PutRequestSchema } from '../../api/gen/rpc_pb.js';
 import { leaseName } from '../access/author.ts';
 import { type Needs, needsOfPut, needsOfRead, rootOnly } from '../access/needs.ts';
 import { overdueLeases } from '../access/overdue.ts';
-import { deadlineRulesVersion } from '../common/batch.ts';
+import { deadlineRulesVersion, reclaimRulesVersion } from '../common/batch.ts';
 import { drain } from '../reads/range.ts';
-import { convertLease } from '../state/key-leases.ts';
+import { convertLease, endOwnLease } from '../state/key-leases.ts';
 import { failure } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';
+import { hasKeys } from '../state/unused-leases.ts';
 import { putCommand } from './keys.ts';
 import { deleteAttachedKeys } from './leases.ts';
 import { type CommandResult, ttlPutResult } from './result.ts';
@@ -60,7 +61,10 @@ const leaderCommand: Omit<CommandSpec<'expire' | 'leaseConvert'>, 'apply'> = {
 
 export const expireCommand: CommandSpec<'expire'> = {
   ...leaderCommand,
-  apply(store, { ids, limit, untilMs }, { entry }) {
+  rulesVersion: ({ unusedIds }) =>
+    unusedIds.length > 0 ? reclaimRulesVersion : deadlineRulesVersion,
+  apply(store, { ids, limit, untilMs, unusedIds }, { entry }) {
+    if (unusedIds.length > 0) return expired(endUnused(store, unusedIds.map(String)));
     const earliest = store.fixed.due(Number(untilMs), limit);
     return expired(expire(store, [...ids.map(String), ...earliest], entry));
   },
@@ -105,6 +109,15 @@ function expire(store: Store, ids: readonly string[], entry: EntryBudget): numbe
   }
   stamp.who = who;
   return count;
+}
+
+/** Returns how many leases have ended. A client may have attached a key since the leader chose them. */
+function endUnused(store: Store, ids: readonly string[]): number {
+  const unused = ids.filter((id) => store.fixed.find(id) && !hasKeys(store, id));
+  for (const id of unused) endOwnLease(store, id);
+  // This makes the turn save the progress, which frees the space.
+  store.sql.writes += 1;
+  return unused.length;
 }
 
 function expired(count: number): CommandResult {
