@@ -454,7 +454,7 @@ export class StateMachine extends StateReader {
     this.applying = null;
     this.store.leases.onSnapshotInstalled();
     this.store.fixed.onSnapshotInstalled();
-    this.store.attachments.discardUnsaved();
+    this.store.attachments.onSnapshotInstalled();
     this.store.records.onSnapshotInstalled();
     this.store.counts.clear();
     this.store.recent.clear();

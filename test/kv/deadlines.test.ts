@@ -200,6 +200,42 @@ describe('an earlier revision', () => {
     expectRecovered(m, revision, []);
   });
 
+  it.each([
+    [17, 0, []],
+    [18, 0, ['a=good']],
+    [18, 100, ['a=good']],
+  ])('under rules %i, after a revert and %i more writes, has %j', (rules, writes, contents) => {
+    const m = new TimedMachine();
+    m.put('a', 1_000, 'good');
+    const { revision } = m.machine;
+    m.apply(set('a'), ...Array.from({ length: 200 }, () => set('other')), revert(revision));
+    m.apply(ttlPut('a', 5_000), set('a'), ...Array.from({ length: writes }, () => set('a')));
+    expect(restore(m, revision).contents()).toEqual(['a=good']);
+    m.applyEntry(m.entryOf([revert(revision)], rules));
+    expect(m.contents()).toEqual(contents);
+  });
+
+  it('lacks a key whose lease was granted again and then revoked', () => {
+    const m = new TimedMachine();
+    const lease = m.put('a', 1_000);
+    const { revision } = m.machine;
+    m.apply(ttlPut('a', 5_000), set('a'), ...Array.from({ length: 20 }, () => set('other')));
+    m.apply(revert(revision), revoke(lease));
+    expectRecovered(m, revision, []);
+  });
+
+  it('shows the deadline of an ended fixed lease, but not in the result of an entry', () => {
+    const m = new TimedMachine();
+    m.apply(convert(m.put('converted', 1_000)), ttlPut('refreshed', 1_000));
+    const range = { key: zero, rangeEnd: zero, revision: BigInt(m.machine.revision) };
+    m.put('refreshed', 5_000);
+    expect(m.range(range).kvs.map(expiryOf)).toEqual([null, start + 1_000]);
+    const read = txn({ success: [{ request: { case: 'requestRange', value: range } }] });
+    const { response } = m.ok('txn', read).responses[0] ?? {};
+    const kvs = response?.case === 'responseRange' ? response.value.kvs : [];
+    expect(kvs.map(expiryOf)).toEqual([null, null]);
+  });
+
   it('has a key that was moved with its lease, and refreshed later', () => {
     const m = new TimedMachine();
     m.apply(attach('b', m.put('a', 1_000)), del({ key: bytes('a') }));

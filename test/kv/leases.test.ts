@@ -4,7 +4,19 @@ import { describe, expect, test, vi } from 'vitest';
 import { Compare_CompareTarget as Target } from '../../src/api/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { storedVersions } from '../support/stored-versions.ts';
-import { bytes, del, expire, grant, Machine, put, revoke, set, text, txn } from './support.ts';
+import {
+  bytes,
+  compact,
+  del,
+  expire,
+  grant,
+  Machine,
+  put,
+  revoke,
+  set,
+  text,
+  txn,
+} from './support.ts';
 
 const attached = (key: string, lease: bigint, value = ''): Uint8Array =>
   put({ key: bytes(key), value: bytes(value), lease });
@@ -22,6 +34,37 @@ function withKeys(limits = {}): Machine {
 }
 const attachmentRows = (machine: Machine): unknown =>
   machine.sql.first('SELECT count(*) FROM kv_lease_key')?.[0];
+
+describe('a lease with many keys', { tags: 'long' }, () => {
+  function withManyKeys(limits = {}): Machine {
+    const machine = new Machine(limits);
+    machine.apply(grant(7n));
+    for (let from = 0; from < 3_600; from += 600)
+      machine.apply(...Array.from({ length: 600 }, (_, at) => attached(`k${from + at}`, 7n)));
+    machine.machine.saveProgress();
+    return machine;
+  }
+
+  test.each([
+    ['one step', {}, 1],
+    ['three steps', { changes: 1_200 }, 3],
+  ])('ends in %s, and leaves its rows to compaction', (_, limits, steps) => {
+    const machine = withManyKeys(limits);
+    const { counters } = machine.sql;
+    const { rowsWritten } = counters;
+    for (let step = 0; step < steps; step += 1) {
+      machine.apply(expire(7n, 1));
+      machine.machine.saveProgress();
+    }
+    expect(counters.rowsWritten - rowsWritten).toBeLessThan(1_000);
+    machine.apply(grant(7n), attached('k1', 7n));
+    expect([machine.contents(), machine.leaseKeys(7n)]).toEqual([['k1='], ['k1']]);
+    machine.apply(compact(machine.machine.revision));
+    machine.compactAll();
+    machine.machine.saveProgress();
+    expect(attachmentRows(machine)).toBe(1);
+  });
+});
 
 describe('a grant', () => {
   test.each([

@@ -59,7 +59,7 @@ describe.each<[string, (m: TimedMachine) => TimedMachine]>([
     expect(m.contents()).toEqual(['k=old']);
   });
 
-  it('many leases are found in batches', { tags: ['long'] }, () => {
+  it('many leases are found in batches', { tags: 'long' }, () => {
     const first = new TimedMachine();
     for (let n = 0; n < 1_300; n += 1) first.put(`k${n}`, hourMs + n);
     first.apply(del({ key: zero, rangeEnd: zero }));

@@ -6,6 +6,7 @@ import { create } from '@bufbuild/protobuf';
 import { type KeyList, KeyListSchema, type SearchKeys } from '../../api/gen/browse_pb.js';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
 import { boundsOf } from '../common/bounds.ts';
+import { markPastFixed } from '../state/ended-leases.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import { header, keyValue, type ReplyBudget } from '../state/reply.ts';
 import type { Store } from '../state/store.ts';
@@ -56,7 +57,7 @@ export function* searchKeys(
         const returnedValue = valueBytes === undefined ? value : value.slice(0, valueBytes);
         if (!reply.takeRecord(version.key.length, returnedValue.length))
           return failure('ReplyTooLarge');
-        page.kvs.push(store.fixed.mark(keyValue(version, returnedValue)));
+        page.kvs.push(markPastFixed(store, keyValue(version, returnedValue)));
         page.valueSizes.push(value.length);
         foundBytes += version.key.length + returnedValue.length;
       }

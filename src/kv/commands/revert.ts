@@ -20,10 +20,11 @@ import {
 import { maxVersionsPerEntry, valueBytesPerVersion } from '../../api/limits.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
 import { needsOfRevert } from '../access/needs.ts';
-import { revertRulesVersion } from '../common/batch.ts';
+import { reclaimRulesVersion, revertRulesVersion } from '../common/batch.ts';
 import { boundsOf } from '../common/bounds.ts';
 import { revisionError } from '../reads/revision-times.ts';
-import { findLease, isLeaseAlive, replacedLease } from '../state/key-leases.ts';
+import { type Loss, replacedLease } from '../state/ended-leases.ts';
+import { findLease, isLeaseAlive } from '../state/key-leases.ts';
 import { countValues, haveEqualValues } from '../state/lookup.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import { header } from '../state/reply.ts';
@@ -109,12 +110,16 @@ interface RevertStep {
 class Comparison {
   private readonly store: Store;
   private readonly revision: number;
+  private readonly loss: Loss;
   private readonly past: KeyCursor;
   private readonly present: KeyCursor;
   /** The number of keys that differ but are left unchanged because of a lease. */
   leased = 0;
+  /** Whether older rules would treat a key differently. */
+  needsNewRules = false;
 
-  constructor(store: Store, { key, rangeEnd, revision }: Revert) {
+  constructor(store: Store, { key, rangeEnd, revision }: Revert, loss: Loss) {
+    this.loss = loss;
     this.store = store;
     this.revision = Number(revision);
     const { progress } = store;
@@ -161,14 +166,20 @@ class Comparison {
     const { store } = this;
     const isAlive = !past || past.lease === '' || isLeaseAlive(store, BigInt(past.lease));
     const mayRegrant = !isAlive && !now?.lease && !findLease(store, BigInt(past.lease));
-    const grant = mayRegrant
-      ? replacedLease(store, past, this.revision, store.fixed.entryTime)
-      : null;
+    const grant = mayRegrant ? this.replacedLeaseOf(past) : null;
     const restored = isAlive || grant ? past : null;
     const isHeld = now !== null && now.lease !== '' && restored?.lease !== '';
     if (!isHeld && (restored || now)) return { past: restored, now, grant };
     this.leased += 1;
     return null;
+  }
+
+  private replacedLeaseOf(past: LiveVersion) {
+    const { store, revision } = this;
+    const find = (loss: Loss) => replacedLease(store, past, revision, store.fixed.entryTime, loss);
+    const lease = find(this.loss);
+    if (this.loss !== lossOf(store)) this.needsNewRules ||= !lease !== !find('any');
+    return lease;
   }
 
   private *stepsFor(keys: readonly VersionPair[]): Generator<RevertStep, void> {
@@ -196,6 +207,10 @@ class Comparison {
   }
 }
 
+function lossOf({ progress }: Store): Loss {
+  return progress.rulesVersion >= reclaimRulesVersion ? 'last' : 'any';
+}
+
 function haveChangedSince(
   { versions, progress }: Store,
   { changed }: RevertStep,
@@ -220,6 +235,8 @@ export interface RevertPreview {
   readonly valueBytes: number;
   /** The number of versions that the revert would read. Large values count as several. */
   readonly versions: number;
+  /** Whether the revert has this result only from rules 18 on. */
+  readonly needsNewRules: boolean;
 }
 
 /** Finds what the revert would change now, or refuses if that is too much. Yields between pages. */
@@ -230,7 +247,7 @@ export function* previewRevert(
   const error = revisionError(store, Number(request.revision));
   if (error) return failure(error);
   const reverted = create(RevertedSchema, { header: header(store.progress.revision) });
-  const comparison = new Comparison(store, request);
+  const comparison = new Comparison(store, request, 'last');
   let [changes, valueBytes, versions, listedBytes] = [0, 0, 0, 0];
   for (const step of comparison.steps()) {
     if (haveChangedSince(store, step, request.unchangedSince)) return failure('ChangedSince');
@@ -250,7 +267,8 @@ export function* previewRevert(
     // A compaction may have removed what the next page needs.
     if (revisionError(store, Number(request.revision))) return failure('Compacted');
   }
-  return { ok: true, response: { reverted, valueBytes, versions } };
+  const { needsNewRules } = comparison;
+  return { ok: true, response: { reverted, valueBytes, versions, needsNewRules } };
 }
 
 /** Adds the revert to `change`. After an error, the caller must undo the change. */
@@ -264,7 +282,7 @@ function* revert(
   if (error) return failure(error);
   const isAlone = entry.changesLeft === store.limits.changes;
   const reverted = create(RevertedSchema);
-  const comparison = new Comparison(store, request);
+  const comparison = new Comparison(store, request, lossOf(store));
   for (const step of comparison.steps()) {
     if (haveChangedSince(store, step, request.unchangedSince)) return failure('ChangedSince');
     if (step.changed.length > entry.changesLeft)

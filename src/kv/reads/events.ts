@@ -2,17 +2,14 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { Event_EventType, EventSchema, type KeyValue } from '../../api/gen/mvcc_pb.js';
 import { type Bounds, keyAfter } from '../common/bounds.ts';
+import { markPastFixed } from '../state/ended-leases.ts';
 import { readLive } from '../state/lookup.ts';
 import { keyValue } from '../state/reply.ts';
 import type { Store } from '../state/store.ts';
 import type { WatchChange } from './change-page.ts';
 
 /** The encoded mvccpb.Event. `previous` is what etcd calls prev_kv. */
-export function encodeEvent(
-  { fixed }: Store,
-  change: WatchChange,
-  previous?: KeyValue,
-): Uint8Array {
+export function encodeEvent(store: Store, change: WatchChange, previous?: KeyValue): Uint8Array {
   const { rev, key, value, version } = change;
   const deleted = version === 0;
   const event = create(EventSchema, {
@@ -20,7 +17,7 @@ export function encodeEvent(
     // For a tombstone etcd sends only the key and the revision.
     kv: deleted
       ? { key, modRevision: BigInt(rev) }
-      : fixed.mark(keyValue(change, value ?? undefined)),
+      : markPastFixed(store, keyValue(change, value ?? undefined)),
   });
   if (previous) event.prevKv = previous;
   return toBinary(EventSchema, event);

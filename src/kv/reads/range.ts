@@ -21,6 +21,7 @@ import { deadlineRulesVersion, sizeLimitRulesVersion } from '../common/batch.ts'
 import { type Bounds, boundsOf, keyAfter } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
 import { TopN } from '../common/top-n.ts';
+import { markPastFixed } from '../state/ended-leases.ts';
 import { readLive, readValue } from '../state/lookup.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import { header, keyValue, ReplyBudget } from '../state/reply.ts';
@@ -126,8 +127,13 @@ export function* rangeAt(
   const found = bounds.single ? findOne(read) : yield* find(read);
   if (typeof found === 'string') return failure(found);
   const { kvs, more, count } = found;
+  // Only the reads of a log entry have a budget.
+  const isLogged = Number.isFinite(visits.visitsLeft);
   if (store.progress.rulesVersion >= deadlineRulesVersion)
-    for (const kv of kvs) store.fixed.mark(kv);
+    for (const kv of kvs) {
+      if (isLogged) store.fixed.mark(kv);
+      else markPastFixed(store, kv);
+    }
   const response = create(RangeResponseSchema, {
     header: header(current),
     kvs,

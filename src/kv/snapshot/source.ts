@@ -20,8 +20,8 @@ import {
 } from '../../api/gen/snapshot_pb.js';
 import { type OnceRecord, oncePage } from '../commands/once.ts';
 import { beginning, type Position } from '../common/position.ts';
+import { replacedLease } from '../state/ended-leases.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';
-import { replacedLease } from '../state/key-leases.ts';
 import type { LeasePosition } from '../state/leases.ts';
 import type { RecordPosition, StateRecord } from '../state/records.ts';
 import type { Store } from '../state/store.ts';

@@ -4,8 +4,8 @@
  *
  * Every write that changes a key's lease updates the table, so a long-lived lease does not
  * accumulate keys that it has lost. A row is valid only if the newest version of its key has that
- * lease, so the stale rows that a snapshot, a rolled-back change or a large range delete leaves
- * behind are harmless. Compaction deletes the rows of old versions.
+ * lease, so the stale rows that a snapshot, a rolled-back change, a large range delete or the
+ * end of a large lease leaves behind are harmless. Compaction deletes the rows of old versions.
  *
  * Changes stay in memory until the progress is saved, because they can be replayed from the log. A
  * key that is attached and deleted between two saves never gets a row. Nor does the first key of a
@@ -33,6 +33,8 @@ const pageRows = 1_000;
 /** Beyond either limit, new attachments are written at once. Only a large change gets there. */
 const unsavedMax = 256;
 const unsavedBytesMax = 256 * 1_024;
+/** Compaction deletes the rows of a lease that loses more at once, because it works in small steps. */
+const clearedRowsMax = 1_000;
 /** A longer key is not stored with its fixed lease. */
 const inlineBytesMax = 256;
 /** Keys are not empty, so none comes before this one. */
@@ -45,6 +47,10 @@ const deleteUpTo = perSet(({ leaseKey }) => `DELETE FROM ${leaseKey} WHERE lease
 const deleteLease = perSet(({ leaseKey }) => `DELETE FROM ${leaseKey} WHERE lease = ?`);
 const countRows = perSet(
   ({ leaseKey }) => `SELECT count(*) FROM (SELECT 1 FROM ${leaseKey} WHERE lease = ? LIMIT ?)`,
+);
+const countUpTo = perSet(
+  ({ leaseKey }) =>
+    `SELECT count(*) FROM (SELECT 1 FROM ${leaseKey} WHERE lease = ? AND key <= ? LIMIT ?)`,
 );
 const selectKeys = perSet(
   ({ leaseKey }) => `
@@ -72,6 +78,8 @@ export class Attachments {
   private readonly sql: SetSql;
   private readonly fixed: FixedLeases;
   private readonly unsaved = new Map<string, UnsavedChanges>();
+  /** For leases that are being deleted in steps, the key before which all rows are stale. Only saves reads. */
+  private readonly staleBefore = new Map<string, Uint8Array>();
   private addedCount = 0;
   private addedBytes = 0;
 
@@ -82,6 +90,7 @@ export class Attachments {
 
   add({ lease, key }: Attachment): void {
     const name = binaryString(key);
+    this.staleBefore.delete(lease);
     if (this.addInline(lease, name)) return;
     const { clearedTo, added, removed } = this.unsavedOf(lease);
     removed.delete(name);
@@ -130,6 +139,8 @@ export class Attachments {
   /** Removes the keys of a lease up to and including `last`, or all of them if it is null. */
   clear(lease: string, last: Uint8Array | null): void {
     if (!this.mayHaveRows(lease)) return;
+    if (last) this.staleBefore.set(lease, keyAfter(last));
+    else this.staleBefore.delete(lease);
     const unsaved = this.unsavedOf(lease);
     const lastName = last && binaryString(last);
     for (const name of unsaved.added)
@@ -161,8 +172,10 @@ export class Attachments {
     const rows: Uint8Array[] = [];
     let bytes = 0;
     const [, , inline = '', hasRows = 1] = this.fixed.find(lease) ?? [];
+    const staleBefore = this.staleBefore.get(lease);
+    const from = staleBefore && compareBytes(staleBefore, start) > 0 ? staleBefore : start;
     if (hasRows && unsaved?.clearedTo !== 'end')
-      for (const [key] of this.sql.iterate(selectKeys, lease, start, end, rowsMax)) {
+      for (const [key] of this.sql.iterate(selectKeys, lease, from, end, rowsMax)) {
         rows.push(key as Uint8Array);
         bytes += (key as Uint8Array).length;
         if (bytes > bytesMax) break;
@@ -191,9 +204,10 @@ export class Attachments {
   save(): void {
     const { sql } = this;
     for (const [lease, { clearedTo, added, removed }] of this.unsaved) {
-      if (clearedTo === 'end') sql.runIdempotent(deleteLease, lease);
+      const cleared = clearedTo && this.hasFewRows(lease, clearedTo) ? clearedTo : null;
+      if (cleared === 'end') sql.runIdempotent(deleteLease, lease);
       else {
-        if (clearedTo) sql.runIdempotent(deleteUpTo, lease, clearedTo);
+        if (cleared) sql.runIdempotent(deleteUpTo, lease, cleared);
         for (const name of removed) sql.runIdempotent(deleteRow, lease, bytesOf(name));
       }
       for (const name of added) sql.runIdempotent(insertRow, lease, bytesOf(name));
@@ -201,7 +215,20 @@ export class Attachments {
     this.discardUnsaved();
   }
 
-  discardUnsaved(): void {
+  onSnapshotInstalled(): void {
+    this.staleBefore.clear();
+    this.discardUnsaved();
+  }
+
+  private hasFewRows(lease: string, upTo: Uint8Array | 'end'): boolean {
+    const [count] =
+      (upTo === 'end'
+        ? this.sql.first(countRows, lease, clearedRowsMax + 1)
+        : this.sql.first(countUpTo, lease, upTo, clearedRowsMax + 1)) ?? [];
+    return (count as number) <= clearedRowsMax;
+  }
+
+  private discardUnsaved(): void {
     this.unsaved.clear();
     this.addedCount = 0;
     this.addedBytes = 0;

@@ -1,15 +1,7 @@
 /** Operations that involve both ordinary and fixed leases, which share one space of IDs. */
 
-import {
-  deadlineOf,
-  fixedLeaseId,
-  isFixedLeaseIdOf,
-  minTtlMs,
-  serialOf,
-} from '../../api/fixed-leases.ts';
+import { deadlineOf, fixedLeaseId, isFixedLeaseIdOf, minTtlMs } from '../../api/fixed-leases.ts';
 import { bytesOf } from '../../api/util/intervals.ts';
-import { deadlineRulesVersion } from '../common/batch.ts';
-import type { LiveVersion } from '../storage/version.ts';
 import { isShared } from './attachments.ts';
 import type { FixedLease } from './fixed-leases.ts';
 import type { Lease } from './leases.ts';
@@ -93,32 +85,6 @@ export function convertLease(
     grant: index,
   });
   if (key !== '') attachments.add({ lease: id, key: bytesOf(key) });
-}
-
-/**
- * A new TTL ends a key's fixed lease early, but a revert or a restore of revision `rev` needs it again.
- * Returns that lease, or null if it has ended for another reason or is overdue at `time`.
- */
-export function replacedLease(
-  { versions, progress }: Store,
-  { key, lease }: Pick<LiveVersion, 'key' | 'lease'>,
-  rev: number,
-  time: number,
-): FixedLease | null {
-  if (progress.rulesVersion < deadlineRulesVersion) return null;
-  const leftMs = deadlineOf(lease) - time;
-  const isFixed = (id: string) => isFixedLeaseIdOf(id, key) && deadlineOf(id) - time <= maxTtlMs;
-  if (leftMs <= 0 || !isFixed(lease)) return null;
-  const leaseAt = (at: number) => versions.at(key, at)?.lease ?? '';
-  // A binary search finds the revision in which the key lost the lease.
-  let [had, lost] = [rev, progress.revision];
-  while (lost - had > 1) {
-    const middle = Math.floor((had + lost) / 2);
-    if (leaseAt(middle) === lease) had = middle;
-    else lost = middle;
-  }
-  const next = leaseAt(lost);
-  return isFixed(next) && serialOf(next) % 2 === 1 ? [lease, leftMs, '', 0] : null;
 }
 
 function describe([id, ttlMs]: FixedLease): AnyLease {

@@ -24,7 +24,11 @@ import {
   refusedByAlarm,
   refusedBySettings,
 } from '../../kv/commands/table.ts';
-import { clusterRulesVersion, sizeLimitRulesVersion } from '../../kv/common/batch.ts';
+import {
+  clusterRulesVersion,
+  reclaimRulesVersion,
+  sizeLimitRulesVersion,
+} from '../../kv/common/batch.ts';
 import { failure, type Outcome } from '../../kv/state/outcome.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { workOfChange } from '../../kv/storage/version-store.ts';
@@ -129,6 +133,7 @@ export class WriteGate {
     leaseCount: number,
     data: Uint8Array,
     credentials: Credentials | null,
+    needsRules: (version: number) => void,
   ): Generator<void, Outcome<number>> {
     const { machine } = this.member;
     const op = data[0] === revertTag || data[0] === tenantTag ? decode(data)?.op : undefined;
@@ -142,6 +147,7 @@ export class WriteGate {
     const { reverted, valueBytes, versions } = preview.response;
     const changes = Number(reverted.restored + reverted.deleted);
     if (!this.hasRoomFor(valueBytes + changes * bytesPerCommand)) return failure('NoSpace');
+    if (preview.response.needsNewRules) needsRules(reclaimRulesVersion);
     return { ok: true, response: versions + changes * workOfChange };
   }
 

@@ -80,11 +80,16 @@ export class WriteService {
     const increments = incrementsIn(command);
     if (increments) await this.windows.expireOverdue(increments, deadline);
     const { machine } = this.member;
-    const admission = this.gate.admit(this.leases.clock.deadlines.size, command, credentials);
+    let neededRules = 0;
+    const leaseCount = this.leases.clock.deadlines.size;
+    const admission = this.gate.admit(leaseCount, command, credentials, (version) => {
+      neededRules = version;
+    });
     const admitted = await readInPages(this.platform, admission, deadline);
     if (!admitted.ok) return failure(admitted.error);
     if (this.member.rules < migrationRulesVersion && writesKeyTwice(command))
       await this.member.mayWriteRules(migrationRulesVersion, deadline);
+    if (this.member.rules < neededRules) await this.member.mayWriteRules(neededRules, deadline);
     const { client, traceparent } = request;
     const proposer = { credentials, client, traceparent };
     const proposed = this.propose(proposer, command, deadline, admitted.response);

@@ -2,7 +2,6 @@
  * Ends the fixed leases of deleted keys once compaction has passed their deletes. The reclaimer calls this
  * when a tenant lacks space. Otherwise such leases stay until their deadlines.
  */
-import { reclaimRulesVersion } from '../../kv/common/batch.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
@@ -24,7 +23,7 @@ export class LeaseReclaimer {
   }
 
   /** Whether `nextCommand` may find something. */
-  isDue(isLastResort: boolean): boolean {
+  private isDue(isLastResort: boolean): boolean {
     const { compactRevision, nextDeadline } = this.member.machine;
     const revisionsMin = isLastResort ? 0 : this.keptCount / leasesPerRevision;
     const hasCompacted = compactRevision - this.searchedAt > revisionsMin;
@@ -44,12 +43,7 @@ export class LeaseReclaimer {
       const step = this.search.next();
       if (step.done) [this.search, this.keptCount] = [null, step.value];
       else if (step.value.length === 0) await platform.yieldTurn();
-      else if (await member.mayWriteRules(reclaimRulesVersion, deadline))
-        return encodeCommand({ case: 'expire', value: { unusedIds: step.value.map(BigInt) } });
-      else {
-        this.restart();
-        break;
-      }
+      else return encodeCommand({ case: 'expire', value: { unusedIds: step.value.map(BigInt) } });
     }
     return 'none';
   }

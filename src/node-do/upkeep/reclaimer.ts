@@ -18,6 +18,7 @@ import type { LocalMember, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import type { AutoCompaction } from './auto-compaction.ts';
 import { clearsAlarm, fitsHistory, leaderAlarms } from './history-policy.ts';
+import { LeaseReclaimer } from './lease-reclaimer.ts';
 import { quotaBytesOf } from './quota.ts';
 
 /** Background work starts when this share of the room that live data leaves is used. */
@@ -44,6 +45,7 @@ export class Reclaimer implements Component {
   private readonly member: LocalMember;
   private readonly expiry: KeyExpiry;
   private readonly retention: AutoCompaction;
+  private readonly leases: LeaseReclaimer;
   private nextBackgroundAt = 0;
   private share = recentShare.first;
   /** One step, and one clearing of the alarm, serves all callers. */
@@ -60,6 +62,7 @@ export class Reclaimer implements Component {
     this.member = member;
     this.expiry = expiry;
     this.retention = retention;
+    this.leases = new LeaseReclaimer(platform, member);
   }
 
   /** Clears the alarm of a tenant that has plenty of room, without waiting for a write. */
@@ -156,6 +159,8 @@ export class Reclaimer implements Component {
     const mayEvict = async (ageMs: number) =>
       this.hasResponsesOlderThan(ageMs) && this.adoptRules(deadline);
     if (await mayEvict(onceKeptMs)) return this.evict(onceKeptMs, deadline);
+    const ended = await this.endLeases(false, deadline);
+    if (ended) return ended;
     const old = this.nextCompaction(false);
     if (old > 0) return this.compact(old, deadline);
     if (!isUrgent) return 'full';
@@ -163,9 +168,21 @@ export class Reclaimer implements Component {
     const revision = this.nextCompaction(true);
     this.share = Math.min(recentShare.max, 2 * this.share);
     if (revision > 0) return this.compact(revision, deadline);
+    const endedLast = await this.endLeases(true, deadline);
+    if (endedLast) return endedLast;
     // The pages of the log count in part, because its size is an estimate.
     member.trimLog();
     return lacksRoom() ? 'full' : 'ready';
+  }
+
+  /** Resolves to null if no lease can be ended. */
+  private async endLeases(isLastResort: boolean, deadline: number): Promise<Room | null> {
+    const command = await this.leases.nextCommand(isLastResort, deadline);
+    if (command === 'none') return null;
+    if (command === 'late') return 'overloaded';
+    const result = (await this.adoptRules(deadline)) ? await this.propose(command, deadline) : null;
+    if (result !== 'ready') this.leases.restart();
+    return result;
   }
 
   /** A full tenant appends nothing, so its leader may not have heard from a member since that was upgraded. */

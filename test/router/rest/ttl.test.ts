@@ -202,6 +202,45 @@ describe('a counter', () => {
   );
 });
 
+describe('a lease that a new TTL has ended', () => {
+  const touch = (key: string) => call('POST', `touch/${key}`, { ttl: '1h' });
+
+  test('is shown on later pages of a list, and at its revision', async () => {
+    await call('PUT', 'kv/a?ttl=1h', 'x');
+    const { expires_at, revision } = await call('PUT', 'kv/b?ttl=1h', 'x');
+    const { next_cursor } = await call('GET', 'kv?prefix=&limit=1');
+    await pass(1_000);
+    await touch('b');
+    const { items } = await call('GET', `kv?prefix=&limit=1&cursor=${next_cursor}`);
+    expect(items).toMatchObject([{ key: 'b', expires_at }]);
+    expect(await get(`b?revision=${revision}`)).toMatchObject({ expires_at });
+  });
+
+  test('is granted by a second revert, and only that adopts rules 18', async () => {
+    const { revision, expires_at } = await call('PUT', 'kv/a?ttl=1h', 'good');
+    await call('PUT', 'kv/a', 'mistake');
+    for (let n = 0; n < 10; n += 1) await call('PUT', 'kv/other', 'x');
+    for (const rules of [17, 18]) {
+      await call('POST', 'revert', { key: 'a', at: revision });
+      expect(await get('a')).toMatchObject({ value: 'good', expires_at });
+      expect(machineAt(group(), 1).rulesVersion).toBe(rules);
+      await touch('a');
+      await call('PUT', 'kv/a', 'mistake');
+    }
+  });
+});
+
+test('all_or_nothing refuses to delete a counter before it checks its limit', async () => {
+  await increment('z', { by: 100 });
+  const remove = { type: 'delete', start: 'm' };
+  const debit = { type: 'increment', key: 'z', by: -50, min: 0 };
+  const transfer = (...then: object[]) =>
+    txn({ all_or_nothing: true, then: [...then, { type: 'increment', key: 'a', by: 50 }] });
+  expect(await transfer(remove, debit)).toMatchObject({ status: 400 });
+  expect(await get('a')).toMatchObject(missing);
+  expect(await transfer(debit, remove)).toMatchObject({ succeeded: true });
+});
+
 describe('while a member runs version 0.3.0', () => {
   beforeEach(() => {
     oldSlot = 3;

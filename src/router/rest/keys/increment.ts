@@ -1,7 +1,7 @@
 /** POST /v1/increment/{key}: adds to a counter with one command (src/kv/commands/increment.ts). */
 import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { checkNewTxn } from '../../../api/etcd/checks.ts';
+import { checkNewTxn, mayWriteKeyTwice } from '../../../api/etcd/checks.ts';
 import {
   type Counter,
   type Increment,
@@ -11,8 +11,12 @@ import {
   type Increments,
   IncrementsSchema,
 } from '../../../api/gen/increment_pb.js';
-import { LeaseGrantRequestSchema, type TxnResponse } from '../../../api/gen/rpc_pb.js';
-import { txnOf } from '../../../api/increments.ts';
+import {
+  LeaseGrantRequestSchema,
+  type RequestOp,
+  type TxnResponse,
+} from '../../../api/gen/rpc_pb.js';
+import { byPut, txnOf } from '../../../api/increments.ts';
 import { randomLeaseId } from '../../../group/lease-id.ts';
 import { type IdempotencyMark, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, type GroupResponse, json, sendRequest } from '../../routing/call.ts';
@@ -75,7 +79,7 @@ export async function sendIncrements(
 ): Promise<GroupResponse<Incremented>> {
   const fence = await fenceFor(call, idempotency);
   const txn = fence ? fence.around({ case: 'txn', value: txnOf(command) }) : command.txn;
-  const check = () => (txn ? checkNewTxn(txn) : null);
+  const check = () => (txn ? (checkNewTxn(txn) ?? checkAllOrNothing(command)) : null);
   const send = async (name: 'increment' | 'update', increments: Increment[]) => {
     const op = { case: name, value: { ...command, increments, txn } };
     const data = await sendRequest(call, prepareWrite(op, check, idempotency), IncrementedSchema);
@@ -92,6 +96,26 @@ export async function sendIncrements(
     if (!mayBeUnsupported(error)) throw error;
     return send('increment', increments.map(withOrdinaryLease));
   });
+}
+
+/** `allOrNothing` checks the limits before any operation runs, so no delete may reset such a counter first. */
+function checkAllOrNothing({ txn, increments, allOrNothing }: Increments): 'DuplicateKey' | null {
+  if (!txn || !allOrNothing) return null;
+  const limited = byPut(
+    txn,
+    increments.filter(({ min, max }) => min !== undefined || max !== undefined),
+  );
+  for (const branch of [txn.success, txn.failure]) {
+    const deletes: RequestOp[] = [];
+    for (const op of branch) {
+      const { request } = op;
+      if (request.case === 'requestDeleteRange') deletes.push(op);
+      if (request.case !== 'requestPut' || !limited.has(request.value)) continue;
+      if (mayWriteKeyTwice({ ...txn, success: [...deletes, op], failure: [] }))
+        return 'DuplicateKey';
+    }
+  }
+  return null;
 }
 
 function withOrdinaryLease(increment: Increment): Increment {
