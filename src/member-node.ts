@@ -17,6 +17,7 @@ import { wasReplaced } from './control/nodes/replaced-ids.ts';
 import { awaitsRestore } from './control/restore/hold.ts';
 import { type RunningJobs, runDueJobs } from './control/runner.ts';
 import { reportUse } from './control/usage/daily.ts';
+import { discoverLocalTenants } from './control/usage/discovery.ts';
 import { reportUsage } from './control/usage/reports.ts';
 import { RaftNode as Node } from './node-do/raft-node.ts';
 
@@ -47,6 +48,7 @@ export class RaftNode extends Node {
     const env = this.controlEnv();
     void storeNodeList(env);
     void scheduleBackups(env);
+    void discoverLocalTenants(env);
     if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);
     // On Cloudflare each member may have its own isolate, so only these tenants log the warning.
     if (tenant === systemTenant || isDefaultId(tenant)) void warnOfLostData(env);

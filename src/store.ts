@@ -11,7 +11,7 @@ import { configureClock } from './api/clock.ts';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
 import type { Variables } from './api/settings.ts';
 import { trimmedEnv } from './api/trim-settings.ts';
-import { idOf } from './control/tenants/names.ts';
+import { registeredIdOf } from './control/tenants/names.ts';
 import { ownIdOf } from './control/tenants/own.ts';
 import { createRouter, type RouterApp } from './router/app.ts';
 import { type RouterEnv, trustedEnv } from './router/env.ts';
@@ -382,11 +382,6 @@ export function openStore(
     cacheKey: { value: [env.RAFT_NODE, `${create}/${tenant}`] },
     deployment: { value: { fetch: serveDeployment } },
   });
-}
-
-/** With OPEN_TENANTS, every name would resolve to a tenant that its first request creates. */
-async function registeredIdOf(env: RouterEnv, name: string): Promise<TenantId | null> {
-  return idOf(env.OPEN_TENANTS === 'true' ? { ...env, OPEN_TENANTS: 'false' } : env, name);
 }
 
 /** Options that `/v1` takes as headers. */

@@ -43,8 +43,6 @@ export interface TenantUsage extends TokenReport {
    * omits it.
    */
   readonly limitedAtMs?: number;
-  /** An implicit tenant has woken up without a change. The registry may not know of it yet. */
-  readonly isUnchanged?: true;
 }
 
 /**

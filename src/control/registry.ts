@@ -36,7 +36,7 @@ import type { ControlEnv } from './env.ts';
 /** The key of the record of the tenant that has this name (rows/record.ts). */
 export const tenantKey = (name: string) => `tenants/${name}`;
 
-/** The last report of an implicit tenant (backups/implicit.ts). */
+/** The last report of an implicit tenant (rows/implicit.ts). */
 export const implicitKey = (name: string) => `implicit/${name}`;
 
 /** The keys that sign tokens (router/auth/token-keys.ts). */

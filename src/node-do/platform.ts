@@ -153,11 +153,6 @@ export interface Platform {
   nodeNameOf?(slot: number): string | undefined;
   /** Whether the tenant is about to be restored (slot/founder.ts). If absent, it never is. */
   awaitsRestore?(): Promise<boolean>;
-  /**
-   * Whether the deployment takes scheduled backups, so that tenants without a record report their
-   * changes too.
-   */
-  readonly isBackedUp?: boolean;
   /** Location hints decide where objects run, which is the case only on Cloudflare. */
   readonly hasRegions?: boolean;
   /** Logs a change for the operator, prefixed with the tenant's name. */

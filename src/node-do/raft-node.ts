@@ -377,7 +377,6 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       witnessSlots: () => witnessSlots(this.env, name.tenant),
       nodeNameOf: (slot) => nodeNameOf(this.env, name.tenant, slot),
       awaitsRestore: () => this.awaitsRestore(name.tenant, this.invocation.depth),
-      isBackedUp: Boolean(this.env.BACKUP_EVERY),
       log: (change) => logChange(name.tenant, change),
       failedConversions,
       markHolder: sharedHolder(this.ctx.id.name ?? ''),

@@ -212,7 +212,6 @@ export class Cluster {
   nodes: Pick<Platform, 'founderSlots' | 'furtherSlots' | 'witnessSlots' | 'nodeNameOf'> = {};
   /** Replaces parts of the platform of each instance that starts from now on. */
   overrides: (instance: Instance) => Partial<Platform> = () => ({});
-  isBackedUp = false;
   /** Objects record their location hints, as on Cloudflare. */
   hasRegions = false;
   /** With `hasRegions`, the hint of the first call to each slot. */
@@ -313,6 +312,12 @@ export class Cluster {
   evictIdle(): void {
     for (const [slot, { instance }] of this.slotStates)
       if (instance?.member.status().atRest) this.stop(slot);
+  }
+
+  /** The number of running instances that have work to do. */
+  get awakeCount(): number {
+    const states = [...this.slotStates.values()];
+    return states.filter(({ instance }) => instance?.member.status().atRest === false).length;
   }
 
   stopAll(): void {
@@ -642,7 +647,6 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
     ...(reportUse && { reportUse }),
     ...(awaitsRestore && { awaitsRestore: () => awaitsRestore(instance) }),
     ...cluster.nodes,
-    isBackedUp: cluster.isBackedUp,
     hasRegions: cluster.hasRegions,
     ...(reportUsage && { reportUsage: (usage) => reportUsage(instance, usage) }),
     reportUnresponsiveVoter: (name, isDamaged = false) =>

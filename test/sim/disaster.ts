@@ -78,7 +78,6 @@ export class Deployment extends Fleet {
 
   override group(tenant: string): Cluster {
     const group = super.group(tenant);
-    group.isBackedUp = true;
     group.awaitsRestore ??= (instance) =>
       awaitsRestore(this.envOf(instance, tenant), tenant as TenantId, instance.invocation.depth);
     return group;

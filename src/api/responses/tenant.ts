@@ -63,6 +63,8 @@ export const tenantSchema = v.strictObject({
    * added. Responses to changes omit this field.
    */
   grows_with_nodes: v.optional(v.literal(true)),
+  /** Nobody has registered the tenant. Its record only follows from its leader's reports. */
+  implicit: v.optional(v.literal(true)),
   /** Present until the members match `size`, `regions` and `replicas`. */
   move: v.optional(moveSchema),
   /** A warning about the regions or missing members, or why a request could not turn on local reads. Lists omit it. */

@@ -13,9 +13,9 @@ import { dayMs } from '../../api/usage.ts';
 import type { ControlEnv } from '../env.ts';
 import type { JobOutcome, Reconciler } from '../jobs/job.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
-import { type ControlContext, implicitKey, readRow, tenantKey } from '../registry.ts';
+import { type ControlContext, readRow } from '../registry.ts';
 import { type Alert, alertSchema, type Reason, type Subject } from '../rows/alerts.ts';
-import { readRecord } from '../rows/records.ts';
+import { readAnyRecord } from '../rows/implicit.ts';
 import { withUsage } from '../usage/reports.ts';
 import { builtInTokens } from '../usage/tokens.ts';
 import { deliver } from './webhook.ts';
@@ -56,10 +56,9 @@ export const alertReconciler: Reconciler = {
 };
 
 async function subjectOf(context: ControlContext, id: string, name: string) {
-  const record = await readRecord(context, tenantKey(name));
+  const record = await readAnyRecord(context, name);
   if (record === null && isBuiltIn(id)) return { id, name, ...(await builtInTokens(context, id)) };
-  if (record?.tenant.id === id) return (await withUsage(context, [record]))[0] ?? null;
-  return (await readRow(context, implicitKey(id))) && { id, name };
+  return record?.tenant.id === id ? ((await withUsage(context, [record]))[0] ?? null) : null;
 }
 
 function bodyOf(env: ControlEnv, alert: Alert, atMs: number, subject: Subject): string {

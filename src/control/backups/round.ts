@@ -46,8 +46,8 @@ import {
 import { parseRecord } from '../rows/record.ts';
 import { reportsOf, usageOf } from '../rows/reports.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
+import { discoverImplicit, possibleImplicitTenants } from '../usage/discovery.ts';
 import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
-import { discoverImplicit, possibleImplicitTenants } from './implicit.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
 import { type BackupStatus, backupStatusesOf, clearFailure, readBackupStatus } from './status.ts';

@@ -264,8 +264,8 @@ const leftoverProblem: Check = async (env, survey, status) => {
 const absenceProblem: Check = async (env, survey, { tenant: id, members }) => {
   const isOnNode = (slot: number) => nodeOf(env, id, slot) === survey.node.number;
   const failed = members.filter((member) => 'error' in member);
-  const record = survey.sizes.get(id)?.record;
-  const exists = id === systemTenant || (record !== undefined && hasServed(record));
+  const { record, isImplicit } = survey.sizes.get(id) ?? {};
+  const exists = id === systemTenant || isImplicit || (record !== undefined && hasServed(record));
   const damaged = failed.flatMap(({ places = [] }) => places);
   const mayNeedNode = exists
     ? failed.length > 0 && (damaged.length === 0 || damaged.some(isOnNode))

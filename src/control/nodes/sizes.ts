@@ -19,6 +19,7 @@ import {
   type ControlContext,
   commit,
   ignoreConflict,
+  implicitKey,
   prefixEnd,
   type Row,
   readRow,
@@ -35,6 +36,8 @@ const parseSize = (row: Row) => parseRow(v.number(), row);
 export interface SizeSource {
   readonly record?: TenantRecord;
   readonly hasInvalidRecord?: true;
+  /** An implicit tenant has reported that it holds data. */
+  readonly isImplicit?: true;
   readonly formerSize?: number;
 }
 
@@ -43,6 +46,10 @@ export type Sizes = ReadonlyMap<TenantId, SizeSource>;
 /** Throws RegistryError, like all asynchronous functions here. */
 export async function readSizes(context: ControlContext): Promise<Sizes> {
   const sizes = new Map<TenantId, SizeSource>();
+  const implicit = implicitKey('');
+  for await (const rows of scanRows(context, implicit, prefixEnd(implicit)))
+    for (const { key } of rows)
+      sizes.set(key.slice(implicit.length) as TenantId, { isImplicit: true });
   for (const prefix of [tenantKey(''), deletedKey('')])
     for await (const rows of scanRows(context, prefix, prefixEnd(prefix))) {
       const { valid, invalid } = parseEach(rows, parseRecord);

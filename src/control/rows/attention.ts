@@ -39,7 +39,8 @@ export function reportedRegionRisk(
   const regions = votersOf(usage)
     .map((slot) => assignedRegion(foundingRegions, slot) ?? usage.regions?.[slot])
     .sort((a, b) => Number(b === wanted[0]) - Number(a === wanted[0]));
-  return regionRisk(id, name, regions);
+  // An implicit tenant cannot be moved by name until it is adopted.
+  return regionRisk(id, record.tenant.implicit ? '' : name, regions);
 }
 
 /** The reasons that follow from the tenant's members being on the nodes that are `down`. */

@@ -313,7 +313,7 @@ export function serializeRecord({
     placement,
     replacement,
   };
-  return JSON.stringify({ ...tenant, due, ...internalState });
+  return JSON.stringify({ ...tenant, implicit: undefined, due, ...internalState });
 }
 
 /** The variables of the deployment as they are for this tenant while its objects are created. */

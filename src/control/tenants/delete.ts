@@ -8,6 +8,7 @@ import { defaultTenant } from '../../api/member.ts';
 import { groupOf } from '../../group/group.ts';
 import { keptDays } from '../env.ts';
 import { Conflict, type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
+import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, retiredKey, type TenantRecord, usageKey } from '../rows/record.ts';
 import { dropRecord, readRecord, writeRecord } from '../rows/records.ts';
 import { isPlaceholder, writesForDeletion } from '../rows/tenant-restore.ts';
@@ -38,7 +39,10 @@ export async function deleteTenant(
   )
     return deleteDefault(context, purge, id, check);
   const deleted = await retryOnConflict(async () => {
-    const present = await readRecord(context, tenantKey(name));
+    // An implicit tenant whose members are lost cannot be adopted first.
+    const present = await (purge
+      ? readAnyRecord(context, name)
+      : readRecord(context, tenantKey(name)));
     const isPresent = id === null || present?.tenant.id === id;
     const record = isPresent ? present : await readRecord(context, deletedKey(id));
     if (record?.tenant.name !== name) throw noSuchTenant(context.env, name);

@@ -36,6 +36,7 @@ import type { ControlEnv } from '../env.ts';
 import { hasNearbyRegistry, readNearbyRow } from '../nearby.ts';
 import {
   type ControlContext,
+  implicitKey,
   RegistryError,
   type Row,
   readRowWithMissCache,
@@ -54,6 +55,8 @@ import { isPlaceholder, unrestoredReason } from '../rows/tenant-restore.ts';
 const namesMax = 10_000;
 const cache = perIsolate(() => ({
   ids: new RecentMap<string, TenantId>(namesMax),
+  /** The names of implicit tenants that were found while OPEN_TENANTS is off. */
+  implicit: new RecentMap<string, true>(namesMax),
   /** The names that were looked up at a replica of the registry, with or without success. */
   lookedUpNearby: new RecentMap<string, true>(namesMax),
   /** Never evicted, unlike `ids`. */
@@ -83,7 +86,16 @@ export function idOf(
   const id = cachedIdOf(env, name);
   if (id !== null || !tenantPattern.test(name)) return id;
   if (name === defaultTenant) return findDefault(env);
-  return mayLookUp?.() === false ? Promise.reject(tooManyNames()) : lookUp(env, name);
+  return mayLookUp?.() === false ? Promise.reject(tooManyNames()) : lookUpAny(env, name);
+}
+
+/** Like `idOf`, but null for an implicit tenant. */
+export async function registeredIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
+  if (name === defaultTenant) return idOf(env, name);
+  if (!tenantPattern.test(name)) return null;
+  if (needsNearbyLookup(env, name)) await learnNearby(env, name);
+  const id = cache().ids.get(name);
+  return id === undefined || isDeleted(id) ? lookUp(env, name) : id;
 }
 
 /** Whether this isolate knows nothing about the name, and a replica of the registry may. */
@@ -119,9 +131,9 @@ export function cachedIdOf(env: ControlEnv, name: string): TenantId | null {
     return isDeleted(defaultId) ? null : defaultId;
   }
   if (!tenantPattern.test(name)) return null;
+  const isOpen = env.OPEN_TENANTS === 'true' && !isScratchName(name);
   const id =
-    cache().ids.get(name) ??
-    (env.OPEN_TENANTS === 'true' && !isScratchName(name) ? firstIdOf(name) : null);
+    cache().ids.get(name) ?? (isOpen || cache().implicit.get(name) ? firstIdOf(name) : null);
   return id === null || isDeleted(id) ? null : id;
 }
 
@@ -239,7 +251,8 @@ export async function nameResolvesTo(
   if (needsNearbyLookup(env, name)) await learnNearby(env, name);
   // The cached ID may have lost the name, to a new tenant or to an undeleted one.
   return (
-    cachedIdOf(env, name) === id || (tenantPattern.test(name) && (await lookUp(env, name)) === id)
+    cachedIdOf(env, name) === id ||
+    (tenantPattern.test(name) && (await lookUpAny(env, name)) === id)
   );
 }
 
@@ -247,6 +260,16 @@ function tooManyNames(): RegistryError {
   return new RegistryError(
     refused('TooManyRequests', false, 'too many lookups of unknown tenant names'),
   );
+}
+
+/** Like `lookUp`, but an implicit tenant keeps its name when OPEN_TENANTS is turned off. */
+async function lookUpAny(env: ControlEnv, name: string): Promise<TenantId | null> {
+  const id = await lookUp(env, name);
+  if (id !== null || env.OPEN_TENANTS === 'true') return id;
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  if ((await readRowWithMissCache(context, implicitKey(name))) === null) return null;
+  cache().implicit.set(name, true);
+  return firstIdOf(name);
 }
 
 async function lookUp(env: ControlEnv, name: string): Promise<TenantId | null> {

@@ -7,6 +7,7 @@
  */
 
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { isScratchId } from '../../api/drill.ts';
 import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
@@ -19,7 +20,8 @@ import {
   retryOnConflict,
   tenantKey,
 } from '../registry.ts';
-import { deletedKey } from '../rows/record.ts';
+import { mayBeImplicit } from '../rows/implicit.ts';
+import { deletedKey, retiredKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { type DailyUsage, parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 
@@ -33,7 +35,8 @@ const instancesPerDayMax = 30;
 export const dayOf = (atMs: number) => Math.floor(atMs / dayMs);
 
 /** Called at the member that has counted. If this throws, the member reports again. */
-export function reportUse(env: ControlEnv, use: CountedUse): Promise<void> {
+export async function reportUse(env: ControlEnv, use: CountedUse): Promise<void> {
+  if (isScratchId(use.id)) return;
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   const key = usedKey(use.id);
   return retryOnConflict(async () => {
@@ -52,11 +55,13 @@ async function recordOf(
   context: ControlContext,
   { id, name }: CountedUse,
 ): Promise<readonly [key: string, modRevision: bigint] | null> {
-  for (const key of [tenantKey(name), deletedKey(id)]) {
-    const record = await readRecord(context, key);
-    if (record?.tenant.id === id) return [key, record.modRevision];
-  }
-  return null;
+  const holder = await readRecord(context, tenantKey(name));
+  if (holder?.tenant.id === id) return [tenantKey(name), holder.modRevision];
+  const isImplicit = holder === null && mayBeImplicit({ id, name });
+  if (isImplicit && (await readRow(context, retiredKey(name))) === null)
+    return [retiredKey(name), 0n];
+  const deleted = await readRecord(context, deletedKey(id));
+  return deleted && [deletedKey(id), deleted.modRevision];
 }
 
 function withReport(

@@ -3,17 +3,22 @@
  * own, so a report never gets in the way of a change of the record.
  */
 
-import { isBuiltIn, tokensInUse } from '../../api/auth/expiring-tokens.ts';
+import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { foundingSlots } from '../../api/limits.ts';
 import { assignedRegion } from '../../api/location-hints.ts';
-import { isDefaultId } from '../../api/member.ts';
-import { isWorthStoring, type TenantUsage, votersOf, wasLimited } from '../../api/usage.ts';
+import { isDefaultId, systemTenant } from '../../api/member.ts';
+import {
+  isWorthStoring,
+  type TenantUsage,
+  usageEveryMs,
+  votersOf,
+  wasLimited,
+} from '../../api/usage.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { memberStatus } from '../../group/status.ts';
-import { saveImplicitReport } from '../backups/implicit.ts';
 import { backupStatusesOf, isUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
@@ -23,7 +28,14 @@ import { hasReplicasIn } from '../placement.ts';
 import { type ControlContext, commit, readRow, retryOnConflict, tenantKey } from '../registry.ts';
 import { alertsOf } from '../rows/alerts.ts';
 import { attentionReasonsOf, outageReasonsOf, reportedRegionRisk } from '../rows/attention.ts';
-import { placementOf, type Tenant, type TenantRecord, usageKey } from '../rows/record.ts';
+import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
+import {
+  placementOf,
+  retiredKey,
+  type Tenant,
+  type TenantRecord,
+  usageKey,
+} from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
 import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
@@ -31,8 +43,8 @@ import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts
 const workMs = 10_000;
 
 /**
- * Called at the tenant's leader (src/member-node.ts). A report from an unknown tenant is not
- * stored. If this throws, the leader reports again.
+ * Called at the tenant's leader (src/member-node.ts). A report from a tenant that has lost its name is
+ * not stored. If this throws, the leader reports again.
  */
 export async function reportUsage(env: ControlEnv, report: TenantUsage): Promise<void> {
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
@@ -49,11 +61,13 @@ export async function saveReport(
   isRetry: boolean,
 ): Promise<void> {
   const { env } = context;
-  const record = await readRecord(context, tenantKey(report.name));
-  if (record === null)
-    return (isBuiltIn(report.id) ? saveBuiltInTokens : saveImplicitReport)(context, report);
-  if (record.tenant.id !== report.id || report.isUnchanged) return;
-  const row = await readRow(context, usageKey(report.name));
+  const { id, name } = report;
+  if (id === systemTenant) return saveBuiltInTokens(context, report);
+  const registered = await readRecord(context, tenantKey(name));
+  if (registered ? registered.tenant.id !== id : !mayBeImplicit(report)) return;
+  const key = registered ? usageKey(name) : implicitReportKey(name);
+  const row = await readRow(context, key);
+  if (!registered && (await readRow(context, retiredKey(name))) !== null) return;
   const previous = lastReport(row);
   // The conflict may have been with a later report.
   if (isRetry && previous !== null && previous.atMs > report.atMs) return;
@@ -62,22 +76,28 @@ export async function saveReport(
     withLimit(withLeadersMembers(report, previous), previous),
     previous,
   );
+  const record = registered ?? implicitRecordOf(merged);
   const usage = await withRegions(env, record, merged, previous);
-  const next = withRepair(env, await recordAfter(context, record, previous, usage), usage);
-  // An earlier instance of the leader may have reported the same.
-  if (next === record && !isWorthStoring(previous, usage)) return;
+  const next = registered
+    ? withRepair(env, await recordAfter(context, record, previous, usage), usage)
+    : record;
+  // The member may now stay silent for an hour, and backups count on a report that is not much older.
+  const isAging = previous !== null && usage.atMs - previous.atMs >= usageEveryMs / 2;
+  if (next === record && !isWorthStoring(previous, usage) && !(isAging && env.BACKUP_EVERY)) return;
   const { modRevision } = record;
   const nowMs = dateMs();
-  const before = attentionReasonsOf(env, record, previous ?? undefined, nowMs).filter(
+  const former = registered ?? implicitRecordOf(previous ?? usage);
+  const before = attentionReasonsOf(env, former, previous ?? undefined, nowMs).filter(
     (reason) => reason !== 'token-expiring' || !hasNewToken(previous, usage),
   );
   const put = [
-    [usageKey(usage.name), JSON.stringify(usage)] as const,
+    [key, JSON.stringify(usage)] as const,
     ...alertsOf(env, record, before, attentionReasonsOf(env, next, usage, nowMs)),
   ];
   const unchanged = [
-    [tenantKey(usage.name), modRevision],
-    [usageKey(usage.name), row?.modRevision ?? 0n],
+    [tenantKey(name), modRevision],
+    [key, row?.modRevision ?? 0n],
+    ...(registered ? [] : [[retiredKey(name), 0n] as const]),
   ] as const;
   if (next === record) await commit(context, { unchanged, put, drop: [] });
   else await writeRecord(context, record, next, { put, unchanged });
@@ -119,7 +139,9 @@ function isOutdated(report: TenantUsage, previous: TenantUsage): boolean {
 function withLeadersMembers(report: TenantUsage, previous: TenantUsage | null): TenantUsage {
   if (!report.isFromFollower || previous?.index === undefined) return report;
   const { members, learners = [], index } = previous;
-  return { ...report, members, learners, index };
+  if ((report.index ?? 0) >= index) return { ...report, members, learners, index };
+  const { bytes, revision, alarms = [] } = previous;
+  return { ...report, members, learners, index, bytes, revision, alarms };
 }
 
 /** Another member, or an earlier instance of this one, may have refused the requests. */

@@ -15,8 +15,8 @@ import type { Tenant } from '../rows/record.ts';
 import { tokenReportSchema } from '../rows/usage-schema.ts';
 
 /**
- * This row exists for the registry, which holds the operator tokens, and for `default` until it has
- * a record.
+ * This row exists for the registry, which holds the operator tokens, and for `default` if an
+ * earlier release wrote it.
  */
 const tokensKey = (id: string) => `expiring-tokens/${id}`;
 

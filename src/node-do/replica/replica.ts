@@ -31,7 +31,7 @@ import { Conditions, Waiters } from '../queues/waiting.ts';
 import { Roster } from '../roster.ts';
 import type { Identity } from '../storage/identity.ts';
 import { MemberStorage } from '../storage/member-storage.ts';
-import { Alarms, earliest } from '../upkeep/alarms.ts';
+import { Alarms } from '../upkeep/alarms.ts';
 import { AutoCompaction } from '../upkeep/auto-compaction.ts';
 import type { Backups } from '../upkeep/backups.ts';
 import { Compactor } from '../upkeep/compactor.ts';
@@ -56,7 +56,7 @@ import { LeaderTracker } from './leader-tracker.ts';
 import { LogCompactor } from './log-compactor.ts';
 import { Messages } from './messages.ts';
 import { RestartBarrier } from './restart-barrier.ts';
-import { Schedule } from './schedule.ts';
+import { firstCheckAt, Schedule } from './schedule.ts';
 import { newBackups, newCore, newVersions } from './setup.ts';
 import { hubHost, watchComponent } from './watching.ts';
 import { guardWrites, nextAttempt, type Predecessor } from './write-guard.ts';
@@ -167,8 +167,9 @@ export class Replica implements LocalMember {
     this.hashCheck = new HashCheck(platform, this, peers, hashing, tuning.revisionsPerHashCheck);
     this.removedMembers = new RemovedMembers(platform, this);
     this.jobs = new DueJobs(platform, this);
-    const nextCheckAt = earliest(this.removedMembers.checkAt, this.jobs.checkAt);
-    this.alarms = new Alarms(platform, identity.plan, nextCheckAt);
+    this.usageReports = new UsageReports(platform, this);
+    const checks = [this.removedMembers, this.jobs, this.usageReports];
+    this.alarms = new Alarms(platform, identity.plan, firstCheckAt(checks));
     this.requests = new Requests(this, platform, counters, { waiters, proposals, reads });
     this.localReads = new LocalReads(platform, this);
     this.batches = new Batches(this, platform, proposals, reads);
@@ -194,7 +195,6 @@ export class Replica implements LocalMember {
     this.meter = new Meter(platform, this);
     this.tokenUse = new TokenUse(platform, this.machine);
     this.idleSaver = new IdleSaver(platform, this, this.storage, (write) => this.attempt(write));
-    this.usageReports = new UsageReports(platform, this);
     this.logCompactor = new LogCompactor(platform, this.core, this.storage, () =>
       this.runEmptyTurn(),
     );
@@ -215,14 +215,7 @@ export class Replica implements LocalMember {
       this.logCompactor,
       ...(gauges ? [new Gauges(platform, this, gauges, logBytes)] : []),
     ];
-    this.schedule = new Schedule(
-      platform,
-      this,
-      this.components,
-      alarms,
-      this.removedMembers,
-      this.jobs,
-    );
+    this.schedule = new Schedule(platform, this, this.components, alarms, checks);
     // The storage has just refused the writes that are due. An event tries them sooner than this timer.
     if (predecessor && !this.refusal) platform.setTimer(predecessor.retryAt);
     else this.setTimer();
@@ -407,6 +400,10 @@ export class Replica implements LocalMember {
 
   get canServe(): boolean {
     return this.storage.canServe;
+  }
+
+  get isWritable(): boolean {
+    return this.predecessor === null && this.refusal === null;
   }
 
   get isStopped(): boolean {

@@ -9,8 +9,6 @@ import type { Peers } from '../peers/peers.ts';
 import type { Platform } from '../platform.ts';
 import type { Roster } from '../roster.ts';
 import { type Alarms, earliest } from '../upkeep/alarms.ts';
-import type { DueJobs } from '../upkeep/due-jobs.ts';
-import type { RemovedMembers } from '../upkeep/removed-members.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
 
 interface Member {
@@ -21,28 +19,36 @@ interface Member {
   readonly refusal: WriteRefusal | null;
 }
 
+/** Work that needs the alarm at a wall time which follows from stored state. */
+interface Check {
+  readonly checkAt: number | null;
+}
+
+export function firstCheckAt(checks: readonly Check[]): number | null {
+  let first: number | null = null;
+  for (const { checkAt } of checks) first = earliest(first, checkAt);
+  return first;
+}
+
 export class Schedule {
   private readonly platform: Platform;
   private readonly member: Member;
   private readonly components: readonly Component[];
   private readonly alarms: Alarms;
-  private readonly removedMembers: RemovedMembers;
-  private readonly jobs: DueJobs;
+  private readonly checks: readonly Check[];
 
   constructor(
     platform: Platform,
     member: Member,
     components: readonly Component[],
     alarms: Alarms,
-    removedMembers: RemovedMembers,
-    jobs: DueJobs,
+    checks: readonly Check[],
   ) {
     this.platform = platform;
     this.member = member;
     this.components = components;
     this.alarms = alarms;
-    this.removedMembers = removedMembers;
-    this.jobs = jobs;
+    this.checks = checks;
   }
 
   get isIdle(): boolean {
@@ -67,7 +73,7 @@ export class Schedule {
       hasHeldBack: this.member.peers.areHeldBack || this.platform.needsAlarm?.() === true,
       leaseEndsAt: clock.isRunning ? leases.alarmAt() : undefined,
       readsLeases: clock.isLoading || (!isIdle && leases.isCatchingUp),
-      nextCheckAt: earliest(this.removedMembers.checkAt, this.jobs.checkAt),
+      nextCheckAt: firstCheckAt(this.checks),
     });
     return isIdle;
   }

@@ -25,6 +25,7 @@ import { endOfLog, LogRows } from './log-rows.ts';
 import {
   clearedTable,
   compactionNoteTable,
+  lastReportTable,
   leaverTable,
   usedDayTable,
   witnessTable,
@@ -89,7 +90,14 @@ const tables = [
 /** Deletes a member's own tables, so that its slot can hold another member. */
 export function clearLog(sql: Sql): void {
   for (const table of tables) sql.run(`DELETE FROM ${table}`);
-  for (const table of [clearedTable, compactionNoteTable, leaverTable, usedDayTable, witnessTable])
+  for (const table of [
+    clearedTable,
+    compactionNoteTable,
+    lastReportTable,
+    leaverTable,
+    usedDayTable,
+    witnessTable,
+  ])
     sql.run(table.drop);
 }
 

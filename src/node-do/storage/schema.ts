@@ -126,6 +126,12 @@ export const usedDayTable = lazyTable(
     awake_ms INTEGER NOT NULL, told INTEGER NOT NULL)`,
 );
 
+/** The member's last report to the registry, as JSON (upkeep/report-outbox.ts). */
+export const lastReportTable = lazyTable(
+  'last_report',
+  '(one INTEGER PRIMARY KEY, report TEXT NOT NULL)',
+);
+
 /** Exists only if the member is damaged (damage/mark.ts). */
 export const damageTable = lazyTable(
   'member_damage',

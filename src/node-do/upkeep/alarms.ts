@@ -8,7 +8,8 @@
  * Leases: the leader wakes when the first lease expires. The others wake to check that it does
  * (leases/watchdog.ts).
  *
- * Removed members and the registry's jobs: see removed-members.ts and due-jobs.ts.
+ * Removed members, the registry's jobs and reports: see removed-members.ts, due-jobs.ts and
+ * report-outbox.ts.
  *
  * Keep-alive: the runtime evicts an object that only sends, after about 70 s without an event. So a
  * member with long work gives itself an event.
@@ -57,7 +58,7 @@ export interface AlarmNeeds {
   readonly leaseEndsAt: number | null | undefined;
   /** Whether some lease deadlines have yet to be loaded. */
   readonly readsLeases: boolean;
-  /** When to check a removed member or a due job, or null if there is none. */
+  /** When to check a removed member, a due job or a report, or null if there is none. */
   readonly nextCheckAt: number | null;
 }
 

@@ -12,6 +12,7 @@ import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { usedDayTable } from '../storage/schema.ts';
+import { reportedName } from './usage.ts';
 
 const parts = 8;
 const savedWithinMs = 60_000;
@@ -63,9 +64,10 @@ export class Meter {
     const passedMs = now - this.updatedAt;
     this.updatedAt = now;
     if (passedMs < pauseMs) this.awakeMs += passedMs;
-    if (this.isSaving || !this.platform.reportUse || !this.name) return;
+    if (this.isSaving || !this.platform.reportUse) return;
     this.hasLed ||= this.member.core.role === 'leader';
     if (!this.isDue(now) && !this.isClosing && !this.hasLostLeadership) return;
+    if (!this.name) return;
     this.isSaving = true;
     // This turn's responses are sent first, because they would otherwise wait for the row.
     void this.platform
@@ -101,7 +103,7 @@ export class Meter {
 
   /** The tenant's name in the registry. */
   private get name(): string {
-    return this.member.machine.settings.current?.name ?? '';
+    return reportedName(this.platform, this.member);
   }
 
   private get totals(): Totals {

@@ -1,17 +1,18 @@
 /**
- * Reports this tenant's size and members to the registry, so that listing tenants wakes none of
- * them. If there is something new, the leader reports after its first change, when it becomes idle,
- * and once an hour while it is busy. So a change is never much older than the next report, even if
- * the leader stops at once, which `quorate tenants backup` relies on. Tenants without a record
- * report only if the deployment takes scheduled backups.
+ * Reports this tenant's size, members and health to the registry, so that listing tenants wakes none of them. The
+ * first report also makes a tenant that nobody has registered known (src/control/rows/implicit.ts).
+ *
+ * The leader reports a change in the same turn, unless its last report is less than an hour old. So no change is
+ * much newer than the last report, which backups rely on (src/backup/rule.ts). Within the hour, it reports only
+ * what the registry would store, when it becomes idle.
  *
  * A change of members is reported at once. So are problems: the leader reports rate-limited
  * requests and expiring tokens, and each member reports a missing leader.
  */
 
-import { isBuiltIn } from '../../api/auth/expiring-tokens.ts';
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
 import { TenantSettings_State as State } from '../../api/gen/tenant_pb.js';
+import { systemTenant } from '../../api/member.ts';
 import { isWorthStoring, type TenantUsage, usageEveryMs } from '../../api/usage.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { Configuration } from '../../raft/types.ts';
@@ -19,103 +20,130 @@ import type { Component } from '../component.ts';
 import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
-import { LeaderlessDetector } from './leaderless.ts';
 import { quotaBytesOf } from './quota.ts';
+import { ReportOutbox, type ReportSender } from './report-outbox.ts';
+import { ReportedHealth } from './reported-health.ts';
 import type { TokenUse } from './token-use.ts';
 
-/** A busy leader waits this long after a report has failed. */
-const retryMs = 10_000;
+type ObservedMember = Pick<LocalMember, 'core' | 'machine' | 'stateBytes' | 'counters'> &
+  ReportSender & {
+    readonly tokenUse: TokenUse;
+    readonly isIdle: boolean;
+  };
 
-/** While requests are being rate-limited, that is reported this often. */
-const limitedEveryMs = 600_000;
-
-/** Shorter searches for a leader resolve themselves, and are not reported. */
-const searchMs = 10_000;
-
-type ObservedMember = Pick<LocalMember, 'core' | 'machine' | 'stateBytes' | 'counters'> & {
-  readonly tokenUse: TokenUse;
-  readonly isIdle: boolean;
-};
+/** The name under which a tenant reports, or '' if it has nothing to report. */
+export function reportedName({ tenant }: Platform, { machine }: Pick<LocalMember, 'machine'>) {
+  return (
+    machine.settings.current?.name || (tenant !== systemTenant && machine.isUsed ? tenant : '')
+  );
+}
 
 export class UsageReports implements Component {
   private readonly platform: Platform;
   private readonly member: ObservedMember;
-  /** The state at the last report. */
+  private readonly outbox: ReportOutbox;
+  private readonly health: ReportedHealth;
+  /** The state when a report was last considered. */
   private revision: number;
   private configuration: Configuration;
-  /**
-   * Counts the changes that raise no revision: those of leases, users, tokens, settings and alarms.
-   */
   private records: number;
-  /**
-   * An implicit tenant reports once in each instance, because it may be older than the backup
-   * schedule.
-   */
-  private isUnannounced: boolean;
-  private readonly leaderless = new LeaderlessDetector(searchMs);
-  private isLeaderless = false;
-  private limited = 0;
-  private limitedUntil = 0;
-  private isLimited = false;
-  private limitedAtMs = 0;
-  private tokenChanges = 0;
-  private lastReport: TenantUsage | null = null;
-  /** A busy leader sends no routine report before this time. */
-  private quietUntil = 0;
+  private term: number | undefined;
+  /** Whether this instance has considered a report. */
+  private hasConsidered = false;
+  private hasHealthChanged = false;
 
   constructor(platform: Platform, member: ObservedMember) {
     this.platform = platform;
     this.member = member;
-    this.revision = member.machine.revision;
+    this.outbox = new ReportOutbox(platform, member);
+    const { last } = this.outbox;
+    this.health = new ReportedHealth(platform, member, last?.usage);
+    // An earlier leader may have been lost before it could report.
+    this.revision = last?.usage.revision ?? 0;
+    this.term = last?.term;
     this.configuration = member.core.configuration;
-    this.records = member.machine.recordChanges + member.machine.leaseChanges;
-    this.isUnannounced = this.isImplicit;
+    this.records = this.recordChanges;
   }
 
-  private get isImplicit(): boolean {
-    const { isBackedUp = false, tenant } = this.platform;
-    return isBackedUp && !isBuiltIn(tenant) && this.member.machine.settings.current === null;
+  /** When the alarm must fire to repeat a report, or null if the registry has them all. */
+  get checkAt(): number | null {
+    return this.outbox.retryAt;
   }
 
   /** A refused request takes no turn. */
   afterRequests(): void {
-    if (this.member.counters.limited > this.limited) this.afterTurn();
+    if (!this.platform.reportUsage || !this.health.hasNewRefusals) return;
+    this.hasHealthChanged ||= this.health.update();
+    if (this.hasHealthChanged) this.member.runEmptyTurn();
   }
 
   afterTurn(): void {
+    if (!this.platform.reportUsage) return;
+    this.reportIfDue();
+    this.outbox.save();
+  }
+
+  private reportIfDue(): void {
+    const hasHealthChanged = this.health.update() || this.hasHealthChanged;
+    this.hasHealthChanged = false;
+    const { isRetryDue } = this.outbox;
+    if (!isRetryDue && !hasHealthChanged && !this.isChangeDue) return;
     const { core, machine } = this.member;
-    const { revision } = machine;
-    const { configuration } = core;
-    const records = machine.recordChanges + machine.leaseChanges;
-    const now = this.platform.now();
-    const hasHealthChanged = this.updateHealth(now);
-    const isSame =
-      revision === this.revision &&
-      configuration === this.configuration &&
-      records === this.records;
-    const mayReport = core.role === 'leader' || this.isLeaderless;
-    if (!hasHealthChanged && ((isSame && !this.isUnannounced) || !mayReport)) return;
-    this.isUnannounced = false;
-    const { tenant } = this.platform;
-    const hasTokens = this.tokenChanges > 0 && isBuiltIn(tenant);
-    const { isImplicit } = this;
-    // The registry ignores the reports of a deleted tenant, so an undeleted one has to repeat its last.
-    if (machine.settings.current?.state === State.DELETED) {
-      this.lastReport = null;
+    this.hasConsidered = true;
+    this.revision = machine.revision;
+    this.configuration = core.configuration;
+    this.records = this.recordChanges;
+    this.term = core.term;
+    const { name } = this;
+    if (!name) {
+      this.outbox.cancel();
       return;
     }
-    const isNamed = hasTokens || (isImplicit && machine.isUsed);
-    const name = machine.settings.current?.name || (isNamed && tenant);
-    if (!name || !this.platform.reportUsage) return;
-    if (!core.isConfigurationSettled && !hasHealthChanged) return;
-    const isUrgent = hasHealthChanged || configuration !== this.configuration;
-    if (now < this.quietUntil && !this.member.isIdle && !isUrgent) return;
-    const isUnchanged = isImplicit && isSame;
-    if (!isUnchanged) this.quietUntil = now + usageEveryMs;
-    this.revision = revision;
-    this.configuration = configuration;
-    this.records = records;
-    const usage: TenantUsage = {
+    const settings = String(machine.settings.current?.revision ?? '');
+    const report = { usage: this.build(name), term: core.term, settings };
+    if (isRetryDue || this.isNews(report)) this.outbox.send(report);
+  }
+
+  /** Counts the changes that raise no revision: those of leases, users, tokens, settings and alarms. */
+  private get recordChanges(): number {
+    const { machine } = this.member;
+    return machine.recordChanges + machine.leaseChanges;
+  }
+
+  private get isChangeDue(): boolean {
+    const { core, machine } = this.member;
+    if (core.role !== 'leader' && !this.health.isLeaderless) return false;
+    const isReconfigured = core.configuration !== this.configuration;
+    const isSame =
+      machine.revision === this.revision &&
+      this.recordChanges === this.records &&
+      core.term === this.term;
+    if (isSame && !isReconfigured) return false;
+    const { last } = this.outbox;
+    const isCovered = last && Math.abs(this.platform.wallTime() - last.usage.atMs) < usageEveryMs;
+    // A change of members may never settle, and writes continue meanwhile.
+    if (!core.isConfigurationSettled) return !isCovered && machine.revision !== this.revision;
+    return !isCovered || isReconfigured || !this.hasConsidered || this.member.isIdle;
+  }
+
+  /** The registry ignores a deleted tenant. Its own group reports only the operator tokens. */
+  private get name(): string {
+    const { platform, member } = this;
+    if (member.machine.settings.current?.state === State.DELETED) return '';
+    if (platform.tenant !== systemTenant) return reportedName(platform, member);
+    return this.health.hasTokenNews ? systemTenant : '';
+  }
+
+  /** Another leader may have reported since, and a change of settings may have moved the registry's row. */
+  private isNews({ usage, term, settings }: NonNullable<ReportOutbox['last']>): boolean {
+    const { last } = this.outbox;
+    return last?.term !== term || last.settings !== settings || isWorthStoring(last.usage, usage);
+  }
+
+  private build(name: string): TenantUsage {
+    const { core, machine } = this.member;
+    const { configuration } = core;
+    return {
       name,
       id: this.platform.tenant,
       atMs: this.platform.wallTime(),
@@ -126,48 +154,13 @@ export class UsageReports implements Component {
       ...(configuration.readLeaseMs !== undefined && { hasLocalReads: true }),
       ...(this.platform.hasRegions && { regions: {} }),
       bytes: this.member.stateBytes,
-      revision,
+      revision: machine.revision,
       index: core.commitIndex,
       quotaBytes: quotaBytesOf(this.member, this.platform),
       alarms: [...new Set(machine.alarms.raised.map(({ alarm }) => AlarmType[alarm]))],
       silent: core.unresponsiveFollowers.map(slotOf).sort((a, b) => a - b),
       ...(core.role !== 'leader' && { isFromFollower: true }),
-      ...(this.isLeaderless && { isLeaderless: true }),
-      ...(this.isLimited && { isLimited: true, limitedAtMs: this.limitedAtMs }),
-      ...(isUnchanged && { isUnchanged }),
-      ...this.member.tokenUse.report,
+      ...this.health.report,
     };
-    if (!this.lastReport?.isUnchanged && !isWorthStoring(this.lastReport, usage)) return;
-    this.lastReport = usage;
-    void this.platform.reportUsage(usage).then((isAccepted) => {
-      if (isAccepted || this.lastReport !== usage) return;
-      this.lastReport = null;
-      this.revision = 0;
-      this.quietUntil = this.platform.now() + retryMs;
-    });
-  }
-
-  /** Returns true if a problem has begun or ended. */
-  private updateHealth(now: number): boolean {
-    const { core, counters, tokenUse } = this.member;
-    this.leaderless.update(core, now);
-    const { limitedAtMs } = this;
-    if (counters.limited > this.limited) {
-      this.limitedUntil = now + usageEveryMs;
-      const wallMs = this.platform.wallTime();
-      if (Math.abs(wallMs - limitedAtMs) >= limitedEveryMs) this.limitedAtMs = wallMs;
-    }
-    this.limited = counters.limited;
-    const isLimited = now < this.limitedUntil;
-    const { isLong: isLeaderless } = this.leaderless;
-    const isNew =
-      isLimited !== this.isLimited ||
-      limitedAtMs !== this.limitedAtMs ||
-      isLeaderless !== this.isLeaderless;
-    this.isLimited = isLimited;
-    this.isLeaderless = isLeaderless;
-    if (core.role !== 'leader' || tokenUse.changes === this.tokenChanges) return isNew;
-    this.tokenChanges = tokenUse.changes;
-    return true;
   }
 }

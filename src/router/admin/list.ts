@@ -15,13 +15,8 @@ import {
   scanRows,
   tenantKey,
 } from '../../control/registry.ts';
-import {
-  deletedKey,
-  parseRecord,
-  type Tenant,
-  type TenantRecord,
-} from '../../control/rows/record.ts';
-import { readRecord } from '../../control/rows/records.ts';
+import { parseAnyRecord, readAnyRecord, scanAllRecords } from '../../control/rows/implicit.ts';
+import { deletedKey, type Tenant, type TenantRecord } from '../../control/rows/record.ts';
 import { currentRecord } from '../../control/tenants/current.ts';
 import { noSuchTenant } from '../../control/tenants/errors.ts';
 import { RegionCheck } from '../../control/usage/region-check.ts';
@@ -52,7 +47,7 @@ export const tenantsQuery = {
     'a label name, or name=value',
   ),
   state: choice(...tenantStates),
-  include: choice(defaultTenant as 'default'),
+  include: choice('default', 'all'),
   attention: flag,
   sort: choice('bytes'),
   limit: integer(1, pageMax),
@@ -98,10 +93,10 @@ export async function listTenants(
   const invalid: InvalidRow[] = [];
   const page = async (next_cursor: string | null) => {
     const isOnPage = ({ key }: InvalidRow) =>
-      next_cursor === null || key < keyRange.after(next_cursor);
+      next_cursor === null || key.slice(key.indexOf('/') + 1) <= next_cursor;
     const more = {
       ...invalidField(invalid.filter(isOnPage)),
-      ...implicitField(call),
+      ...implicitField(call, query),
       ...(await builtInAttention(call, query)),
     };
     return json({ items: await withUsage(call, items), next_cursor, ...more }, noStore);
@@ -120,7 +115,8 @@ export async function listTenants(
   return page(null);
 }
 
-const implicitField = ({ env }: Call) => env.OPEN_TENANTS === 'true' && { omits_implicit: true };
+const implicitField = ({ env }: Call, { include }: Filter) =>
+  env.OPEN_TENANTS === 'true' && include !== 'all' && { omits_implicit: true };
 
 /** An unreachable member must not hold up the list. */
 const regionsMs = 1_500;
@@ -138,15 +134,13 @@ async function builtInAttention(
   const both = await Promise.all(
     [defaultTenant, systemTenant].map(async (name) => {
       const record =
-        name === defaultTenant
-          ? await readRecord(call, tenantKey(name)).catch(ignoreInvalidRow)
-          : null;
+        name === defaultTenant ? await readAnyRecord(call, name).catch(ignoreInvalidRow) : null;
       const [tenant] = record ? await withUsage(call, [record], check?.reportsOf) : [];
       const { attention, expiring_tokens } = tenant ?? (await builtInTokens(call, name));
       const entry = { name, attention, expiring_tokens, region_risk: tenant?.region_risk };
       // A list wakes no tenant unless the caller has asked for `default`.
       if (tenant || !check || (name === defaultTenant && !include)) return entry;
-      // A group without a record sends no reports, so only its members know their regions.
+      // The group has sent no report, so only its members know their regions.
       const query = () => groupStatus(call.env, name);
       const region_risk = await withTimeout(regionsMs, query).then(regionRiskOf, () => undefined);
       if (!region_risk?.command) return entry;
@@ -204,7 +198,7 @@ async function overview(
       next_cursor,
       totals,
       ...invalidField(invalid),
-      ...implicitField(call),
+      ...implicitField(call, query),
       ...(await builtInAttention(call, query, check)),
       unchecked: check?.unchecked.size || undefined,
     },
@@ -235,7 +229,8 @@ export async function* scanTenants(
 }
 
 type Filter = Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'> & {
-  readonly include?: 'default' | null;
+  /** `implicit` is `all` without `default`, whose record may need a call to its members. */
+  readonly include?: 'default' | 'implicit' | 'all' | null;
 };
 
 /**
@@ -244,13 +239,17 @@ type Filter = Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'> & {
  */
 async function* pagesOf(context: ControlContext, query: Filter, cursor: string | null) {
   const keyRange = keyRangeOf(query);
-  const isAhead = query.include && !keyRange.isGone && (cursor ?? '') < defaultTenant;
+  const isAhead = includesDefault(query) && !keyRange.isGone && (cursor ?? '') < defaultTenant;
   const known = isAhead
     ? await currentRecord(context, defaultTenant).catch(ignoreInvalidRow)
     : null;
   let implicitDefault = known?.modRevision === 0n ? known : null;
-  for await (const rows of scanRows(context, keyRange.after(cursor), keyRange.end, pageMax)) {
-    const { valid: records, invalid } = parseEach(rows, parseRecord);
+  const hasImplicit = !keyRange.isGone && (query.include === 'all' || query.include === 'implicit');
+  const pages = hasImplicit
+    ? scanAllRecords(context, cursor, pageMax)
+    : scanRows(context, keyRange.after(cursor), keyRange.end, pageMax);
+  for await (const rows of pages) {
+    const { valid: records, invalid } = parseEach(rows, parseAnyRecord);
     const isLast = rows.length < pageMax;
     const at = records.findIndex(({ tenant }) => tenant.name >= defaultTenant);
     if (implicitDefault && (at >= 0 || isLast)) {
@@ -261,6 +260,8 @@ async function* pagesOf(context: ControlContext, query: Filter, cursor: string |
     yield { records, rows, invalid, isLast };
   }
 }
+
+const includesDefault = ({ include }: Filter) => include === 'default' || include === 'all';
 
 interface SortKey {
   readonly name: string;
@@ -282,8 +283,9 @@ function keyRangeOf({ state }: Pick<QueryOf<typeof tenantsQuery>, 'state'>) {
   };
 }
 
-function matchesFilter({ tenant }: TenantRecord, { label, state, include }: Filter): boolean {
-  if (tenant.name === defaultTenant && !include) return false;
+function matchesFilter({ tenant }: TenantRecord, filter: Filter): boolean {
+  const { label, state } = filter;
+  if (tenant.name === defaultTenant && !includesDefault(filter)) return false;
   return (state === null || tenant.state === state) && (label === null || hasLabel(tenant, label));
 }
 

@@ -7,7 +7,6 @@ import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { defaultTenant } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
-import { possibleImplicitTenants } from '../../control/backups/implicit.ts';
 import { roundDueMs } from '../../control/backups/round.ts';
 import {
   type BackupStatus,
@@ -17,16 +16,12 @@ import {
 } from '../../control/backups/status.ts';
 import { scheduleOf } from '../../control/backups/storage.ts';
 import { ignoreInvalidRow, parseEach } from '../../control/parse-row.ts';
-import {
-  type ControlContext,
-  prefixEnd,
-  RegistryError,
-  scanRows,
-  tenantKey,
-} from '../../control/registry.ts';
+import { type ControlContext, prefixEnd, RegistryError, scanRows } from '../../control/registry.ts';
 import { attentionReasonsOf } from '../../control/rows/attention.ts';
-import { parseRecord, retiredKey, type TenantRecord } from '../../control/rows/record.ts';
+import { parseAnyRecord, readAnyRecord, scanAllRecords } from '../../control/rows/implicit.ts';
+import { retiredKey, type TenantRecord } from '../../control/rows/record.ts';
 import { reportsOf } from '../../control/rows/reports.ts';
+import { possibleImplicitTenants } from '../../control/usage/discovery.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import { perIsolate } from '../../group/isolate.ts';
@@ -113,7 +108,10 @@ async function read(context: ControlContext): Promise<Snapshot> {
   const scan = (prefix: string) => scanRows(context, prefix, prefixEnd(prefix));
   const hasBackups = scheduleOf(env) !== 'off';
   const records: TenantRecord[] = [];
-  for await (const rows of scan(tenantKey(''))) records.push(...parseEach(rows, parseRecord).valid);
+  for await (const rows of scanAllRecords(context, null, 1_000))
+    records.push(...parseEach(rows, parseAnyRecord).valid);
+  const builtIn = await readAnyRecord(context, defaultTenant).catch(ignoreInvalidRow);
+  if (builtIn?.tenant.implicit) records.push(builtIn);
   const backupStatuses = new Map<string, BackupStatus>();
   if (hasBackups)
     for await (const rows of scan(backupStatusKey('')))
@@ -126,7 +124,10 @@ async function read(context: ControlContext): Promise<Snapshot> {
   const backupsDueMs = hasBackups ? await roundDueMs(context).catch(ignoreInvalidRow) : null;
   return {
     records,
-    reports: await reportsOf(context, records),
+    reports: await reportsOf(
+      context,
+      records.filter(({ usage }) => usage === undefined),
+    ),
     notes: backupStatuses,
     retired,
     backupsDueMs,
@@ -149,7 +150,7 @@ function format(env: RouterEnv, snapshot: Snapshot, implicit: readonly string[])
   ];
   const attention = records.flatMap((record) => {
     const { name, id } = record.tenant;
-    const report = reports.get(id);
+    const report = record.usage ?? reports.get(id);
     const usage = report && { ...report, expiringTokens: tokensInUse([report], nowMs) };
     const reasons = attentionReasonsOf(
       env,

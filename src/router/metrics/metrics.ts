@@ -109,7 +109,11 @@ async function tenantMetrics(env: RouterEnv): Promise<string> {
   if (now < cache().until) return cache().text;
   const counts = new Map(attentionReasons.map((reason) => [reason, 0]));
   const context = { env, deadline: startDeadline(scanTimeoutMs, now) };
-  for await (const { tenants } of scanTenants(context, { label: null, state: null }))
+  for await (const { tenants } of scanTenants(context, {
+    label: null,
+    state: null,
+    include: 'implicit',
+  }))
     for (const reason of tenants.flatMap(({ attention = [] }) => attention))
       counts.set(reason, (counts.get(reason) ?? 0) + 1);
   const help = 'Number of tenants that need attention.';

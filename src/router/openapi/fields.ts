@@ -41,7 +41,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   built_in:
     '`default`, and `_system` for the registry and operator tokens, if they need attention. Only on the first page, without `label` or `state`',
   omits_implicit:
-    'Present if `OPEN_TENANTS` is on. Tenants that were created by their first request are listed only after you adopt them',
+    'Present if `OPEN_TENANTS` is on. Tenants that were created by their first request are listed only with `include=all`, or after you adopt them',
   unchecked:
     'With `attention`, the number of tenants whose regions are not checked yet. Repeat the request to check more',
   by: 'The amount to add, which may be negative',
@@ -284,6 +284,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'tenants.default_history':
     "Applies unless `history` or the deployment's retention is set. If it is absent too, all history is kept",
   'tenants.from': 'The regions before the move. Asking for them again cancels it',
+  'tenants.implicit': 'Present if the tenant was created by its first request, and is not adopted',
   'tenants.grows_with_nodes':
     'Present if the size of 1 is only the default of a standalone server. The tenant grows when nodes are added',
   'tenants.joining': 'The IDs of the new members',

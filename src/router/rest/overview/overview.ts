@@ -5,7 +5,7 @@
 
 import { mergeMinutes, minuteMs } from '../../../api/activity.ts';
 import { dateMs, steadyMs } from '../../../api/clock.ts';
-import { defaultTenant, tenantPattern, withHistory, withMetrics } from '../../../api/member.ts';
+import { tenantPattern, withHistory, withMetrics } from '../../../api/member.ts';
 import type { Overview } from '../../../api/responses/overview.ts';
 import { isUnsaved, readBackupStatus } from '../../../control/backups/status.ts';
 import { destinationFor, scheduleOf } from '../../../control/backups/storage.ts';
@@ -88,7 +88,7 @@ async function readRecords({ env, tenant: id }: Call, name: string) {
       isUnsaved: isUnsaved(note),
       backups: {
         scheduled:
-          (isRegistered || id === defaultTenant) &&
+          (isRegistered || id === name) &&
           scheduleOf(env) !== 'off' &&
           destinationFor(env, id) !== 'none',
         last: last

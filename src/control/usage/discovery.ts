@@ -1,0 +1,62 @@
+/**
+ * Finds the implicit tenants that have been idle since a release in which they sent no reports. Self-hosted nodes
+ * list their tenants, but Cloudflare does not.
+ */
+
+import { dateMs, steadyMs } from '../../api/clock.ts';
+import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
+import { nodeList } from '../../api/cluster/node-list.ts';
+import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { perIsolate } from '../../group/isolate.ts';
+import { groupStatus, newestOf } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+import { tenantsOf } from '../nodes/tenants.ts';
+import {
+  type ControlContext,
+  ignoreConflict,
+  implicitKey,
+  readRow,
+  tenantKey,
+} from '../registry.ts';
+import { mayBeImplicit } from '../rows/implicit.ts';
+import { retiredKey } from '../rows/record.ts';
+import { saveReport } from './reports.ts';
+
+const workMs = 10_000;
+const retryMs = 60_000;
+const cache = perIsolate(() => ({ nextSearchAt: 0 }));
+
+const candidatesIn = (ids: readonly TenantId[] | null) =>
+  (ids ?? []).filter((id) => id !== defaultTenant && mayBeImplicit({ id, name: id })).sort();
+
+/** Returns the names on all nodes that may belong to implicit tenants. */
+export async function possibleImplicitTenants(env: ControlEnv): Promise<TenantId[]> {
+  if (!env.NOTES) return [];
+  return candidatesIn(nodeList(env) === null ? await listLocalTenants(env) : await tenantsOf(env));
+}
+
+/** Called whenever a member starts (src/member-node.ts). A node searches its own tenants once. */
+export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
+  if (!env.NOTES || steadyMs() < cache().nextSearchAt) return;
+  cache().nextSearchAt = Number.POSITIVE_INFINITY;
+  try {
+    for (const id of candidatesIn(await listLocalTenants(env)))
+      await discoverImplicit({ env, deadline: startDeadline(workMs, steadyMs()) }, id);
+  } catch {
+    // The other nodes may still be starting.
+    cache().nextSearchAt = steadyMs() + retryMs;
+  }
+}
+
+export async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
+  for (const keyOf of [implicitKey, tenantKey, retiredKey])
+    if ((await readRow(context, keyOf(id))) !== null) return;
+  const atMs = dateMs();
+  const member = newestOf(await groupStatus(context.env, id));
+  if (member === undefined || (member.revision <= 1 && !member.authEnabled)) return;
+  const { voters: members, databaseBytes: bytes, revision } = member;
+  const report = { id, name: id, atMs, members, bytes, revision };
+  // As with a retry, a newer report takes precedence.
+  await saveReport(context, report, true).catch(ignoreConflict);
+}

@@ -1,0 +1,103 @@
+/** The registry knows every tenant that holds data, and learns of every write that needs a backup. */
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
+import { beginIsolate } from '../support/isolate.ts';
+import { restoreClock } from '../support/real-clock.ts';
+
+beforeEach(() => void vi.spyOn(console, 'error').mockImplementation(() => {}));
+afterEach(() => {
+  restoreClock();
+  vi.restoreAllMocks();
+});
+
+const openSite = (vars = {}) =>
+  new Deployment(new Bucket(), { BACKUP_EVERY: '', OPEN_TENANTS: 'true', ...vars });
+
+async function write(site: Deployment, ...names: string[]): Promise<void> {
+  for (const name of names) await site.must('PUT', `/t/${name}/v1/kv/order`, 'paid');
+  await site.world.pass(5_000);
+}
+
+async function listed(site: Deployment, query = ''): Promise<string[]> {
+  const { items } = await site.must('GET', `/admin/tenants?${query}`);
+  return items.map((item: { name: string; implicit?: true }) =>
+    item.implicit ? `${item.name}*` : item.name,
+  );
+}
+
+test('only a list of all tenants has the implicit ones, until they are adopted', async () => {
+  const site = openSite();
+  await site.must('PUT', '/admin/tenants/bolt', {});
+  await site.call('GET', '/t/unused/v1/kv/order');
+  await write(site, 'acme', 'zeta');
+  expect(await listed(site)).toEqual(['bolt']);
+  expect(await listed(site, 'include=default')).toEqual(['bolt', 'default']);
+  expect(await listed(site, 'include=all')).toEqual(['acme*', 'bolt', 'default', 'zeta*']);
+  expect(await listed(site, 'include=all&limit=2&cursor=acme')).toEqual(['bolt', 'default']);
+  expect((await site.call('GET', '/admin/tenants/acme')).status).toBe(404);
+  expect((await site.call('DELETE', '/admin/tenants/acme')).status).toBe(404);
+
+  await site.must('PUT', '/admin/tenants/acme', { adopt: true });
+  await site.world.pass(5_000);
+  expect(await listed(site, 'include=all')).toEqual(['acme', 'bolt', 'default', 'zeta*']);
+  expect((await site.must('GET', '/admin/tenants/acme')).usage.revision).toBe(2);
+});
+
+test('an implicit tenant keeps its name when OPEN_TENANTS is turned off, until it is purged', async () => {
+  const site = openSite();
+  await write(site, 'acme');
+  Object.assign(site.vars, { OPEN_TENANTS: 'false' });
+  beginIsolate();
+  expect(await site.keysOf('acme')).toHaveLength(1);
+  expect(await site.keysOf('other')).toBe(404);
+
+  await site.must('DELETE', '/admin/tenants/acme?purge=1');
+  await site.world.pass(5 * minute);
+  beginIsolate();
+  expect(await site.keysOf('acme')).toBe(404);
+  expect(await listed(site, 'include=all')).toEqual(['default']);
+});
+
+test('a tenant gets its record after an outage of the registry, without another request', async () => {
+  const site = openSite({ MEMBERS: '3' });
+  await site.must('PUT', '/admin/tenants/bolt', {});
+  await site.keysOf('acme');
+  site.group('_system').refuse = () => true;
+  await write(site, 'acme');
+  await site.world.pass(20 * minute);
+  site.group('acme').evictIdle();
+  site.group('_system').refuse = () => false;
+  await site.world.pass(11 * minute);
+  expect(await listed(site, 'include=all')).toContain('acme*');
+
+  const alarms = () => [1, 2, 3].map((slot) => site.group('acme').alarms(slot).fired);
+  const before = alarms();
+  await site.world.pass(5 * hour);
+  expect(alarms()).toEqual(before);
+});
+
+describe.for(['registered', 'implicit', 'default'])('the last write to %s is backed up', (name) => {
+  test.for(['an outage of the registry', 'a crash of the leader'])(
+    'after %s',
+    { tags: 'long', timeout: 60_000 },
+    async (fault) => {
+      const bucket = new Bucket();
+      const site = new Deployment(bucket, { OPEN_TENANTS: 'true', MEMBERS: '3' });
+      if (name === 'registered') await site.must('PUT', `/admin/tenants/${name}`, {});
+      await write(site, name);
+      await site.backUp();
+      // By then the tenant counts as unchanged.
+      await site.world.pass(4 * hour);
+
+      site.group('_system').refuse = () => true;
+      const { revision } = await site.must('PUT', `/t/${name}/v1/kv/order`, 'shipped');
+      if (fault.includes('crash'))
+        for (const slot of [1, 2, 3]) site.group(name).stop(slot, 'crash');
+      else await site.world.pass(2 * minute);
+      site.group('_system').refuse = () => false;
+      await site.world.pass(2 * hour);
+
+      expect(bucket.names(`${name}/`).at(-1)).toContain(`.r${revision}.`);
+    },
+  );
+});
