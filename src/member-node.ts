@@ -5,7 +5,7 @@
 import * as runtime from 'cloudflare:workers';
 import { recordLocalTenant } from './api/cluster/local-tenants.ts';
 import { hintsAround } from './api/location-hints.ts';
-import { isDefaultId, systemTenant, type TenantId } from './api/member.ts';
+import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from './api/member.ts';
 import { platform } from './api/tracing/spans.ts';
 import type { CountedUse, TenantUsage } from './api/usage.ts';
 import { scheduleBackups, warnOfLostData } from './control/backups/round.ts';
@@ -13,9 +13,8 @@ import type { ControlEnv } from './control/env.ts';
 import { followRegistryReplicas } from './control/members/registry-move.ts';
 import { watchVoters } from './control/members/replacement.ts';
 import { requestRebalance, storeNodeList } from './control/nodes/change.ts';
-import { wasReplaced } from './control/nodes/replaced-ids.ts';
-import { awaitsRestore } from './control/restore/hold.ts';
 import { type RunningJobs, runDueJobs } from './control/runner.ts';
+import { checkFounding } from './control/tenants/founding.ts';
 import { reportUse } from './control/usage/daily.ts';
 import { discoverLocalTenants } from './control/usage/discovery.ts';
 import { reportUsage } from './control/usage/reports.ts';
@@ -57,9 +56,8 @@ export class RaftNode extends Node {
     );
   }
 
-  protected override async awaitsRestore(tenant: TenantId, depth: number): Promise<boolean> {
-    const env = this.controlEnv();
-    return (await wasReplaced(env, tenant, depth)) || awaitsRestore(env, tenant, depth);
+  protected override checkFounding(tenant: TenantId, depth: number): Promise<FoundingVerdict> {
+    return checkFounding(this.controlEnv(), tenant, depth);
   }
 
   protected override runJobs(): Promise<void> {

@@ -321,3 +321,9 @@ export interface PeerMetrics {
 
 /** The upper bounds of the buckets of `roundTrips`. A member's clock counts whole milliseconds. */
 export const roundTripBoundsMs: readonly number[] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024];
+
+/**
+ * Whether a group may be created under an ID (consensus-rules.md 22). A `held` ID waits for a restore, and a `gone`
+ * one is no tenant's ID.
+ */
+export type FoundingVerdict = 'allowed' | 'held' | 'gone';

@@ -9,6 +9,7 @@ import type { MemberGauges } from '../api/cluster/local-members.ts';
 import type { ConversionError } from '../api/conversion.ts';
 import { protocolVersion } from '../api/limits.ts';
 import type { LocationHint } from '../api/location-hints.ts';
+import type { FoundingVerdict } from '../api/member.ts';
 import type { Span } from '../api/tracing/spans.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
 import { currentRulesVersion } from '../kv/common/batch.ts';
@@ -151,8 +152,8 @@ export interface Platform {
   witnessSlots?(): number[];
   /** The name of the node that hosts a slot of this tenant, in a cluster of nodes. */
   nodeNameOf?(slot: number): string | undefined;
-  /** Whether the tenant is about to be restored (slot/founder.ts). If absent, it never is. */
-  awaitsRestore?(): Promise<boolean>;
+  /** Asks the registry whether this ID may get a group (slot/founder.ts). If absent, it always may. */
+  checkFounding?(): Promise<FoundingVerdict>;
   /** Location hints decide where objects run, which is the case only on Cloudflare. */
   readonly hasRegions?: boolean;
   /** Logs a change for the operator, prefixed with the tenant's name. */

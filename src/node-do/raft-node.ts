@@ -39,6 +39,7 @@ import {
   preferredSlots,
 } from '../api/location-hints.ts';
 import {
+  type FoundingVerdict,
   lagHeader,
   type MemberName,
   type MemberStatus,
@@ -376,7 +377,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       isInherited: () => isInherited(this.env, name.tenant, name.place),
       witnessSlots: () => witnessSlots(this.env, name.tenant),
       nodeNameOf: (slot) => nodeNameOf(this.env, name.tenant, slot),
-      awaitsRestore: () => this.awaitsRestore(name.tenant, this.invocation.depth),
+      checkFounding: () => this.checkFounding(name.tenant, this.invocation.depth),
       log: (change) => logChange(name.tenant, change),
       failedConversions,
       markHolder: sharedHolder(this.ctx.id.name ?? ''),
@@ -399,8 +400,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
    */
   protected onMemberStart(_tenant: TenantId, _learners: readonly number[] | null): void {}
 
-  protected async awaitsRestore(_tenant: TenantId, _depth: number): Promise<boolean> {
-    return false;
+  protected async checkFounding(_tenant: TenantId, _depth: number): Promise<FoundingVerdict> {
+    return 'allowed';
   }
 
   /**

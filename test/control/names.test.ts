@@ -2,12 +2,10 @@
 
 import { fromJson, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
 import { rpcs } from '../../src/api/etcd/rpcs.ts';
 import { BatchRequestSchema } from '../../src/api/gen/batch_pb.js';
 import type { TenantId } from '../../src/api/member.ts';
-import { renewTombstones } from '../../src/control/nodes/replaced-ids.ts';
-import { startDeadline } from '../../src/group/deadline.ts';
+import { checkFounding } from '../../src/control/tenants/founding.ts';
 import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';
@@ -190,10 +188,9 @@ describe('rule 19: a name has at most one open group', () => {
 
   it.each(['', '?purge=1'])('no implicit tenant takes a retired name (DELETE%s)', async (query) => {
     const site = deploy(open);
-    const isRefused = (id: string) => {
+    const isRefused = async (id: string) => {
       const env = site.envOf(site.group('_system').instance(1));
-      const context = { env, deadline: startDeadline(null, steadyMs()) };
-      return site.world.settle(renewTombstones(context, id as TenantId));
+      return (await site.world.settle(checkFounding(env, id as TenantId, 0))) === 'gone';
     };
     await create(site);
     expect([await isRefused('acme'), await isRefused('other')]).toEqual([false, false]);

@@ -23,7 +23,7 @@ import {
 import { type Envelope, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
 import { protocolVersion } from '../../src/api/limits.ts';
 import type { LocationHint } from '../../src/api/location-hints.ts';
-import type { MemberStatus, TenantId } from '../../src/api/member.ts';
+import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/api/member.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { Invocation } from '../../src/node-do/peers/invocation.ts';
@@ -207,7 +207,7 @@ export class Cluster {
   /** Called after each transaction of a member, and before each call that it makes to another. */
   onStep: (slot: number) => void = () => {};
   /** As in Platform. */
-  awaitsRestore: ((instance: Instance) => Promise<boolean>) | null = null;
+  checkFounding: ((instance: Instance) => Promise<FoundingVerdict>) | null = null;
   /** The members' view of the nodes of a self-hosted cluster. */
   nodes: Pick<Platform, 'founderSlots' | 'furtherSlots' | 'witnessSlots' | 'nodeNameOf'> = {};
   /** Replaces parts of the platform of each instance that starts from now on. */
@@ -543,7 +543,7 @@ export class Cluster {
 }
 
 function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Instance): Platform {
-  const { world, doChores, reportUse, reportUsage, awaitsRestore } = cluster;
+  const { world, doChores, reportUse, reportUsage, checkFounding } = cluster;
   return {
     tenant: cluster.tenant,
     slot,
@@ -645,7 +645,7 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
     setPong: (text) => cluster.setPong(slot, text),
     ...(doChores && { runJobs: () => doChores(instance) }),
     ...(reportUse && { reportUse }),
-    ...(awaitsRestore && { awaitsRestore: () => awaitsRestore(instance) }),
+    ...(checkFounding && { checkFounding: () => checkFounding(instance) }),
     ...cluster.nodes,
     hasRegions: cluster.hasRegions,
     ...(reportUsage && { reportUsage: (usage) => reportUsage(instance, usage) }),

@@ -1,10 +1,8 @@
 /** Deployments in virtual time that share a bucket, so that one can be lost and another restored from it. */
 
-import type { TenantId } from '../../src/api/member.ts';
 import { scheduleBackups } from '../../src/control/backups/round.ts';
-import { awaitsRestore } from '../../src/control/restore/hold.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import type { Cluster, Instance } from './cluster.ts';
+import type { Instance } from './cluster.ts';
 import { Fleet, type JsonResponse } from './fleet.ts';
 
 export const minute = 60_000;
@@ -74,13 +72,6 @@ export class Deployment extends Fleet {
     this.world.now = startMs;
     this.bucket = bucket;
     this.reportsUsage = true;
-  }
-
-  override group(tenant: string): Cluster {
-    const group = super.group(tenant);
-    group.awaitsRestore ??= (instance) =>
-      awaitsRestore(this.envOf(instance, tenant), tenant as TenantId, instance.invocation.depth);
-    return group;
   }
 
   override envOf(instance: Instance, tenant = '_system'): RouterEnv {

@@ -16,6 +16,7 @@ import { depthHeader } from '../../src/api/subrequests.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { watchVoters } from '../../src/control/members/replacement.ts';
 import { type RunningJobs, runDueJobs } from '../../src/control/runner.ts';
+import { checkFounding } from '../../src/control/tenants/founding.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -183,6 +184,8 @@ export class Fleet {
     });
     group.hintFor = (slot) =>
       hintsOfSlot(this.vars.LOCATION_HINTS ?? '', tenant as TenantId, slot).hint;
+    group.checkFounding = (instance) =>
+      checkFounding(this.envOf(instance, tenant), tenant as TenantId, instance.invocation.depth);
     group.onStep = (slot) => this.onCrashPoint?.(() => group.stop(slot, 'crash'));
     this.groups.set(tenant, group);
     return group;

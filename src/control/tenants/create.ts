@@ -198,6 +198,9 @@ export async function newTenant(
   if (adopt && voters === 0)
     throw new TenantError('not-found', `adopt: no tenant named ${name} has any data`);
   if (!adopt && voters > 0) throw hasDataError(name);
+  // If OPEN_TENANTS is turned on again, routers would find an earlier implicit tenant under the name.
+  const mayBeImplicit = status !== null && jurisdiction !== null && !isRetired;
+  if (mayBeImplicit && (await countVoters(env, firstIdOf(name))) > 0) throw hasDataError(name);
   // A creation during an outage has retired the name, and was interrupted before it wrote the record.
   if (!adopt && nodeList(env) !== null && status?.members.some(hasDeletionTombstone))
     return newTenant(context, name, spec, isRetired, false, true);

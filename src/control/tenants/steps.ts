@@ -16,7 +16,7 @@ import {
   LocalReadsBlocked,
 } from '../members/settings.ts';
 import { createObjectsInRegions, wipeSlots } from '../members/slots.ts';
-import { requireLeader } from '../membership.ts';
+import { Refused, requireLeader } from '../membership.ts';
 import { type ControlContext, RegistryError } from '../registry.ts';
 import { envFor, hasReadSettings, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { dropRecord, firstDue, isClosed, writeRecord } from '../rows/records.ts';
@@ -128,7 +128,11 @@ export async function finishDeletion(
   const { tenant } = record;
   const purgeAt = Date.parse(tenant.purge_at ?? tenant.created_at);
   if (dateMs() >= purgeAt) return finishPurge(context, await beginPurge(context, record));
-  await applySettings(context, tenant, record.placement);
+  await applySettings(context, tenant, record.placement).catch((error) => {
+    // A closed tenant that never had a group, or has lost it, gets no new one.
+    const hasNoGroup = error instanceof Refused && error.reason === 'TenantDeleted';
+    if (!(hasNoGroup && isClosed(record))) throw error;
+  });
   const due = dueKey(lacksMembers(record) ? dateMs() : purgeAt, tenant.id);
   await writeRecord(context, record, { ...record, due, closedRevision: tenant.revision });
   return tenant;

@@ -3,6 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import { type MemberReply, Redirect_Reason } from '../../api/gen/member_pb.js';
 import { type BirthAnswer, BirthRecordSchema, Tombstone_Kind } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
+import type { FoundingVerdict } from '../../api/member.ts';
 import type { Platform } from '../platform.ts';
 import { failure, redirect } from '../service/replies.ts';
 import { writeRefusal } from '../write-refusals.ts';
@@ -50,9 +51,11 @@ export class Founder {
     const additional = await this.query(this.additionalSlots());
     if (knownGroup([...responses, ...additional.values()])) return 'exists';
     const isFresh = responses.every((response) => response?.state.case === 'incarnation');
-    return isFresh && this.hasEnoughNodes(additional) && this.areStaying([1])
-      ? 'fresh'
-      : 'unreachable';
+    if (!isFresh || !this.hasEnoughNodes(additional)) return 'unreachable';
+    // The snapshot may be the one that a held tenant waits for.
+    const verdict = await this.verdict();
+    if (verdict === 'gone') return 'exists';
+    return verdict !== 'unknown' && this.areStaying([1]) ? 'fresh' : 'unreachable';
   }
 
   private async checkAndCreate(size: number): Promise<MemberReply | null> {
@@ -78,7 +81,10 @@ export class Founder {
     const founders = foundersOf(new Map([...responses, ...offers]), slots);
     if (!founders) return this.unreachable(responses, size);
     if (!this.hasEnoughNodes(others)) return this.unreachable(others, size);
-    if (await this.awaitsRestore()) return tryAgain();
+    const verdict = await this.verdict();
+    if (verdict === 'gone') return failure('TenantDeleted');
+    if (verdict === 'held') this.heldUntil = platform.now() + heldForMs;
+    if (verdict !== 'allowed') return tryAgain();
     // Other events ran during the calls, so the check is repeated in the turn that writes the record.
     const identity = state.ensureIdentity();
     if (identity.birth) return null;
@@ -132,15 +138,9 @@ export class Founder {
     return !this.platform.isInherited?.() && 2 * responding.length > additional.length;
   }
 
-  /**
-   * While a tenant waits to be restored (src/control/restore), a client request must not create an
-   * empty group for it. Only the registry knows which tenants are waiting.
-   */
-  private async awaitsRestore(): Promise<boolean> {
-    // Without a response, the tenant may be waiting.
-    const isHeld = await this.platform.awaitsRestore?.().catch(() => 'unknown' as const);
-    if (isHeld === true) this.heldUntil = this.platform.now() + heldForMs;
-    return Boolean(isHeld);
+  /** Only the registry knows whether the ID is still a tenant's, and whether that waits for a restore (rule 22). */
+  private async verdict(): Promise<FoundingVerdict | 'unknown'> {
+    return (await this.platform.checkFounding?.().catch(() => 'unknown' as const)) ?? 'allowed';
   }
 
   private async mayFound(): Promise<boolean> {

@@ -39,9 +39,8 @@ import {
 import { scheduleBackups } from '../../../src/control/backups/round.ts';
 import { watchVoters } from '../../../src/control/members/replacement.ts';
 import { requestRebalance, storeNodeList } from '../../../src/control/nodes/change.ts';
-import { wasReplaced } from '../../../src/control/nodes/replaced-ids.ts';
-import { awaitsRestore } from '../../../src/control/restore/hold.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
+import { checkFounding } from '../../../src/control/tenants/founding.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { Batches } from '../../../src/group/batches.ts';
 import { enterIsolate, Isolate } from '../../../src/group/isolate.ts';
@@ -307,12 +306,7 @@ export class Sites extends Deployment {
           if (!this.hostedAt(site).has(id)) start(requestRebalance);
           this.hostedAt(site).add(id);
         }),
-      awaitsRestore: () => {
-        const { depth } = instance.invocation;
-        return run(
-          async () => (await wasReplaced(env, id, depth)) || awaitsRestore(env, id, depth),
-        );
-      },
+      checkFounding: () => run(() => checkFounding(env, id, instance.invocation.depth)),
       mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
       furtherSlots: () => furtherSlots(env),
       founderSlots: () => founderSlots(env, id),
