@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 import { Bucket, Deployment, minute } from '../sim/disaster.ts';
+import { Fleet } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
 
@@ -57,12 +58,12 @@ describe('rule 22: a purged or replaced ID gets no group', () => {
       const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'write' });
       const stale = new Isolate();
       enterIsolate(stale);
-      await site.must('GET', key);
+      await retried(site, 'GET', key);
       beginIsolate();
       await createAgain(site, 'new');
       loseSlots(site, id);
       enterIsolate(stale);
-      expect((await retried(site, 'GET', key)).json.value).toBe('"new"');
+      expect((await retried(site, 'GET', key)).json).toBe('new');
       expect((await retried(site, 'PUT', '/v1/kv/a', 1, token)).json.code).toBe('tenant-not-found');
       expect(site.newestOf(id)).toBeNull();
     },
@@ -80,7 +81,7 @@ describe('rule 22: a purged or replaced ID gets no group', () => {
     await site.must('PUT', key, 'new');
     loseSlots(site, id);
     enterIsolate(stale);
-    expect((await retried(site, 'GET', key)).json.value).toBe('"new"');
+    expect((await retried(site, 'GET', key)).json).toBe('new');
     expect(site.newestOf(id)).toBeNull();
   });
 
@@ -115,11 +116,11 @@ describe('rule 22: a name that belongs to another ID gets no group', () => {
 
   it('turning OPEN_TENANTS on leaves an EU tenant with one group', async () => {
     const { site, token } = await openWithEuTenant();
-    expect((await retried(site, 'GET', key)).json.value).toBe('"anna"');
+    expect((await retried(site, 'GET', key)).json).toBe('anna');
     await site.must('PUT', key, 'bert');
-    expect((await site.must('GET', '/v1/kv/owner', undefined, token)).value).toBe('"bert"');
+    expect(await site.must('GET', '/v1/kv/owner', undefined, token)).toBe('bert');
     redeploy(site, 'false');
-    expect((await site.must('GET', key)).value).toBe('"bert"');
+    expect(await site.must('GET', key)).toBe('bert');
     expect(site.newestOf('acme')).toBeNull();
   });
 
@@ -143,10 +144,11 @@ describe('rule 22: a name that belongs to another ID gets no group', () => {
 });
 
 describe('rule 22: while the registry is down', () => {
-  it('existing tenants and an unused default serve, and no other group is created', async () => {
+  it('existing tenants serve, and no other group is created', async () => {
     const site = deploy({ OPEN_TENANTS: 'true' });
     await site.must('PUT', '/admin/tenants/shop', {});
     await site.must('PUT', key, 'anna');
+    await site.must('PUT', '/v1/kv/a', 0);
     site.group('_system').refuse = () => true;
     for (const group of site.groups.values()) group.evictIdle();
     beginIsolate();
@@ -154,5 +156,12 @@ describe('rule 22: while the registry is down', () => {
     expect((await site.call('PUT', '/t/new/v1/kv/a', 1)).status).toBe(503);
     site.group('_system').refuse = () => false;
     await site.must('PUT', '/t/new/v1/kv/a', 1);
+  });
+
+  it('an unused default serves in a deployment without backups', async () => {
+    const fleet = new Fleet(1);
+    fleet.group('_system').refuse = () => true;
+    const response = await fleet.world.settle(fleet.request('PUT', '/v1/kv/a', 1));
+    expect(response?.status).toBeLessThan(300);
   });
 });

@@ -44,7 +44,7 @@ export class Founder {
   }
 
   /** The same check, for a group that is created from a snapshot. */
-  async checkUnused(): Promise<'fresh' | 'exists' | 'unreachable'> {
+  async checkUnused(step: 'upload' | 'birth'): Promise<'fresh' | 'exists' | 'unreachable'> {
     this.state.ensureIdentity();
     if (!(await this.mayFound())) return 'unreachable';
     const responses = [...(await this.query(foundingSlots)).values()];
@@ -52,8 +52,8 @@ export class Founder {
     if (knownGroup([...responses, ...additional.values()])) return 'exists';
     const isFresh = responses.every((response) => response?.state.case === 'incarnation');
     if (!isFresh || !this.hasEnoughNodes(additional)) return 'unreachable';
-    // The snapshot may be the one that a held tenant waits for.
-    const verdict = await this.verdict();
+    // The ID is reserved only after the upload. A held tenant waits for exactly this snapshot.
+    const verdict = step === 'birth' ? await this.verdict() : 'allowed';
     if (verdict === 'gone') return 'exists';
     return verdict !== 'unknown' && this.areStaying([1]) ? 'fresh' : 'unreachable';
   }

@@ -107,7 +107,7 @@ export class Restore {
   }
 
   private async begin(id: string): Promise<RestoreReply> {
-    const refusal = await this.refusal(id);
+    const refusal = await this.refusal(id, 'upload');
     if (refusal) return refusal;
     this.recordActivity();
     if (!this.staged()) this.write(() => StateMachine.create(this.platform.sql));
@@ -159,7 +159,7 @@ export class Restore {
 
   private async commit(id: string, options: RestoreCommit): Promise<RestoreReply> {
     const { chunks, bumpRevision, tokens, settings } = options;
-    const refusal = await this.refusal(id);
+    const refusal = await this.refusal(id, 'birth');
     if (refusal) return refusal;
     if (chunks === 0) return restoreReply(Outcome.UNREADABLE, 'the snapshot is empty');
     const machine = this.staged();
@@ -230,8 +230,8 @@ export class Restore {
    * Returns the reason why no group may be created here, or null if one may be created in this
    * turn.
    */
-  private async refusal(id: string): Promise<RestoreReply | null> {
-    const state = await this.founder.checkUnused();
+  private async refusal(id: string, step: 'upload' | 'birth'): Promise<RestoreReply | null> {
+    const state = await this.founder.checkUnused(step);
     // Other events ran while the slots were queried.
     if (!this.isFresh) return this.replyIfUsed(id);
     if (state === 'exists') return restoreReply(Outcome.BORN);
