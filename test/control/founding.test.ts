@@ -132,7 +132,7 @@ describe('rule 22: a name that belongs to another ID gets no group', () => {
     expect(snapshot?.status).toBe(200);
     const upload = { method: 'POST', headers, body: snapshot?.body ?? null };
     expect((await site.world.settle(site.fetch('/t/acme/v1/restore', upload)))?.status).toBe(409);
-    expect(site.newestOf('acme')).toBeNull();
+    expect(site.group('acme').status(1).born).toBe(false);
   });
 
   it('an EU tenant cannot take the name of an implicit tenant', async () => {

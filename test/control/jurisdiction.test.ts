@@ -34,6 +34,8 @@ test("all of a tenant's objects are in its jurisdiction, until the last one is w
   const { status, json } = await send('PUT', path, { jurisdiction: 'eu', size: 3 });
   expect([status, json.jurisdiction, json.regions]).toEqual([201, 'eu', ['weur', 'eeur']]);
   expect(json.id).toMatch(/^_eu_[0-9a-f]{32}$/);
+  // Only the creation queries the empty slots of the name, to rule out an implicit tenant.
+  expect(reached.delete('anywhere acme')).toBe(true);
   expect((await send('PUT', '/t/acme/v1/kv/a', 1)).status).toBe(201);
   await send('PATCH', path, { state: 'suspended', size: 1 });
   expect((await send('DELETE', `${path}?purge=1`)).status).toBe(204);
