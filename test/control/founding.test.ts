@@ -39,7 +39,7 @@ function loseSlots(site: Deployment, id: string): void {
 async function createAgain(site: Deployment, owner: string): Promise<string> {
   await site.call('DELETE', `${path}?purge=1`);
   const { id } = await site.must('PUT', path, {});
-  await site.must('PUT', key, owner);
+  expect((await retried(site, 'PUT', key, owner)).status).toBe(201);
   return id;
 }
 
