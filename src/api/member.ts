@@ -58,6 +58,8 @@ export interface HistoryStatus {
   readonly policy: string;
   /** The size of the current keys and values, or null if it is unknown. */
   readonly liveBytes: number | null;
+  /** As in `TenantUsage`. */
+  readonly neededBytes?: number;
 }
 
 /** A header of the status request, with a LagQuery in JSON. Older members ignore it. */

@@ -27,6 +27,8 @@ export interface TenantUsage extends TokenReport {
   readonly isFromFollower?: true;
   /** The size of the database without the log. The quota applies to this. */
   readonly bytes: number;
+  /** Present if the tenant is nearly full and reclaims space by itself: about how much its live data takes. */
+  readonly neededBytes?: number;
   readonly revision: number;
   /** Older code omits this and the following fields. */
   readonly quotaBytes?: number;
@@ -84,7 +86,10 @@ export function wasLimited({ isLimited, limitedAtMs }: TenantUsage, nowMs: numbe
 export function isWorthStoring(last: TenantUsage | null, next: TenantUsage): boolean {
   if (last === null || last.id !== next.id) return true;
   const isOld = Math.abs(next.atMs - last.atMs) >= usageEveryMs;
-  const hasSizeChanged = Math.abs(next.bytes - last.bytes) > changeMin * last.bytes;
+  const differs = (from: number, to: number) => Math.abs(to - from) > changeMin * from;
+  const hasSizeChanged =
+    differs(last.bytes, next.bytes) ||
+    differs(last.neededBytes ?? last.bytes, next.neededBytes ?? next.bytes);
   const isFirstData = last.revision === 1 && next.revision > 1;
   return isOld || hasSizeChanged || isFirstData || stateOf(last) !== stateOf(next);
 }

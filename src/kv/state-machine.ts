@@ -1,6 +1,7 @@
 import type { ConversionError, ConversionStatus } from '../api/conversion.ts';
 import type { CreateToken, TenantSettings } from '../api/gen/tenant_pb.js';
 import { applyCommands, canApplyRuns, type EntryResults } from './commands/apply.ts';
+import { noteUnmigrated } from './commands/audit.ts';
 import { fastPathCommandOf } from './commands/fast-path.ts';
 import { readAhead } from './commands/run.ts';
 import { currentRulesVersion, type DecodedBatch, decodeBatch } from './common/batch.ts';
@@ -230,6 +231,7 @@ export class StateMachine extends StateReader {
     const { progress, stamp, sql, attachments } = this.store;
     const { writes } = sql;
     const { keysRead } = attachments;
+    noteUnmigrated(this.store, batch.rulesVersion, index);
     progress.rulesVersion = batch.rulesVersion;
     // A new leader's clock may be behind the previous leader's.
     if (batch.timeMs > 0) progress.timeMs = Math.max(progress.timeMs, batch.timeMs);

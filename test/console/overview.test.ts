@@ -99,6 +99,7 @@ test.each([
   [{}, {}, 'ok', []],
   [{ migration: { phase: 'following' } }, {}, 'ok', ['migrating']],
   [{}, { stateBytes: 95 }, 'ok', ['nearly-full']],
+  [{ history: { neededBytes: 40 } }, { stateBytes: 100 }, 'ok', []],
   [{}, { stateBytes: 95, alarms: ['NOSPACE', 'CORRUPT'] }, 'ok', ['corrupt', 'full']],
   // Member 2 is joining, so it may still lack its data.
   [{ voters: [1] }, {}, 'unborn', []],

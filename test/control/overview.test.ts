@@ -36,6 +36,7 @@ beforeEach(() => {
 
 test('lists why each tenant needs attention, and wakes none', async () => {
   await create('fine', 500);
+  await create('reclaims', 1_000, { neededBytes: 400 });
   await create('full', 950, { alarms: ['NOSPACE'] });
   await create('nearly', 900);
   await create('over', 1_000);
@@ -58,7 +59,7 @@ test('lists why each tenant needs attention, and wakes none', async () => {
     small: ['members'],
     wrong: ['corrupt'],
   });
-  expect(totals).toEqual({ tenants: 10, bytes: 3_355, attention: 8, complete: true });
+  expect(totals).toEqual({ tenants: 11, bytes: 4_355, attention: 8, complete: true });
   expect((await send('GET', '/admin/tenants/nearly')).json.attention).toEqual(['nearly-full']);
   expect(fleet.tenantCalls().length).toBe(callsBefore);
 });

@@ -140,6 +140,27 @@ describe('rule 20: members compact history only as the policy allows', () => {
     }
   });
 
+  it.each(['before', 'after'])(
+    'a group without a record still fits if its audit log overflows %s the upgrade',
+    async (when) => {
+      let code = when === 'before' ? { ...thisCode, rules: 17 } : thisCode;
+      const cluster = new Cluster({ ...alone, codeOf: () => code });
+      const note = () => change(cluster, { case: 'note', value: { action: 'other' } });
+      for (let n = 0; n <= auditEntriesMax; n += 1) await note();
+      code = thisCode;
+      cluster.stopAll();
+      await note();
+      expect([historyOf(cluster)?.policy, machineAt(cluster, 1).rulesVersion]).toEqual(['fit', 18]);
+      const begin = {
+        after: BigInt(cluster.status(1).revision),
+        copyId: 'c',
+        step: { case: 'begin', value: {} },
+      } as const;
+      await change(cluster, { case: 'migrate', value: begin });
+      expect(historyOf(cluster)?.policy).toBe('all');
+    },
+  );
+
   it('the setting overrides the deployment’s retention, which overrides the default', async () => {
     const autoCompaction = { mode: 'revision', revisions: 10 } as const;
     const cluster = await startCluster({ size: 1, settings: { autoCompaction } });

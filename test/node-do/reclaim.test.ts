@@ -101,6 +101,7 @@ describe('stored responses', () => {
     const cluster = await startCluster({ settings });
     const { count, error } = await sendAll(cluster, (n) => idempotent(cluster, n));
     expect([error, alarms(cluster)]).toEqual(['TooManyRequests', 0]);
+    expect(cluster.instance(1).member.status(false, true).history?.neededBytes).toBeLessThan(5_000);
     const { revision } = cluster.status(1);
     expect(await send(cluster, idempotent(cluster, 0))).toBe('response');
     expect([cluster.status(1).revision, machineAt(cluster, 1).rulesVersion]).toEqual([

@@ -92,7 +92,8 @@ export function attentionReasonsOf(
   if (isScratchId(tenant.id)) return [];
   const { move } = tenant;
   const size = Math.min(tenant.size, votersMax(env));
-  const { alarms = [], bytes = 0, quotaBytes = Number.POSITIVE_INFINITY } = usage ?? {};
+  const { alarms = [], quotaBytes = Number.POSITIVE_INFINITY } = usage ?? {};
+  const bytes = usage?.neededBytes ?? usage?.bytes ?? 0;
   const isFull = alarms.includes('NOSPACE') || bytes >= quotaBytes;
   const applies: Readonly<Record<Reason, boolean>> = {
     unfinished: move ? nowMs - Date.parse(move.progressed_at) > moveStalledMs : isLate,

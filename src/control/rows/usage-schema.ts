@@ -25,6 +25,7 @@ export const usageSchema: v.GenericSchema<TenantUsage> = v.object({
   regions: v.exactOptional(v.record(v.string(), v.nullable(v.string()))),
   silent: v.exactOptional(slots),
   index: v.exactOptional(v.number()),
+  neededBytes: v.exactOptional(v.number()),
   quotaBytes: v.exactOptional(v.number()),
   alarms: v.exactOptional(v.array(v.string())),
   ...tokens,

@@ -18,7 +18,11 @@ import {
 } from '../../api/gen/tenant_pb.js';
 import { authorOf } from '../access/author.ts';
 import type { Caller } from '../access/permit.ts';
-import { operatorRulesVersion } from '../common/batch.ts';
+import {
+  migrationRulesVersion,
+  operatorRulesVersion,
+  reclaimRulesVersion,
+} from '../common/batch.ts';
 import { kinds, type Records } from '../state/records.ts';
 import type { Store } from '../state/store.ts';
 
@@ -27,6 +31,8 @@ export const auditEntriesMax = 1_000;
 const pageMax = 200;
 const textLengthMax = 256;
 const numberDigits = 15;
+/** A record that exists if the log has dropped entries, and has never had a migration. Since rules 18. */
+const unmigratedName = 'unmigrated';
 const decoder = new TextDecoder();
 
 /** The action, its subject, and optional details. */
@@ -69,8 +75,13 @@ function isStaleSettings({ op }: Command, revision = 0n): boolean {
 }
 
 /** `index` is the log index of the entry that is being applied. */
-export function writeAudit({ records }: Store, entry: AuditEntry, index: number): void {
+export function writeAudit({ records, progress }: Store, entry: AuditEntry, index: number): void {
   const number = lastNumber(records) + 1;
+  if (progress.rulesVersion >= reclaimRulesVersion) {
+    if (isMigration(entry)) records.delete(kinds.settings, unmigratedName, index);
+    else if (number === auditEntriesMax + 1 && hasMigration(records) === 'no')
+      records.put(kinds.settings, unmigratedName, new Uint8Array(), index);
+  }
   records.put(kinds.audit, keyOf(number), toBinary(AuditEntrySchema, entry), index);
   records.delete(kinds.audit, keyOf(number - auditEntriesMax), index);
 }
@@ -93,14 +104,31 @@ export function auditPage(
   return create(AuditPageSchema, { entries, before: hasMore ? BigInt(number + 1) : 0n });
 }
 
-/** Whether the log has a migration. It is 'unknown' if it has none, but has dropped old entries. */
+/** Called before an entry sets its rules. Only the older rules prove that a long log never had a migration. */
+export function noteUnmigrated({ records, progress }: Store, rules: number, index: number): void {
+  const isAdopting = progress.rulesVersion < migrationRulesVersion && rules >= reclaimRulesVersion;
+  if (isAdopting && lastNumber(records) > auditEntriesMax)
+    records.put(kinds.settings, unmigratedName, new Uint8Array(), index);
+}
+
+/** Whether the log has dropped entries, or soon will. */
+export function isAuditNearlyFull(records: Records): boolean {
+  return lastNumber(records) >= 0.9 * auditEntriesMax;
+}
+
+/** Whether the log has had a migration. It is 'unknown' if older rules have dropped entries. */
 export function hasMigration(records: Records): 'yes' | 'no' | 'unknown' {
+  if (records.get(kinds.settings, unmigratedName) !== null) return 'no';
   for (let before = 0n; ; ) {
     const page = auditPage(records, { before, limit: 0 });
-    if (page.entries.some(({ action }) => action.startsWith('migration-'))) return 'yes';
+    if (page.entries.some(isMigration)) return 'yes';
     if (page.before === 0n) return lastNumber(records) > auditEntriesMax ? 'unknown' : 'no';
     before = page.before;
   }
+}
+
+function isMigration({ action }: AuditEntry): boolean {
+  return action.startsWith('migration-');
 }
 
 function lastNumber(records: Records): number {

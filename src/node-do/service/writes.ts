@@ -17,11 +17,13 @@ import {
   counterRulesVersion,
   deadlineRulesVersion,
   migrationRulesVersion,
+  reclaimRulesVersion,
 } from '../../kv/common/batch.ts';
 import type { Credentials } from '../callers.ts';
 import type { Leases } from '../leases/leases.ts';
 import type { LocalMember, ProposeOutcome, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
+import { mayForgetDefault } from '../upkeep/history-policy.ts';
 import type { Reclaimer } from '../upkeep/reclaimer.ts';
 import { readInPages } from './reads.ts';
 import { failure, type Replies } from './replies.ts';
@@ -150,6 +152,9 @@ export class WriteService {
     deadline: number,
     versions = 0,
   ): Promise<ProposeOutcome> {
+    const mayAdopt = auditedTags.has(command[0]) && this.member.rules < reclaimRulesVersion;
+    if (mayAdopt && mayForgetDefault(this.member, this.platform))
+      await this.member.mayWriteRules(reclaimRulesVersion, deadline);
     const { rules } = this.member;
     const envelope = this.commandOf(proposer, command, rules);
     const byOperator = proposer.credentials?.kind === 'operator' && envelope === command;

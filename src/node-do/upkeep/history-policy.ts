@@ -5,6 +5,12 @@ import { durationMs } from '../../api/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import type { AutoCompaction } from '../settings.ts';
+import { quotaBytesOf } from './quota.ts';
+
+type Member = Pick<LocalMember, 'machine' | 'birth' | 'stateBytes'>;
+
+/** Background reclaiming starts when this share of the room that live data leaves is used. */
+export const fitShare = 0.8;
 
 /** `history` is the tenant's setting. A value that only a later version knows keeps everything. */
 export function retentionOf(history: string, { settings }: Platform): AutoCompaction | null {
@@ -14,13 +20,19 @@ export function retentionOf(history: string, { settings }: Platform): AutoCompac
 }
 
 /** Whether the oldest history is compacted when the quota is nearly reached. */
-export function fitsHistory({ machine, birth }: LocalMember, platform: Platform): boolean {
+export function fitsHistory({ machine, birth }: Member, platform: Platform): boolean {
   const settings = machine.settings.current;
   if (settings?.history) return settings.history === 'fit';
   if (platform.settings.autoCompaction) return false;
   // A migration removes the default from the record, unless an older router has served it.
   if (settings) return settings.fitsByDefault && machine.wasMigrated !== 'yes';
   return birth.fitsByDefault && machine.wasMigrated === 'no';
+}
+
+/** Whether a tenant without a record would lose its default when the audit log drops entries, unless it has rules 18. */
+export function mayForgetDefault(member: Member, platform: Platform): boolean {
+  const { machine } = member;
+  return !machine.settings.current && machine.isAuditNearlyFull && fitsHistory(member, platform);
 }
 
 /** Whether NOSPACE clears when there is room. Otherwise it stays until it is disarmed, as in etcd. */
@@ -39,10 +51,19 @@ export function leaderAlarms({ machine }: LocalMember): AlarmMember[] {
     .filter(({ memberID }) => memberID >= 2n ** 16n && memberID < 2n ** 64n - 1n);
 }
 
+/** What a tenant reclaims by itself must not make it look full. */
+export function neededBytesOf(member: Member, platform: Platform): { neededBytes?: number } {
+  const { stateBytes, machine } = member;
+  const hasRoom = stateBytes <= fitShare * quotaBytesOf(member, platform);
+  if (hasRoom || !machine.isPacked || !fitsHistory(member, platform)) return {};
+  return { neededBytes: Math.min(stateBytes, Math.round(machine.storedLiveBytes(platform.now()))) };
+}
+
 export function historyStatus(member: LocalMember, platform: Platform): HistoryStatus {
   const { machine } = member;
   const liveBytes = machine.liveBytes(platform.now());
-  if (fitsHistory(member, platform)) return { policy: 'fit', liveBytes };
+  if (fitsHistory(member, platform))
+    return { policy: 'fit', liveBytes, ...neededBytesOf(member, platform) };
   const fallback = platform.settings.autoCompaction ? 'retention' : 'all';
   return { policy: machine.settings.current?.history || fallback, liveBytes };
 }

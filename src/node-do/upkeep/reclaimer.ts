@@ -17,12 +17,10 @@ import type { KeyExpiry } from '../leases/key-expiry.ts';
 import type { LocalMember, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import type { AutoCompaction } from './auto-compaction.ts';
-import { clearsAlarm, fitsHistory, leaderAlarms } from './history-policy.ts';
+import { clearsAlarm, fitShare, fitsHistory, leaderAlarms } from './history-policy.ts';
 import { LeaseReclaimer } from './lease-reclaimer.ts';
 import { quotaBytesOf } from './quota.ts';
 
-/** Background work starts when this share of the room that live data leaves is used. */
-export const fitShare = 0.8;
 /** Unless a write would fail, this history is kept for paged reads, watches and Undo. */
 const recent = { ms: 300_000, revisions: 100 };
 /** Unless a write waits, a compaction is not worth an entry for fewer revisions. */

@@ -20,12 +20,13 @@ import type { Component } from '../component.ts';
 import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
+import { neededBytesOf } from './history-policy.ts';
 import { quotaBytesOf } from './quota.ts';
 import { ReportOutbox, type ReportSender } from './report-outbox.ts';
 import { ReportedHealth } from './reported-health.ts';
 import type { TokenUse } from './token-use.ts';
 
-type ObservedMember = Pick<LocalMember, 'core' | 'machine' | 'stateBytes' | 'counters'> &
+type ObservedMember = Pick<LocalMember, 'birth' | 'core' | 'machine' | 'stateBytes' | 'counters'> &
   ReportSender & {
     readonly tokenUse: TokenUse;
     readonly isIdle: boolean;
@@ -154,6 +155,7 @@ export class UsageReports implements Component {
       ...(configuration.readLeaseMs !== undefined && { hasLocalReads: true }),
       ...(this.platform.hasRegions && { regions: {} }),
       bytes: this.member.stateBytes,
+      ...neededBytesOf(this.member, this.platform),
       revision: machine.revision,
       index: core.commitIndex,
       quotaBytes: quotaBytesOf(this.member, this.platform),

@@ -110,7 +110,8 @@ const migrationPhases = {
 
 function dataFindings(member: MemberStatus | null): Findings {
   if (!member?.metrics) return {};
-  const { stateBytes, quotaBytes, alarms = [], isSuspended } = member.metrics;
+  const { quotaBytes, alarms = [], isSuspended } = member.metrics;
+  const stateBytes = member.history?.neededBytes ?? member.metrics.stateBytes;
   const isFull = alarms.includes('NOSPACE') || stateBytes >= quotaBytes;
   const remedy = 'Raise the quota, or delete keys and compact the history.';
   return {
