@@ -90,6 +90,24 @@ describe('a full tenant', () => {
     expect(alarms(cluster)).toBe(0);
   });
 
+  it('compacts older history for a revert, but not the revision to revert to', async () => {
+    const cluster = await startCluster(alone);
+    const revertTo = (revision: number) =>
+      send(
+        cluster,
+        encodeCommand({ case: 'revert', value: { key: bytes('k'), revision: BigInt(revision) } }),
+      );
+    await send(cluster, putOf('other', 150_000));
+    await send(cluster, putOf('other', 1));
+    await send(cluster, putOf('k', 200_000));
+    const { revision } = cluster.status(1);
+    await send(cluster, putOf('k', 1));
+    expect(await revertTo(revision)).toBe('response');
+    await send(cluster, putOf('k', 1));
+    expect([await revertTo(revision), alarms(cluster)]).toEqual(['NoSpace', 0]);
+    expect(cluster.status(1).compactRevision).toBe(revision);
+  });
+
   it('gives up its last revisions for a write', async () => {
     const cluster = await startCluster(alone);
     expect((await sendAll(cluster, () => putOf('k', 50_000), 60)).error).toBeNull();

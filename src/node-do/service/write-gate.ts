@@ -62,6 +62,12 @@ const tenantTag = tagOf(CommandSchema.field.tenant);
 /** An error for the client, or why no quorum has confirmed the refusal. */
 export type GateRefusal = EtcdErrorName | Exclude<ReadOutcome, 'ready'>;
 
+export interface RevertNeeds {
+  readonly bytes: number;
+  readonly revision: number;
+  readonly needsNewRules: boolean;
+}
+
 export class WriteGate {
   private readonly platform: Platform;
   private readonly member: LocalMember;
@@ -134,7 +140,7 @@ export class WriteGate {
     leaseCount: number,
     data: Uint8Array,
     credentials: Credentials | null,
-    needsRules: (version: number) => void,
+    onRevert: (needs: RevertNeeds) => void,
   ): Generator<void, Outcome<number>> {
     const { machine } = this.member;
     const op = data[0] === revertTag || data[0] === tenantTag ? decode(data)?.op : undefined;
@@ -145,11 +151,24 @@ export class WriteGate {
     if (machine.permit(credentials, needsOfRevert(op.value))) return { ok: true, response: 0 };
     const preview = yield* machine.previewRevert(op.value);
     if (!preview.ok) return preview;
-    const { reverted, valueBytes, versions } = preview.response;
+    const { reverted, valueBytes, versions, needsNewRules } = preview.response;
     const changes = Number(reverted.restored + reverted.deleted);
-    if (!this.hasRoomFor(valueBytes + changes * bytesPerCommand)) return failure('NoSpace');
-    if (preview.response.needsNewRules) needsRules(reclaimRulesVersion);
+    const bytes = valueBytes + changes * bytesPerCommand;
+    onRevert({ bytes, revision: Number(op.value.revision), needsNewRules });
     return { ok: true, response: versions + changes * workOfChange };
+  }
+
+  /** Makes room without compacting the revision to revert to. A revert that is too large raises no alarm. */
+  async prepareRevert(
+    { bytes, revision, needsNewRules }: RevertNeeds,
+    deadline: number,
+  ): Promise<GateRefusal | null> {
+    if (!this.hasRoomFor(bytes)) {
+      const room = await this.reclaimer.makeRoom(bytes, deadline, revision);
+      if (room !== 'ready') return room === 'full' ? 'NoSpace' : room;
+    }
+    if (needsNewRules) await this.member.mayWriteRules(reclaimRulesVersion, deadline);
+    return null;
   }
 
   /**

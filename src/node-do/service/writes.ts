@@ -29,7 +29,7 @@ import { readInPages } from './reads.ts';
 import { failure, type Replies } from './replies.ts';
 import { type RequestTimings, recordCommandTimings, waitForQuorum } from './timings.ts';
 import { CounterWindows, incrementsIn } from './windows.ts';
-import { type GateRefusal, WriteGate, writesKeyTwice } from './write-gate.ts';
+import { type GateRefusal, type RevertNeeds, WriteGate, writesKeyTwice } from './write-gate.ts';
 
 /** The client on whose behalf a command is proposed. */
 export interface Proposer {
@@ -72,26 +72,25 @@ export class WriteService {
   ): Promise<MemberReply> {
     if (!request.mayPropose) return this.replies.redirect(this.platform.slot, true);
     const loginError = needsAuth(credentials) ? await this.refusedLogin(deadline) : null;
-    if (loginError)
-      return isReadFailure(loginError) ? this.replies.readFailure(loginError) : failure(loginError);
+    if (loginError) return this.refuse(loginError);
     const refused = this.gate.mayRefuse(command)
       ? await this.gate.refusal(command, credentials, deadline)
       : null;
-    if (refused)
-      return isReadFailure(refused) ? this.replies.readFailure(refused) : failure(refused);
+    if (refused) return this.refuse(refused);
     const increments = incrementsIn(command);
     if (increments) await this.windows.expireOverdue(increments, deadline);
     const { machine } = this.member;
-    let neededRules = 0;
+    const reverts: RevertNeeds[] = [];
     const leaseCount = this.leases.clock.deadlines.size;
-    const admission = this.gate.admit(leaseCount, command, credentials, (version) => {
-      neededRules = version;
-    });
+    const admission = this.gate.admit(leaseCount, command, credentials, (needs) =>
+      reverts.push(needs),
+    );
     const admitted = await readInPages(this.platform, admission, deadline);
     if (!admitted.ok) return failure(admitted.error);
     if (this.member.rules < migrationRulesVersion && writesKeyTwice(command))
       await this.member.mayWriteRules(migrationRulesVersion, deadline);
-    if (this.member.rules < neededRules) await this.member.mayWriteRules(neededRules, deadline);
+    const unready = reverts[0] && (await this.gate.prepareRevert(reverts[0], deadline));
+    if (unready) return this.refuse(unready);
     const { client, traceparent } = request;
     const proposer = { credentials, client, traceparent };
     const proposed = this.propose(proposer, command, deadline, admitted.response);
@@ -115,6 +114,10 @@ export class WriteService {
    */
   mayRefuse(command: Uint8Array): boolean {
     return this.gate.mayRefuse(command);
+  }
+
+  private refuse(refusal: GateRefusal): MemberReply {
+    return isReadFailure(refusal) ? this.replies.readFailure(refusal) : failure(refusal);
   }
 
   /** Converts a proposal's outcome to the client's reply. */

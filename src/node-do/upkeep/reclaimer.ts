@@ -32,10 +32,19 @@ const backgroundPauseMs = 1_000;
 /** How long a write waits for a snapshot to close. */
 const snapshotWaitMs = 1_000;
 
+const noRevision = Number.POSITIVE_INFINITY;
 const allKeys = needsOfRead({ key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) });
 
 /** 'overloaded' means that the space is held only briefly, and 'full' that nothing can be freed. */
 type Room = ReadOutcome | 'full';
+
+interface Need {
+  lacksRoom(): boolean;
+  /** Whether a write would fail. */
+  readonly isUrgent: boolean;
+  /** A revision that must stay readable. */
+  readonly keptRevision: number;
+}
 
 export class Reclaimer implements Component {
   readonly writes = true;
@@ -47,7 +56,7 @@ export class Reclaimer implements Component {
   private nextBackgroundAt = 0;
   private share = recentShare.first;
   /** One step, and one clearing of the alarm, serves all callers. */
-  private step: { isUrgent: boolean; result: Promise<Room> } | null = null;
+  private step: { need: Need; result: Promise<Room> } | null = null;
   private clearing: Promise<Room> | null = null;
 
   constructor(
@@ -73,15 +82,17 @@ export class Reclaimer implements Component {
   /** Called when more than `fitShare` of the quota is used. */
   start(): void {
     if (!this.isBackgroundDue || !fitsHistory(this.member, this.platform)) return;
-    this.inBackground((deadline) => this.reclaimWhile(() => this.isCrowded, false, deadline));
+    const need = { lacksRoom: () => this.isCrowded, isUrgent: false, keptRevision: noRevision };
+    this.inBackground((deadline) => this.reclaimWhile(need, deadline));
   }
 
   /** Resolves to 'ready' once a write of this size fits, and no alarm blocks it. */
-  async makeRoom(bytes: number, deadline: number): Promise<Room> {
+  async makeRoom(bytes: number, deadline: number, keptRevision = noRevision): Promise<Room> {
     const { member, platform } = this;
     const isRaised = () => member.machine.alarms.isRaised(AlarmType.NOSPACE);
     if (bytes >= this.quotaBytes || (isRaised() && !this.mayClearAlarm)) return 'full';
-    const room = await this.reclaimWhile(() => !this.fits(bytes), true, deadline);
+    const need = { lacksRoom: () => !this.fits(bytes), isUrgent: true, keptRevision };
+    const room = await this.reclaimWhile(need, deadline);
     this.share = recentShare.first;
     if (room === 'ready' && isRaised()) return this.clearAlarm(deadline);
     if (room !== 'full' || !clearsAlarm(member, platform)) return room;
@@ -101,11 +112,8 @@ export class Reclaimer implements Component {
       });
   }
 
-  private async reclaimWhile(
-    lacksRoom: () => boolean,
-    isUrgent: boolean,
-    deadline: number,
-  ): Promise<Room> {
+  private async reclaimWhile(need: Need, deadline: number): Promise<Room> {
+    const { lacksRoom, isUrgent, keptRevision } = need;
     const { member, platform } = this;
     const { machine } = member;
     while (!member.isStopped && lacksRoom()) {
@@ -122,14 +130,15 @@ export class Reclaimer implements Component {
         return 'overloaded';
       }
       this.step ??= {
-        isUrgent,
-        result: this.runStep(lacksRoom, isUrgent, deadline).finally(() => {
+        need,
+        result: this.runStep(need, deadline).finally(() => {
           this.step = null;
         }),
       };
       const { step } = this;
       const result = await step.result;
-      if (result === 'ready' || step.isUrgent !== isUrgent) continue;
+      const isAlike = step.need.isUrgent === isUrgent && step.need.keptRevision === keptRevision;
+      if (result === 'ready' || !isAlike) continue;
       // The step may have been made for a larger write.
       if (result !== 'full' || lacksRoom()) return result;
     }
@@ -137,14 +146,15 @@ export class Reclaimer implements Component {
   }
 
   /** Reclaims the next part, in the order of the least harm. Resolves to 'ready' if that may have helped. */
-  private async runStep(
-    lacksRoom: () => boolean,
-    isUrgent: boolean,
-    deadline: number,
-  ): Promise<Room> {
+  private async runStep(need: Need, deadline: number): Promise<Room> {
+    const { lacksRoom, isUrgent, keptRevision } = need;
     const { member, platform } = this;
     const { machine } = member;
-    if (isUrgent || this.nextCompaction(false) > 0 || this.hasResponsesOlderThan(onceKeptMs)) {
+    const nextCompaction = (includesRecent: boolean) => {
+      const revision = Math.min(this.nextCompaction(includesRecent), keptRevision);
+      return revision > Math.max(1, machine.compactRevision) ? revision : 0;
+    };
+    if (isUrgent || nextCompaction(false) > 0 || this.hasResponsesOlderThan(onceKeptMs)) {
       // A new leader may not have applied the latest settings yet.
       const point = await member.readPoint(deadline);
       if (point !== 'ready') return point;
@@ -159,11 +169,11 @@ export class Reclaimer implements Component {
     if (await mayEvict(onceKeptMs)) return this.evict(onceKeptMs, deadline);
     const ended = await this.endLeases(false, deadline);
     if (ended) return ended;
-    const old = this.nextCompaction(false);
+    const old = nextCompaction(false);
     if (old > 0) return this.compact(old, deadline);
     if (!isUrgent) return 'full';
     if (await mayEvict(onceRepeatedMs)) return this.evict(onceRepeatedMs, deadline);
-    const revision = this.nextCompaction(true);
+    const revision = nextCompaction(true);
     this.share = Math.min(recentShare.max, 2 * this.share);
     if (revision > 0) return this.compact(revision, deadline);
     const endedLast = await this.endLeases(true, deadline);
