@@ -148,7 +148,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its quota.
-          description: Compact its history, delete keys or raise its quota.
+          description: Compact its history, delete keys or raise its quota. If its history setting is fit, act only if its Overview also warns.
 
       - alert: QuorateTenantAlarm
         expr: max by (job, tenant, alarm) (quorate_member_alarm) == 1

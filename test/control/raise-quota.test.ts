@@ -15,7 +15,8 @@ describe.each(['1', '3'])('with %s members', (MEMBERS) => {
     fleet.reportsUsage = true;
     const send = (method: string, path: string, body?: unknown) =>
       fleet.world.settle(fleet.request(method, path, body));
-    const write = async () => (await send('PUT', `/t/${name}/v1/kv/a`, value))?.status;
+    let key = 0;
+    const write = async () => (await send('PUT', `/t/${name}/v1/kv/${key++}`, value))?.status;
     for (let writes = 0; writes < 4; writes++) await write();
     expect(await write()).toBe(507);
     await fleet.world.pass(600_000);
@@ -30,7 +31,7 @@ describe.each(['1', '3'])('with %s members', (MEMBERS) => {
     expect(await send('GET', path)).toMatchObject(notFound);
     expect(await send('PATCH', path, quota)).toMatchObject(notFound);
     expect(await send('PUT', path, { adopt: true, ...quota })).toMatchObject({ status: 201 });
-    expect(await write()).toBe(200);
+    expect(await write()).toBe(201);
   });
 
   test('patching the quota of a full default tenant makes it writable', async () => {
@@ -40,6 +41,6 @@ describe.each(['1', '3'])('with %s members', (MEMBERS) => {
     expect((await send('GET', path))?.json).toMatchObject(placeholder);
     const patched = await send('PATCH', path, { quota_bytes: 2 * mebibyte });
     expect(patched?.status).toBe(200);
-    expect(await write()).toBe(200);
+    expect(await write()).toBe(201);
   });
 });

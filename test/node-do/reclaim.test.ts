@@ -8,7 +8,7 @@ import { onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { backupIdleMs } from '../../src/node-do/upkeep/backups.ts';
-import { bytes, del, put } from '../kv/support.ts';
+import { bytes, compact, del, put } from '../kv/support.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { get, hashAt, machineAt, startCluster } from '../sim/support.ts';
@@ -83,10 +83,14 @@ describe('a full tenant', () => {
 
   it('clears its alarm without a write once there is plenty of room', async () => {
     const cluster = await startCluster(alone);
-    expect([await send(cluster, putOf('k', quotaBytes))]).toEqual(['NoSpace']);
+    await send(cluster, putOf('first', 300_000));
+    expect(await send(cluster, putOf('second', 300_000))).toBe('NoSpace');
     await cluster.world.pass(2_000);
-    await get(cluster, 1, 'a');
-    await cluster.world.pass(100);
+    await send(cluster, del({ key: bytes('first') }));
+    await cluster.world.pass(2_000);
+    expect(alarms(cluster)).toBe(1);
+    await send(cluster, compact(cluster.status(1).revision));
+    await cluster.world.pass(2_000);
     expect(alarms(cluster)).toBe(0);
   });
 

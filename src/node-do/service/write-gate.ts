@@ -37,9 +37,9 @@ import { alarmCommand } from '../commands.ts';
 import type { LocalMember, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { sharedVersionsMax } from '../queues/proposals.ts';
+import type { Reclaimer } from '../replica/reclaimer.ts';
 import { fitShare } from '../upkeep/history-policy.ts';
 import { quotaBytesOf } from '../upkeep/quota.ts';
-import type { Reclaimer } from '../upkeep/reclaimer.ts';
 
 /**
  * Estimated disk bytes per byte of a command: its log row and the rows of both tables, and their

@@ -169,7 +169,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
   });
 
   it('marks leased keys, elections, and a tenant that is full or suspended', async () => {
-    await callApi('PUT', '/admin/tenants/shop', { quota_bytes: 1_048_576 });
+    await callApi('PUT', '/admin/tenants/shop', { quota_bytes: 1_048_576, history: 'all' });
     await callApi('POST', '/t/shop/v1/locks/job', { owner: 'worker-1', ttl: '60m' });
     await callApi('POST', '/t/shop/v1/elections/scheduler/campaign', {
       value: '<b>node-7</b>',
@@ -208,7 +208,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
   });
 
   it('makes a full tenant writable by compacting its history or raising its quota', async () => {
-    await callApi('PUT', '/admin/tenants/tight', { quota_bytes: 1_048_576 });
+    await callApi('PUT', '/admin/tenants/tight', { quota_bytes: 1_048_576, history: 'all' });
     const write = async () => (await send('PUT', '/t/tight/v1/kv/a', 'x'.repeat(200_000))).status;
     const fill = () => expect.poll(write, slow).toBe(507);
     await fill();
@@ -236,7 +236,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
 
   it('reports only what it has verified when a compaction or a new quota is interrupted', async () => {
     const path = '/admin/tenants/cramped';
-    await vi.waitFor(() => callApi('PUT', path, { quota_bytes: 1_048_576 }), slow);
+    await vi.waitFor(() => callApi('PUT', path, { quota_bytes: 1_048_576, history: 'all' }), slow);
     const write = () => send('PUT', '/t/cramped/v1/kv/a', 'x'.repeat(200_000));
     await expect.poll(async () => (await write()).status, slow).toBe(507);
     await open('t/cramped/overview/', secret, async (page) => {

@@ -57,7 +57,9 @@ it('members have the same hash at the current revision and at earlier ones', asy
 });
 
 it('a full tenant rejects writes on /v1 and /v3 until space is freed', async () => {
-  const env = { QUOTA_BYTES: String(4 * 1024 * 1024) };
+  // With a retention in revisions, the alarm stays until it is disarmed, as in etcd.
+  const retention = { AUTO_COMPACTION_MODE: 'revision', AUTO_COMPACTION_RETENTION: '100000' };
+  const env = { QUOTA_BYTES: String(4 * 1024 * 1024), ...retention };
   await withServer({ members: 3, env }, async ({ url }) => {
     const gateway = new Gateway(url);
     const value = base64('x'.repeat(100_000));

@@ -172,7 +172,7 @@ describe.skipIf(!hasPrometheus)('Prometheus', () => {
     const founders = await startNodes(directory, peers);
     const founder = founders[0] as Node;
     const { id } = await createTenant(founder, 'acme');
-    const small = await createTenant(founder, 'small', { quota_bytes: 1_048_576 });
+    const small = await createTenant(founder, 'small', { quota_bytes: 1_048_576, history: 'all' });
     await Promise.all(founders.map(({ program }) => program.stop('SIGTERM')));
 
     // After the restart, all tenants are hibernating and the first round of backups is due.

@@ -16,10 +16,10 @@ import type { Component } from '../component.ts';
 import type { KeyExpiry } from '../leases/key-expiry.ts';
 import type { LocalMember, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
-import type { AutoCompaction } from './auto-compaction.ts';
-import { clearsAlarm, fitShare, fitsHistory, leaderAlarms } from './history-policy.ts';
-import { LeaseReclaimer } from './lease-reclaimer.ts';
-import { quotaBytesOf } from './quota.ts';
+import type { AutoCompaction } from '../upkeep/auto-compaction.ts';
+import { clearsAlarm, fitShare, fitsHistory, leaderAlarms } from '../upkeep/history-policy.ts';
+import { LeaseReclaimer } from '../upkeep/lease-reclaimer.ts';
+import { quotaBytesOf } from '../upkeep/quota.ts';
 
 /** Unless a write would fail, this history is kept for paged reads, watches and Undo. */
 const recent = { ms: 300_000, revisions: 100 };
@@ -54,6 +54,8 @@ export class Reclaimer implements Component {
   private readonly retention: AutoCompaction;
   private readonly leases: LeaseReclaimer;
   private nextBackgroundAt = 0;
+  /** The last write that lacked room. Its retries would raise a cleared alarm again. */
+  private wantedBytes = 0;
   private share = recentShare.first;
   /** One step, and one clearing of the alarm, serves all callers. */
   private step: { need: Need; result: Promise<Room> } | null = null;
@@ -75,7 +77,7 @@ export class Reclaimer implements Component {
   /** Clears the alarm of a tenant that has plenty of room, without waiting for a write. */
   afterTurn(): void {
     if (this.member.machine.alarms.raised.length === 0 || !this.isBackgroundDue) return;
-    const hasRoom = () => this.fits((1 - fitShare) * this.quotaBytes);
+    const hasRoom = () => this.fits(Math.max(this.wantedBytes, (1 - fitShare) * this.quotaBytes));
     if (this.mayClearAlarm && hasRoom()) this.inBackground((deadline) => this.clearAlarm(deadline));
   }
 
@@ -90,6 +92,7 @@ export class Reclaimer implements Component {
   async makeRoom(bytes: number, deadline: number, keptRevision = noRevision): Promise<Room> {
     const { member, platform } = this;
     const isRaised = () => member.machine.alarms.isRaised(AlarmType.NOSPACE);
+    this.wantedBytes = bytes;
     if (bytes >= this.quotaBytes || (isRaised() && !this.mayClearAlarm)) return 'full';
     const need = { lacksRoom: () => !this.fits(bytes), isUrgent: true, keptRevision };
     const room = await this.reclaimWhile(need, deadline);
