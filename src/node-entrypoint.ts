@@ -3,6 +3,9 @@
  * secret here, and only the router can look up whether that node is expected, so this file joins
  * the two.
  */
+import type { CopyVerdict } from './api/cluster/nodes.ts';
+import type { TenantId } from './api/member.ts';
+import { copyVerdictOf } from './control/nodes/copies.ts';
 import { PeerDoor as Door } from './node-do/peers/peer-entrypoint.ts';
 import { admitNode } from './router/admin/admit-node.ts';
 import type { RouterEnv } from './router/env.ts';
@@ -10,5 +13,9 @@ import type { RouterEnv } from './router/env.ts';
 export class PeerDoor extends Door<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {
     return admitNode(request, this.env);
+  }
+
+  protected override copyVerdict(tenant: TenantId): Promise<CopyVerdict> {
+    return copyVerdictOf(this.env, tenant);
   }
 }

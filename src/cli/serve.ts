@@ -29,6 +29,7 @@ import {
 import { secretIn } from '../serving/secrets.ts';
 import { notifyReady } from '../serving/service-manager.ts';
 import { stopRequest, wasStopRequested } from '../serving/stop-request.ts';
+import { keepDeletingUnusedCopies } from '../serving/unused-copies.ts';
 import { bracketed, type WorkerCode } from '../serving/workerd-config.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
 import { refuseUnusableCertificates } from '../serving/workerd-trial.ts';
@@ -267,6 +268,8 @@ async function serve(
   if (manager) await notifyReady(manager).catch((error: Error) => console.error(error.message));
   const peerTls = () => service.loaded().peer;
   const removed = joinedTo ? [monitorNodes(settings.dataDirectory, joinedTo, peerTls)] : [];
+  if (joinedTo)
+    void keepDeletingUnusedCopies(settings.dataDirectory, joinedTo, peerTls, console.log);
   void monitorCertificates('--', () => service.loaded().client ?? currentCertificates());
   void monitorCertificates('--peer-', peerTls);
   const event = await Promise.race([stopRequested, service.ended, ...removed]);

@@ -3,8 +3,8 @@
  * other node copies their databases before any node serves.
  *
  * A node runs only the members whose slots it hosts (src/api/cluster/node-list.ts), so each member
- * continues on exactly one node. The other copies stay unused, because a database's file name does
- * not identify its member.
+ * continues on exactly one node. The other copies are deleted once the cluster serves
+ * (unused-copies.ts).
  */
 import {
   createReadStream,

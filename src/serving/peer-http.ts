@@ -88,19 +88,24 @@ export async function sendWithProof<Reply extends { readonly status: number }>(
   }
 }
 
-/** The other nodes that have joined, each with the headers that authenticate a call to it. */
+/** Like `nodesOf`, but with the newest list and without this node. */
 export function peersOf(dataDirectory: string, cluster: Cluster) {
   const newest = withSavedNodeList(dataDirectory, cluster);
-  const own = numberOf(newest);
-  const others = listOf(newest).nodes.filter(({ name, number }) => name !== '' && number !== own);
-  return others.map(({ name, number, url }) => {
+  return nodesOf(newest).filter(({ number }) => number !== numberOf(newest));
+}
+
+/** The nodes that have joined, each with the headers that authenticate a call to it. */
+export function nodesOf(cluster: Cluster) {
+  const own = numberOf(cluster);
+  const joined = listOf(cluster).nodes.filter(({ name }) => name !== '');
+  return joined.map(({ name, number, url }) => {
     const headers = {
       [nodeHeaders.cluster]: cluster.id,
       [nodeHeaders.secret]: cluster.secret,
       [nodeHeaders.node]: String(number),
       [nodeHeaders.from]: String(own),
     };
-    return { name, url, headers };
+    return { name, number, url, headers };
   });
 }
 

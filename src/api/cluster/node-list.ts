@@ -56,8 +56,8 @@ export interface ListEnv {
   readonly DATA_FILES?: Pick<Fetcher, 'fetch'>;
 }
 
-const firstSlotOfJoined = 1_000;
-const firstVersion = 1;
+export const firstSlotOfJoined = 1_000;
+export const firstVersion = 1;
 
 let newest: { readonly started: string; readonly list: NodeList; header?: string } | null = null;
 
@@ -165,7 +165,7 @@ export function nodeNameOf(env: ListEnv, tenant: TenantId, slot: number): string
 }
 
 /** Slot 1 is the first leader, so each tenant starts at a different position of the ring. */
-function ringPositionOf({ ring }: NodeList, tenant: TenantId, slot: number): RingPosition {
+export function ringPositionOf({ ring }: NodeList, tenant: TenantId, slot: number): RingPosition {
   return ring[(slot - 1 + ringOffset(tenant)) % ring.length] as RingPosition;
 }
 

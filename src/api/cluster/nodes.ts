@@ -63,6 +63,11 @@ export const memberUrl = 'http://member';
 /** Returns the IDs of the tenants that have a member on the node, as JSON. */
 export const tenantsPath = '/tenants';
 
+/** Returns the CopyVerdict, as JSON, of the tenant whose ID follows the path. */
+export const copiesPath = '/copies/';
+/** A tenant is `complete` if each of its voters responds and has its data. */
+export type CopyVerdict = 'complete' | 'purged' | 'unknown';
+
 /** Returns the state of the node's certificate renewal (serving/rotation.ts), as JSON. */
 export const rotationPath = '/rotation';
 

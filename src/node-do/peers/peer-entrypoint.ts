@@ -16,6 +16,8 @@ import {
   nodeOf,
 } from '../../api/cluster/node-list.ts';
 import {
+  type CopyVerdict,
+  copiesPath,
   memberUrl,
   misdirectedStatus,
   type NodesEnv,
@@ -25,7 +27,7 @@ import {
   rotationPath,
   tenantsPath,
 } from '../../api/cluster/nodes.ts';
-import { parseMemberName } from '../../api/member.ts';
+import { parseMemberName, type TenantId } from '../../api/member.ts';
 import { stubOf } from '../../api/stubs.ts';
 
 const encoder = new TextEncoder();
@@ -42,7 +44,10 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
     if (!isForThisNode || this.hasLeft(header('from'))) return this.respond(misdirectedStatus);
     const { url } = request;
     if (header('member') === '') {
-      if (new URL(url).pathname === tenantsPath) return Response.json(await listLocalTenants(env));
+      const { pathname } = new URL(url);
+      if (pathname === tenantsPath) return Response.json(await listLocalTenants(env));
+      if (pathname.startsWith(copiesPath))
+        return Response.json(await this.copyVerdict(pathname.slice(copiesPath.length)));
       if (url.endsWith(rotationPath) && env.DATA_FILES)
         return env.DATA_FILES.fetch(`http://files${rotationPath}`);
       const disk = isDiskFull() && { [nodeHeaders.diskFull]: 'true' };
@@ -85,5 +90,10 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
    */
   protected async admit(_request: Request): Promise<Response> {
     return new Response(null, { status: 403 });
+  }
+
+  /** Only the router can query a whole group. */
+  protected async copyVerdict(_tenant: TenantId): Promise<CopyVerdict> {
+    return 'unknown';
   }
 }

@@ -1,0 +1,12 @@
+/** Determines whether a node may delete its unused copies of a tenant's databases (serving/unused-copies.ts). */
+import type { CopyVerdict } from '../../api/cluster/nodes.ts';
+import type { TenantId } from '../../api/member.ts';
+import { groupStatus, hasDeletionTombstone, isInitialized, newestOf } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+
+export async function copyVerdictOf(env: ControlEnv, tenant: TenantId): Promise<CopyVerdict> {
+  const status = await groupStatus(env, tenant);
+  if (status.members.some(hasDeletionTombstone)) return 'purged';
+  const sound = status.members.filter(isInitialized).map(({ place: slot }) => slot);
+  return newestOf(status)?.voters.every((slot) => sound.includes(slot)) ? 'complete' : 'unknown';
+}
