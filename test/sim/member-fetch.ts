@@ -21,11 +21,14 @@ export async function respondTo(
         ...member.status(headers.has(withMetrics), headers.has(withHistory)),
         ...member.lags(headers.get(lagHeader)),
       });
-    case memberPaths.recover: {
+    case memberPaths.recover:
+    case memberPaths.yield: {
       const request = JSON.parse(Buffer.from(body).toString());
       const refused = member.refusesRecovery(request);
       if (refused) return new Response(refused, { status: 403 });
-      const groupId = await member.recovery.recover(request.group);
+      const groupId = await (url === memberPaths.yield
+        ? member.recovery.yieldTo(request.successor, request.group)
+        : member.recovery.recover(request.group));
       return new Response(groupId, { status: groupId === null ? 412 : 200 });
     }
     case memberPaths.wipe:

@@ -236,7 +236,12 @@ export const responseSchemas = {
   }),
   membership: v.strictObject({ voters: slots, learners: slots }),
   leader: v.strictObject({ leader: slot }),
-  recovered: v.strictObject({ place: slot, group: v.string(), warning: v.optional(v.string()) }),
+  recovered: v.strictObject({
+    place: slot,
+    group: v.string(),
+    remaining: v.optional(v.array(v.strictObject({ place: slot, reason: v.string() }))),
+    warning: v.optional(v.string()),
+  }),
   restored: v.strictObject({
     group: v.string(),
     revision,

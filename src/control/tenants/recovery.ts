@@ -6,7 +6,7 @@
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { type TenantId, withMetrics } from '../../api/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { groupStatus, newestOf, witnessesOf } from '../../group/status.ts';
+import { type GroupStatus, groupStatus, newestOf, witnessesOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
 import { RegistryError, retryOnConflict, tenantKey } from '../registry.ts';
@@ -18,6 +18,8 @@ interface Recovery {
   readonly name: string;
   /** Whether the registry has confirmed that the group may serve. */
   readonly isConfirmed: boolean;
+  /** The members before the recovery. */
+  readonly status: GroupStatus;
 }
 
 /** Returns null if the group has to stay closed. */
@@ -34,12 +36,12 @@ export async function prepareRecovery(env: ControlEnv, id: TenantId): Promise<Re
       if (holder.replacement) await writeRecord(context, holder, holder);
       return true;
     });
-    return mayServe ? { id, name, isConfirmed: true } : null;
+    return mayServe ? { id, name, isConfirmed: true, status } : null;
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
     // The registry may have lost its quorum with the same nodes, which must not prevent a recovery.
     const isClosed = witnessesOf(status).some(({ isDeleted }) => isDeleted);
-    return isClosed ? null : { id, name, isConfirmed: false };
+    return isClosed ? null : { id, name, isConfirmed: false, status };
   }
 }
 

@@ -13,6 +13,7 @@ import { RangeResponseSchema } from '../../../api/gen/rpc_pb.js';
 import { memberPaths, type RecoverRequest } from '../../../api/member.ts';
 import { confirmedError } from '../../../control/tenants/names.ts';
 import { finishRecovery, prepareRecovery } from '../../../control/tenants/recovery.ts';
+import { dismissSurvivors, groupLeftFor } from '../../../control/tenants/survivors.ts';
 import { withTimeout } from '../../../group/deadline.ts';
 import { platformFault } from '../../../group/platform-errors.ts';
 import { memberStub } from '../../../group/post.ts';
@@ -61,8 +62,9 @@ export async function moveLeader(
 
 /**
  * Creates a new group from one survivor after a quorum was lost permanently. The request names the
- * old group, so a duplicate request, or one for another group, does nothing. With `successor`, the
- * member instead leaves the old group for the group that the slot `successor` belongs to.
+ * old group, so a duplicate request, or one for another group, does nothing. The other survivors
+ * leave the old group, or are listed in the response. With `successor`, the member
+ * instead leaves the old group for the group that the slot `successor` belongs to.
  */
 export async function recoverGroup(
   call: Call,
@@ -89,16 +91,23 @@ export async function recoverGroup(
           '',
         ).toResponse();
       }
-      if (reply.status !== 200) {
+      const newGroup =
+        reply.status === 200 ? await reply.text() : await groupLeftFor(env, tenant, slot, request);
+      if (newGroup === null) {
         const otherCause = successor
           ? `or member ${successor} does not belong to a recovered group`
           : 'or that group or its successor still has a quorum';
         const detail = `cannot recover: either member ${slot} does not belong to group ${group}, ${otherCause}`;
         return problem('precondition-failed', detail);
       }
-      const recovered = { place: slot, group: await reply.text() };
-      const warning = recovery && (await finishRecovery(env, recovery));
-      return json({ ...recovered, warning }, { 'cache-control': 'no-store' });
+      const [warning, remaining] = await Promise.all([
+        recovery && finishRecovery(env, recovery),
+        recovery && dismissSurvivors(env, recovery.status, { ...request, successor: slot }),
+      ]);
+      return json(
+        { place: slot, group: newGroup, remaining, warning },
+        { 'cache-control': 'no-store' },
+      );
     });
   } catch (error) {
     return problem('no-leader', platformFault(error).reason, { outcome: 'unknown' });

@@ -1,0 +1,58 @@
+/** After a recovery, the other members of the old group serve its data until they are told to leave it. */
+import { memberPaths, type RecoverRequest, type TenantId } from '../../api/member.ts';
+import { withTimeout } from '../../group/deadline.ts';
+import { memberStub } from '../../group/post.ts';
+import { type GroupStatus, isInitialized, memberStatus } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+
+const leaveTimeoutMs = 8_000;
+
+interface Remaining {
+  readonly place: number;
+  readonly reason: string;
+}
+
+/** Returns the members that may still belong to the old group. `before` is the status before the recovery. */
+export async function dismissSurvivors(
+  env: ControlEnv,
+  { tenant, members }: GroupStatus,
+  request: RecoverRequest & { readonly successor: number },
+): Promise<Remaining[]> {
+  const chosen = members.filter(isInitialized).find(({ place }) => place === request.successor);
+  const reasonToRemain = async (member: GroupStatus['members'][number]) => {
+    if (!('born' in member)) return member.error;
+    if (!member.born || member.groupId !== request.group) return null;
+    // Leaving erases the member's data.
+    if (!chosen || member.lastIndex > chosen.lastIndex || member.term > chosen.term)
+      return 'it may have writes that the recovered member lacks';
+    const init = { method: 'POST', body: JSON.stringify(request) };
+    const hasLeft = await withTimeout(leaveTimeoutMs, async () => {
+      const reply = await memberStub(env, tenant, member.place).fetch(memberPaths.yield, init);
+      await reply.text();
+      return reply.ok || (await groupLeftFor(env, tenant, member.place, request)) !== null;
+    }).catch(() => false);
+    return hasLeft ? null : 'it did not confirm that it has left the old group';
+  };
+  const others = members.filter(({ place }) => place !== request.successor);
+  const reasons = await Promise.all(others.map(reasonToRemain));
+  return others.flatMap(({ place }, at) => {
+    const reason = reasons[at];
+    return reason ? [{ place, reason }] : [];
+  });
+}
+
+/** Returns the successor's group if the slot belongs to no other group, and otherwise null. */
+export async function groupLeftFor(
+  env: ControlEnv,
+  tenant: TenantId,
+  slot: number,
+  { group, successor }: RecoverRequest,
+): Promise<string | null> {
+  if (successor === null || successor === slot) return null;
+  const [own, next] = await Promise.all([
+    memberStatus(env, tenant, slot, {}),
+    memberStatus(env, tenant, successor, {}),
+  ]);
+  if (!('born' in own) || !isInitialized(next) || next.groupId === group) return null;
+  return !own.born || own.groupId === next.groupId ? next.groupId : null;
+}

@@ -1,0 +1,42 @@
+// @module-tag long
+/** The other survivors of a group that is recovered from one member. */
+import { expect, it, vi } from 'vitest';
+import { Bucket, Deployment } from '../sim/disaster.ts';
+import { key, path } from './cluster.ts';
+
+/** Only members 4 and 5 of five survive. */
+async function loseQuorum(isMember5Behind: boolean) {
+  vi.spyOn(console, 'error').mockImplementation(() => {});
+  const site = new Deployment(new Bucket(), { BACKUP_EVERY: '' });
+  await site.must('PUT', path, { size: 5 });
+  await site.world.pass(1_000);
+  const group = site.group('acme');
+  if (isMember5Behind) group.refuse = ({ from, to }) => from === 5 || to === 5;
+  await site.must('PUT', key, 'old');
+  await site.world.pass(1_000);
+  group.refuse = ({ from, to }) => [from, to].some((slot) => [1, 2, 3].includes(slot));
+  const { groupId } = group.status(4);
+  const recover = (fields: object) =>
+    site.call('POST', '/t/acme/v1/recover', { group: groupId, ...fields });
+  return { group, recover };
+}
+
+it('reachable survivors leave the old group, the others are listed, and a repeat succeeds', async () => {
+  const { group, recover } = await loseQuorum(false);
+  expect((await recover({ place: 5, successor: 4 })).status).toBe(412);
+  const { json } = await recover({ place: 4 });
+  expect(json.remaining).toMatchObject([{ place: 1 }, { place: 2 }, { place: 3 }]);
+  expect(group.status(5).born).toBe(false);
+  const repeat = await recover({ place: 5, successor: 4 });
+  expect([repeat.status, repeat.json.group]).toEqual([200, json.group]);
+});
+
+it('a survivor with a longer log keeps its data until the operator names it', async () => {
+  const { group, recover } = await loseQuorum(true);
+  const { json } = await recover({ place: 5 });
+  const reason = 'it may have writes that the recovered member lacks';
+  expect(json.remaining).toContainEqual({ place: 4, reason });
+  expect(group.status(4).born).toBe(true);
+  expect((await recover({ place: 4, successor: 5 })).status).toBe(200);
+  expect(group.status(4).born).toBe(false);
+});
