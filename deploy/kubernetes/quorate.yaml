@@ -89,7 +89,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: metrics }
+            httpGet: { path: "/readyz?include=caught_up", port: metrics }
             timeoutSeconds: 10
           resources:
             requests: { cpu: "1", memory: 2Gi }

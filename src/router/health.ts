@@ -19,6 +19,7 @@ import { etcdVersions } from '../api/etcd/version.ts';
 import { type AlarmMember, AlarmResponseSchema, AlarmType } from '../api/gen/maintenance_pb.js';
 import { MaintenanceQuerySchema } from '../api/gen/member_pb.js';
 import type { TenantId } from '../api/member.ts';
+import { hasCaughtUp } from '../control/nodes/caught-up.ts';
 import { joiningNodes } from '../control/nodes/health.ts';
 import type { Credentials } from '../group/credentials.ts';
 import { startDeadline } from '../group/deadline.ts';
@@ -72,6 +73,12 @@ const diskCheck: Readonly<Record<string, Check>> = {
 const serving: Check = async ({ env }) => {
   if (!(await reachesMajority(env))) return cutOffReason;
   return isDiskFull() ? 'the disk is full' : null;
+};
+
+/** It queries all tenants of this node, so it too runs only by name, or with `?include=caught_up`. */
+const caughtUpCheck: Readonly<Record<string, Check>> = {
+  caught_up: async ({ env }) =>
+    (await hasCaughtUp(env)) ? null : 'some members on this node are still catching up',
 };
 
 const serializableRead: Check = async (context) => (await context.serializable()).failure;
@@ -139,7 +146,10 @@ export async function serveReadyz(probe: Probe, check: string | null): Promise<R
     return response;
   }
   const isListed = isDiskFull() || check === 'disk_space';
-  return serveChecks(probe, { ...readyzChecks, ...(isListed && diskCheck) }, check);
+  const included = new URLSearchParams(rawQuery(probe.request.url)).getAll('include');
+  const isIncluded = [check, ...included].includes('caught_up');
+  const further = { ...(isListed && diskCheck), ...(isIncluded && caughtUpCheck) };
+  return serveChecks(probe, { ...readyzChecks, ...further }, check);
 }
 
 /** Distinguishes deployments without calling a member. */
