@@ -78,6 +78,30 @@ it('a client that half-closes after its request still gets the response', async 
   expect(text).toMatch(/GET x\/half$/);
 });
 
+it.for(['/v3/lock/lock', '/t/acme/v3beta/election/campaign'])(
+  'a waiting call to %s is reset when its client closes the connection',
+  async (path) => {
+    const waiting = createTcpServer({ allowHalfOpen: true });
+    await once(waiting.listen(0, '127.0.0.1'), 'listening');
+    const http1 = relayTo({ url: `http://127.0.0.1:${(waiting.address() as AddressInfo).port}` });
+    const relay = new Connections({ ...handlers, http1 }, null, 10, 1_000);
+    onTestFinished(() => {
+      relay.close();
+      waiting.close();
+    });
+    const client = connect(await relay.listen('127.0.0.1:0'), '127.0.0.1').on('error', noop);
+    client.write(`POST ${path} HTTP/1.1\r\ncontent-length: 2\r\n\r\n{}`);
+    const [socket] = (await once(waiting, 'connection')) as [Socket];
+    await once(socket, 'data');
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    const ended = once(socket, 'end').catch((error: NodeJS.ErrnoException) => error.code);
+    client.end();
+    const clock = setInterval(() => vi.advanceTimersByTime(500), 5);
+    onTestFinished(() => clearInterval(clock));
+    expect(await ended).toBe('ECONNRESET');
+  },
+);
+
 it.for([
   ['raw', relayTo],
   ['certified', (to) => relayCertified(to, (headers) => headers)],

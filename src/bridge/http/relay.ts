@@ -33,6 +33,11 @@ const idleMsMax = 5_000;
  * connection, and the refusal may be lost.
  */
 const refusedBytesMax = 64 * 1024;
+/** The request lines of the calls that wait in a queue until their client disconnects. */
+const queuedCall = /^POST \S*\/v3\w*\/(?:lock\/lock|election\/campaign)[ ?]/;
+const requestLineBytesMax = 256;
+/** A client that has only closed its side gets the response to such a call if it comes within this time. */
+const halfClosedMs = 1_000;
 /** All connections read the service's responses into this buffer, so a read allocates nothing. */
 const readBuffer = Buffer.alloc(64 * 1024);
 
@@ -52,18 +57,29 @@ export function relayTo(service: ServiceAddress): Handlers['http1'] {
     const callback = (bytes: number) => write(client, readBuffer.subarray(0, bytes));
     const options = { allowHalfOpen: false, onread: { buffer: readBuffer, callback } };
     const service = new ServiceSocket(options).setNoDelay().connect(address);
+    let isQueued = false;
     client.on('data', (chunk: Buffer) => {
+      if (startsWithMethod(chunk))
+        isQueued = queuedCall.test(chunk.toString('latin1', 0, requestLineBytesMax));
       if (service.writable && !write(service, chunk)) client.pause();
     });
     client.on('drain', () => service.resume());
-    client.on('end', () => service.end());
-    client.on('close', () => service.destroy());
+    // Over TCP, workerd notices only a reset (agent.ts).
+    const abort = () =>
+      isQueued && 'port' in address && !service.destroyed
+        ? service.resetAndDestroy()
+        : service.destroy();
+    client.on('end', () => (isQueued ? setTimeout(abort, halfClosedMs).unref() : service.end()));
+    client.on('close', abort);
     service.on('drain', () => client.resume());
     service.on('close', () => closeGracefully(client));
     // The event `close` follows.
     for (const socket of [client, service]) socket.on('error', () => {});
   };
 }
+
+/** A JSON body never starts with a capital letter. */
+const startsWithMethod = ([first = 0]: Buffer) => first >= 0x41 && first <= 0x5a;
 
 /** Like `socket.write`, but the caller may reuse `bytes` at once. */
 function write(socket: Socket, bytes: Buffer): boolean {
