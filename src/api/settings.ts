@@ -2,8 +2,7 @@
  * Declares every setting: its type in the Worker's `env`, its syntax, its line in
  * `quorate serve --help`, and how `serve` passes it to workerd. See also docs/configuration.md.
  *
- * The Worker imports only types from this file, which keeps the help out of its bundle. The package
- * ships this file's declarations, so they must not refer to another file.
+ * The package ships this file's declarations, so they must not refer to another file.
  */
 import { maxRequestBytes } from './limits.ts';
 import { budgetBytesMin, selfHostedBudgetBytes } from './memory/budget.ts';

@@ -4,7 +4,7 @@
  */
 
 import { maxQuotaBytes } from '../api/limits.ts';
-import type { Variables } from '../api/settings.ts';
+import { allSettings, type Variables } from '../api/settings.ts';
 
 export interface MemberSettings {
   /** The limit on the database's used size. It must exceed the size of an empty database. */
@@ -39,7 +39,7 @@ export const defaultSettings: MemberSettings = {
 };
 
 export function settingsOf(env: SettingsEnv): MemberSettings {
-  warnOfObsoleteSettings(env);
+  warnOfSettings(env);
   return {
     quotaBytes: Math.min(positiveInteger(env.QUOTA_BYTES) ?? defaultQuotaBytes, maxQuotaBytes),
     autoCompaction: autoCompactionOf(env),
@@ -47,13 +47,29 @@ export function settingsOf(env: SettingsEnv): MemberSettings {
   };
 }
 
-let hasWarned = false;
+const logged = new Set<string>();
 
-/** Logs, once in each isolate, a setting that no longer has an effect. */
-function warnOfObsoleteSettings(env: SettingsEnv): void {
-  if (env.PACKED_ROWS !== 'false' || hasWarned) return;
-  hasWarned = true;
-  console.warn('PACKED_ROWS=false has no effect: all tenants use packed rows. You can remove it.');
+/** Logs each invalid or obsolete setting once in each isolate. On Cloudflare, nothing checks them earlier. */
+function warnOfSettings(env: SettingsEnv): void {
+  const warnings = [settingsError(env)];
+  if (env.PACKED_ROWS === 'false')
+    warnings.push(
+      'PACKED_ROWS=false has no effect: all tenants use packed rows. You can remove it.',
+    );
+  for (const [name, { parse }] of allSettings) {
+    const value = env[name as keyof Variables];
+    try {
+      if (value) parse?.(name, String(value));
+    } catch (error) {
+      const effect = name === 'REPLACE_AFTER' ? '. No member is replaced until you correct it' : '';
+      warnings.push((error as Error).message + effect);
+    }
+  }
+  for (const warning of warnings) {
+    if (warning === null || logged.has(warning)) continue;
+    logged.add(warning);
+    console.warn(warning);
+  }
 }
 
 /** The registry's old revisions are never read, and each usage report creates one. */

@@ -1,8 +1,20 @@
 /** A deployment's settings for its members, and how invalid values are handled. */
-import { describe, expect, it, test } from 'vitest';
+import { beforeEach, describe, expect, it, test, vi } from 'vitest';
 import { defaultSettings, settingsError, settingsOf } from '../../src/node-do/settings.ts';
 
 const GiB = 1024 ** 3;
+
+beforeEach(() => void vi.spyOn(console, 'warn').mockImplementation(() => {}));
+
+it('logs each invalid value once', () => {
+  const env = { REPLACE_AFTER: '1 huor', OPEN_TENANTS: 'flase', QUOTA_BYTES: 'many' };
+  for (const _ of [1, 2]) settingsOf({ ...env, KEEP_DELETED_DAYS: '3' });
+  expect(vi.mocked(console.warn).mock.calls.flat()).toEqual([
+    expect.stringContaining('QUOTA_BYTES=many is invalid'),
+    expect.stringMatching(/^REPLACE_AFTER=1 huor is invalid.*No member is replaced/),
+    expect.stringContaining('OPEN_TENANTS=flase is invalid'),
+  ]);
+});
 
 describe('QUOTA_BYTES', () => {
   it.each([
