@@ -12,7 +12,7 @@ import { firstSlotOfJoined, firstVersion, ringPositionOf } from '../api/cluster/
 import { type CopyVerdict, copiesPath, tenantsPath } from '../api/cluster/nodes.ts';
 import { noteNameOf, slotNotesDirectory } from '../api/cluster/slot-notes.ts';
 import { foundingSlots } from '../api/limits.ts';
-import { memberName, parseMemberName } from '../api/member.ts';
+import { memberName, parseMemberName, type TenantId } from '../api/member.ts';
 import type { Certificates } from './certificates.ts';
 import { type Cluster, listOf, notesIn, numberOf, withSavedNodeList } from './cluster-file.ts';
 import { databaseOf, objectIdOf } from './database-files.ts';
@@ -56,7 +56,7 @@ export async function deleteUnusedCopies(
       .then((response) => json(response) as Promise<T>)
       .catch(() => null);
   };
-  const lists = await Promise.all(nodes.map((node) => query<string[]>(node, tenantsPath)));
+  const lists = await Promise.all(nodes.map((node) => query<TenantId[]>(node, tenantsPath)));
   const tenants = lists.flatMap((found) => (Array.isArray(found) ? found : []));
   let isDone = lists.every(Array.isArray);
   for (const tenant of new Set(tenants)) {

@@ -34,8 +34,8 @@ it('reachable survivors leave the old group, the others are listed, and a repeat
 it('a survivor with a longer log keeps its data until the operator names it', async () => {
   const { group, recover } = await loseQuorum(true);
   const { json } = await recover({ place: 5 });
-  const reason = 'it may have writes that the recovered member lacks';
-  expect(json.remaining).toContainEqual({ place: 4, reason });
+  const detail = 'it may have writes that the recovered member lacks';
+  expect(json.remaining).toContainEqual({ place: 4, detail });
   expect(group.status(4).born).toBe(true);
   expect((await recover({ place: 4, successor: 5 })).status).toBe(200);
   expect(group.status(4).born).toBe(false);

@@ -239,7 +239,7 @@ export const responseSchemas = {
   recovered: v.strictObject({
     place: slot,
     group: v.string(),
-    remaining: v.optional(v.array(v.strictObject({ place: slot, reason: v.string() }))),
+    remaining: v.optional(v.array(v.strictObject({ place: slot, detail: v.string() }))),
     warning: v.optional(v.string()),
   }),
   restored: v.strictObject({

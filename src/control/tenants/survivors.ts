@@ -9,7 +9,7 @@ const leaveTimeoutMs = 8_000;
 
 interface Remaining {
   readonly place: number;
-  readonly reason: string;
+  readonly detail: string;
 }
 
 /** Returns the members that may still belong to the old group. `before` is the status before the recovery. */
@@ -36,8 +36,8 @@ export async function dismissSurvivors(
   const others = members.filter(({ place }) => place !== request.successor);
   const reasons = await Promise.all(others.map(reasonToRemain));
   return others.flatMap(({ place }, at) => {
-    const reason = reasons[at];
-    return reason ? [{ place, reason }] : [];
+    const detail = reasons[at];
+    return detail ? [{ place, detail }] : [];
   });
 }
 

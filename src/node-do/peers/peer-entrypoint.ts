@@ -47,7 +47,7 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
       const { pathname } = new URL(url);
       if (pathname === tenantsPath) return Response.json(await listLocalTenants(env));
       if (pathname.startsWith(copiesPath))
-        return Response.json(await this.copyVerdict(pathname.slice(copiesPath.length)));
+        return Response.json(await this.copyVerdict(pathname.slice(copiesPath.length) as TenantId));
       if (url.endsWith(rotationPath) && env.DATA_FILES)
         return env.DATA_FILES.fetch(`http://files${rotationPath}`);
       const disk = isDiskFull() && { [nodeHeaders.diskFull]: 'true' };

@@ -422,7 +422,7 @@ await db.put('session', 'me', { lease });`,
     text: 'Recover from a lost quorum. One surviving member continues as a single-member group.',
     problems: ['precondition-failed'],
     body: { place: 2, group },
-    response: { place: 2, group, remaining: [{ place: 3, reason: 'it did not respond' }] },
+    response: { place: 2, group, remaining: [{ place: 3, detail: 'it did not respond' }] },
   },
   'GET /v1/status': {
     text: 'Get the status of each member',
