@@ -2,12 +2,14 @@
  * The Durable Object of one member, as it is deployed. The registry's members run the control plane's
  * jobs, and every leader reports to it, so this file joins the two.
  */
+
 import * as runtime from 'cloudflare:workers';
 import { recordLocalTenant } from './api/cluster/local-tenants.ts';
 import { hintsAround } from './api/location-hints.ts';
 import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from './api/member.ts';
 import { platform } from './api/tracing/spans.ts';
 import type { CountedUse, TenantUsage } from './api/usage.ts';
+import { isClockWrong } from './control/agreed-time.ts';
 import { scheduleBackups, warnOfLostData } from './control/backups/round.ts';
 import type { ControlEnv } from './control/env.ts';
 import { followRegistryReplicas } from './control/members/registry-move.ts';
@@ -58,6 +60,10 @@ export class RaftNode extends Node {
 
   protected override checkFounding(tenant: TenantId, depth: number): Promise<FoundingVerdict> {
     return checkFounding(this.controlEnv(), tenant, depth);
+  }
+
+  protected override isClockWrong(): Promise<boolean> {
+    return isClockWrong(this.controlEnv());
   }
 
   protected override runJobs(): Promise<void> {

@@ -309,7 +309,7 @@ function auditOf(context: ControlContext, [action, subject, detail]: AuditEvent)
   });
 }
 
-async function sendToRegistry(
+export async function sendToRegistry(
   { env, deadline }: ControlContext,
   prepared: PreparedRequest,
 ): Promise<Uint8Array> {

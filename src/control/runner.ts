@@ -9,6 +9,7 @@ import * as v from 'valibot';
 import { dateMs, steadyMs } from '../api/clock.ts';
 import { dayMs } from '../api/usage.ts';
 import { remainingMs, startDeadline, TimeIsUp, withTimeout } from '../group/deadline.ts';
+import { isClockWrong } from './agreed-time.ts';
 import { alertReconciler } from './alerts/job.ts';
 import { backupReconciler } from './backups/round.ts';
 import type { ControlEnv } from './env.ts';
@@ -104,7 +105,8 @@ export async function runDueJobs(env: ControlEnv, running: RunningJobs): Promise
     // Running jobs count toward the limit. Otherwise each finished job would start a whole page of others.
     const rows = await readRows(context, duePrefix, dueKey(dateMs() + 1, ''), jobsAtOnce);
     const due = rows.filter(({ key }) => !running.has(key));
-    if (due.length === 0) return;
+    // Jobs purge, prune and reschedule by this node's clock. If it is wrong, another member runs them.
+    if (due.length === 0 || (await isClockWrong(env))) return;
     const results = await Promise.allSettled(due.map(run));
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   }

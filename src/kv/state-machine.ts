@@ -454,6 +454,7 @@ export class StateMachine extends StateReader {
     for (const source of [this.source, ...this.backups]) source.end();
     Object.assign(this.store.progress, this.receiver.install(bump));
     this.applying = null;
+    this.store.stamp.time = null;
     this.store.leases.onSnapshotInstalled();
     this.store.fixed.onSnapshotInstalled();
     this.store.attachments.onSnapshotInstalled();

@@ -30,7 +30,7 @@ import { readChanges } from './reads/change-log.ts';
 import { type ChangePage, changePage, type WatchChange } from './reads/change-page.ts';
 import { encodeEvent, previousOf } from './reads/events.ts';
 import { rangeAt, unboundedVisits } from './reads/range.ts';
-import { firstAfter, revisionAt, revisionError } from './reads/revision-times.ts';
+import { firstAfter, revisionAt, revisionError, timeOf } from './reads/revision-times.ts';
 import type { Alarms } from './state/alarms.ts';
 import type { Tokens } from './state/api-tokens.ts';
 import { keysInReply } from './state/attachments.ts';
@@ -374,6 +374,15 @@ export class StateReader {
   /** The revision that a read at that time saw, in milliseconds since the epoch. */
   revisionAt(timeMs: number): Outcome<number> {
     return revisionAt(this.store, timeMs);
+  }
+
+  isDated(revision: number): boolean {
+    return timeOf(this.store, revision) !== null;
+  }
+
+  /** The time of the last entry that this instance has applied, or null if there is none. */
+  get entryTime(): number | null {
+    return this.store.stamp.time === null ? null : this.store.fixed.entryTime;
   }
 
   /** Like `revisionAt`, but revisions without a time count as older, and compacted ones are not found. */

@@ -70,6 +70,8 @@ export interface Platform {
   clockSetAt?(): Promise<number>;
   /** Whether the other members run on other self-hosted nodes, whose clocks can outvote this one. */
   readonly hasOwnClock?: boolean;
+  /** Compares the clock with the registry's, and rejects if it cannot. Absent in the registry itself. */
+  isClockWrong?(): Promise<boolean>;
   /** Monotonic milliseconds (SteadyClock), for waits within this instance. */
   now(): number;
   /** Resolves when the clocks are up to date (replica/timers.ts). Null if nothing is holding them back. */

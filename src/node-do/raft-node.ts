@@ -328,6 +328,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       ...(this.env.SERVING_TIME && {
         clockSetAt: () => clockSetAt(this.env),
         hasOwnClock: !isStandalone,
+        ...(name.tenant !== systemTenant && { isClockWrong: () => this.isClockWrong() }),
         registerGauges: () => registerMember(name.tenant, name.place, this.counters),
       }),
       now: () => this.clock.now(),
@@ -413,6 +414,10 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   /** Reports to the registry. Like the following methods, src/member-node.ts overrides it. */
   protected async reportUsage(_usage: TenantUsage): Promise<boolean> {
     return true;
+  }
+
+  protected async isClockWrong(): Promise<boolean> {
+    return false;
   }
 
   protected async reportUse(_use: CountedUse): Promise<boolean> {

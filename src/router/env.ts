@@ -27,8 +27,6 @@ export interface RouterEnv extends ControlEnv, MemoryEnv {
   readonly ticketSecret?: string;
   /** Identifies a standalone server's data directory. */
   readonly DIRECTORY_ID?: string;
-  /** A binding to the `quorate serve` process. It does not exist on Cloudflare. */
-  readonly SERVING_TIME?: Pick<Fetcher, 'fetch'>;
 }
 
 /** The runtime's controls over the lifetime of one request. */

@@ -33,6 +33,40 @@ async function writeFor(cluster: Cluster, hours: number): Promise<void> {
   }
 }
 
+describe('one wrong clock among self-hosted nodes', () => {
+  const start = () => startCluster({ settings: { autoCompaction: hourly }, tellsClockSet: true });
+
+  it('compacts nothing early when a follower that was slow becomes the leader', async () => {
+    const cluster = await start();
+    for (const slot of [2, 3]) {
+      cluster.skew(slot, -2 * hourMs);
+      await puts(cluster, 3);
+      await cluster.world.pass(hourMs / 9);
+      await puts(cluster, 3);
+      await cluster.world.pass(1_000);
+      cluster.skew(slot, 0);
+    }
+    cluster.refuse = ({ from, to }) => from === 1 || to === 1;
+    await sendUntilServed(cluster, putOp('k', 'v'), [2, 3]);
+    await cluster.world.pass(2_000);
+    expect(compacted(cluster, 2)).toBe(-1);
+  });
+
+  it('compacts nothing early that was written without a majority of clocks', async () => {
+    const cluster = await start();
+    const { revision } = cluster.status(1);
+    await cluster.world.pass(2 * hourMs);
+    cluster.refuse = ({ from, to }) => from === 3 || to === 3;
+    cluster.skew(1, 2 * hourMs);
+    await puts(cluster, 3);
+    cluster.skew(1, 0);
+    await cluster.world.pass(2_000);
+    await puts(cluster, 1);
+    await cluster.world.pass(2_000);
+    expect(compacted(cluster)).toBeLessThanOrEqual(revision);
+  });
+});
+
 describe('auto-compaction by revisions', () => {
   it('keeps the configured number of revisions, plus a small margin', {
     tags: 'long',

@@ -1,7 +1,7 @@
 /** Keys with deadlines in real members, in virtual time. */
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { deadlineOf, expiryOf } from '../../src/api/fixed-leases.ts';
 import { TtlPutResponseSchema } from '../../src/api/gen/expiry_pb.js';
 import {
@@ -19,6 +19,7 @@ import { thisCode } from '../../src/node-do/platform.ts';
 import { bytes } from '../kv/support.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
+import { onceOf } from '../sim/simulator/writes.ts';
 import {
   get,
   getOp,
@@ -230,6 +231,19 @@ describe('rule 21: a key is deleted through the log before anyone sees it overdu
         responseOf(await send(cluster, session));
       },
     );
+
+    it('a fast router evicts no stored response', async () => {
+      const cluster = await startWithSession();
+      const once = (name: string, aheadMs: number) => {
+        const now = vi.spyOn(Date, 'now').mockReturnValue(cluster.now(1) + aheadMs);
+        const value = onceOf(encodeCommand({ case: 'put', value: { key } }), name);
+        now.mockRestore();
+        return send(cluster, { case: 'command', value });
+      };
+      const first = responseOf(await once('a', 0));
+      responseOf(await once('b', yearMs));
+      expect(responseOf(await once('a', 0))).toEqual(first);
+    });
 
     it('a warm leader calls nobody about its clock', async () => {
       const cluster = await startWithSession();

@@ -1,6 +1,8 @@
 /** Converts between the record of a tenant that has its name and the record of a deleted one. */
+
 import { dateMs } from '../../api/clock.ts';
 import { dayMs } from '../../api/usage.ts';
+import { agreedTime } from '../agreed-time.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import { type Tenant, type TenantRecord, usageKey } from '../rows/record.ts';
 import { firstDue } from '../rows/records.ts';
@@ -14,7 +16,7 @@ export async function asDeleted(
   days: number,
 ): Promise<TenantRecord> {
   const { tenant } = record;
-  const now = dateMs();
+  const now = days > 0 ? await agreedTime(context) : dateMs();
   const deleted_at = new Date(now).toISOString();
   const deletedTenant: Tenant = {
     ...tenant,

@@ -3,8 +3,10 @@
  * interrupted anywhere is simply repeated. A step that cannot be completed yet throws Unfinished or
  * RegistryError.
  */
+
 import { dateMs } from '../../api/clock.ts';
 import { furtherSlots, nodeList } from '../../api/cluster/node-list.ts';
+import { agreedTime } from '../agreed-time.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
 import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
 import { moveGroup } from '../members/group-move.ts';
@@ -127,7 +129,8 @@ export async function finishDeletion(
 ): Promise<Tenant> {
   const { tenant } = record;
   const purgeAt = Date.parse(tenant.purge_at ?? tenant.created_at);
-  if (dateMs() >= purgeAt) return finishPurge(context, await beginPurge(context, record));
+  const isDue = dateMs() >= purgeAt && (await agreedTime(context)) >= purgeAt;
+  if (isDue) return finishPurge(context, await beginPurge(context, record));
   await applySettings(context, tenant, record.placement).catch((error) => {
     // A closed tenant that never had a group, or has lost it, gets no new one.
     const hasNoGroup = error instanceof Refused && error.reason === 'TenantDeleted';

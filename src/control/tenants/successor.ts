@@ -7,6 +7,7 @@
 import { dateMs } from '../../api/clock.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { settingsFrom } from '../../api/tenant-settings.ts';
+import { agreedTime } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';
 import { type ControlContext, ignoreConflict, type RegistryChange } from '../registry.ts';
 import { deletedKey, originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
@@ -45,11 +46,12 @@ export async function reserveSuccessor(
   const existing = await readRecord(context, deletedKey(tenant.id));
   if (existing?.tenant.state === 'purging')
     throw new TenantError('not-ready', `the new data for ${tenant.name} has expired; start again`);
-  const purgeMs = dateMs() + keepMs;
+  const now = await agreedTime(context);
+  const purgeMs = now + keepMs;
   const deleted: Tenant = {
     ...tenant,
     state: 'deleted',
-    deleted_at: new Date(dateMs()).toISOString(),
+    deleted_at: new Date(now).toISOString(),
     purge_at: new Date(purgeMs).toISOString(),
   };
   const reserved = {

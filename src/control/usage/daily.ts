@@ -6,10 +6,11 @@
  * repeated report counts once.
  */
 
-import { dateMs, steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../api/clock.ts';
 import { isScratchId } from '../../api/drill.ts';
 import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { agreedTime } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import {
@@ -44,7 +45,8 @@ export async function reportUse(env: ControlEnv, use: CountedUse): Promise<void>
     // The registry does not know the tenant, or has wiped it.
     if (guard === null) return;
     const row = await readRow(context, key);
-    const text = JSON.stringify(withReport(row && parseUsageHistory(row), use, dayOf(dateMs())));
+    const today = dayOf(await agreedTime(context));
+    const text = JSON.stringify(withReport(row && parseUsageHistory(row), use, today));
     if (text === row?.text) return;
     const unchanged = [guard, [key, row?.modRevision ?? 0n]] as const;
     await commit(context, { unchanged, put: [[key, text]], drop: [] });
@@ -111,7 +113,7 @@ export async function closeUsageWrites(
   const key = usedKey(id);
   const row = await readRow(context, key);
   if (row === null) return { unchanged: [], put: [] };
-  const now = dateMs();
+  const now = await agreedTime(context);
   const ended: UsageHistory = { ...parseUsageHistory(row), wipedOn: dayOf(now) };
   const expiryJob = [dueKey(now + keptDays * dayMs, jobIds.expiry(key)), ''] as const;
   return {

@@ -64,11 +64,14 @@ export class ClockCheck {
     return this.verdict;
   }
 
-  /** Waits for a current verdict, and returns whether a majority agrees with the clock. */
-  async isAgreed(deadline: number): Promise<boolean> {
+  /** Waits for a current verdict, and returns why this leader cannot act on its clock, if it cannot. */
+  async refusal(deadline: number): Promise<'notLeader' | 'ClocksDisagree' | null> {
+    const { member } = this;
     const isKnown = () => this.consult() === 'agreed' || !this.isChecking;
-    if (!isKnown()) await this.member.waitUntil(isKnown, deadline);
-    return this.verdict === 'agreed';
+    if (!isKnown()) await member.waitUntil(isKnown, deadline);
+    if (this.verdict === 'agreed') return null;
+    await member.waitUntil(() => !member.core.isTransferring, deadline);
+    return member.core.role === 'leader' ? 'ClocksDisagree' : 'notLeader';
   }
 
   private async check(): Promise<void> {
@@ -100,6 +103,12 @@ export class ClockCheck {
   private async compare(): Promise<Verdict> {
     const { core, self } = this.member;
     const { voters } = core.configuration;
+    // A restored or cloned tenant has one voter at first.
+    if (voters.length === 1 && this.platform.isClockWrong)
+      return this.platform.isClockWrong().then(
+        (isWrong) => (isWrong ? 'disputed' : 'agreed'),
+        () => 'unchecked',
+      );
     const readings: Reading[] = voters.includes(self) ? [{ id: self, aheadMs: 0 }] : [];
     const hasMajority = ({ aheadMs }: Pick<Reading, 'aheadMs'>) =>
       readings.filter((other) => Math.abs(other.aheadMs - aheadMs) <= toleranceMs).length >

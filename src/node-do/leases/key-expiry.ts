@@ -92,11 +92,9 @@ export class KeyExpiry {
   async expireFor(needs: Needs, deadline: number): Promise<ExpiryFailure | null> {
     const { member, platform } = this;
     await platform.refreshClock?.();
-    if (member.core.role === 'leader' && !(await this.clockCheck.isAgreed(deadline))) {
-      await member.waitUntil(() => !member.core.isTransferring, deadline);
-      if (member.core.role !== 'leader') return 'notLeader';
-      return this.blocks(needs, endOfTime) ? 'ClocksDisagree' : null;
-    }
+    if (member.core.role !== 'leader') return 'notLeader';
+    const refused = await this.clockCheck.refusal(deadline);
+    if (refused) return refused === 'notLeader' || this.blocks(needs, endOfTime) ? refused : null;
     // Later deadlines don't count, or a large range might never get its turn.
     for (let time = platform.wallTime(); ; time = Math.min(time, platform.wallTime())) {
       if (member.core.role !== 'leader' || member.isStopped) return 'notLeader';

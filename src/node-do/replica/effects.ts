@@ -79,8 +79,7 @@ export class EffectRunner {
     if (core.role === 'leader' && !this.member.refusal) {
       this.leases.proposeDue();
       if (this.leases.wasClockSet) this.platform.transaction(() => this.renewLeases());
-      if (this.leases.keys.clockCheck.verdict === 'agreed')
-        this.autoCompaction.proposeDue(core, () => this.member.rules >= authRulesVersion);
+      this.autoCompaction.proposeDue(core, () => this.member.rules >= authRulesVersion);
     }
     if (!batches.flush()) return first;
     const second = core.take(batches.restamp);

@@ -162,7 +162,15 @@ export class Reclaimer implements Component {
       const point = await member.readPoint(deadline);
       if (point !== 'ready') return point;
     }
+    const refused = platform.hasOwnClock ? await this.expiry.clockCheck.refusal(deadline) : null;
+    if (refused === 'notLeader') return refused;
     if (!this.mayReclaim || machine.hasUnusedRows || !lacksRoom()) return 'ready';
+    // Without an agreed clock, only a write that would fail reclaims anything, and only history under `fit`.
+    if (refused && !isUrgent) return 'full';
+    if (refused) {
+      const revision = this.nextCompaction(true);
+      return revision > 0 ? this.compact(revision, deadline) : 'overloaded';
+    }
     if (isUrgent && this.expiry.blocks(allKeys, platform.wallTime())) {
       const failed = await this.expiry.expireFor(allKeys, deadline);
       return failed === 'notLeader' ? failed : failed ? 'overloaded' : 'ready';

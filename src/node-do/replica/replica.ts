@@ -176,7 +176,7 @@ export class Replica implements LocalMember {
     const { alarms, requests } = this;
     const dependencies = { peers, alarms, proposals, requests };
     this.leases = new Leases(platform, this, dependencies, tuning.exactRowsMax);
-    const autoCompaction = new AutoCompaction(platform, this.machine, proposals);
+    const autoCompaction = new AutoCompaction(platform, this, proposals);
     this.reclaimer = new Reclaimer(platform, this, this.leases.keys, autoCompaction);
     this.effects = new EffectRunner(this, {
       host,

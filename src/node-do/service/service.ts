@@ -111,10 +111,8 @@ export class ClientService {
     if (!this.member.canServe) return this.replies.sign(failure('NotCapable'), timings);
     if (request.apiToken) this.member.tokenUse.used(request.apiToken);
     const { op } = request;
-    if (op.case === 'askTime') {
-      const timeMs = BigInt(this.platform.wallTime());
-      return reply(toBinary(WallTimeSchema, create(WallTimeSchema, { timeMs })));
-    }
+    // Another member wants this clock's reading. The control plane wants the leader's agreed time.
+    if (op.case === 'askTime' && !credentialsOf(request, 0)) return this.timeReply();
     if (op.case === 'maintenance' && isMemberLocal(op.value, request.serializable)) {
       this.member.catchUp();
       if (this.member.isStopped) return this.replies.notLeader();
@@ -139,6 +137,11 @@ export class ClientService {
     }
     const limited = this.refusedForRate(request);
     return this.replies.sign(limited ?? (await this.execute(request, reader, timings)), timings);
+  }
+
+  private timeReply(): MemberReply {
+    const timeMs = BigInt(this.platform.wallTime());
+    return reply(toBinary(WallTimeSchema, create(WallTimeSchema, { timeMs })));
   }
 
   /** Only the member that serves a request counts it. */
@@ -217,6 +220,11 @@ export class ClientService {
       case 'listLocks': {
         const read = (leftOf: RemainingTtlOf) => browse.locks(op.value, credentials, leftOf);
         return this.leaseReply(await this.leases.browse(LockPageSchema, read, deadline));
+      }
+      case 'askTime': {
+        const failed = await this.member.leases.keys.clockCheck.refusal(deadline);
+        if (!failed) return this.timeReply();
+        return failed === 'notLeader' ? this.replies.notLeader() : failure(failed);
       }
       case 'askDeadline':
         return this.leaseReply(await this.leases.nextDeadline(deadline));

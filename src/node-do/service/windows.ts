@@ -16,7 +16,7 @@ const expiryWaitMs = 1_000;
 
 const { increment, update, once } = CommandSchema.field;
 const incrementTags: ReadonlySet<number | undefined> = new Set([increment, update].map(tagOf));
-const onceTag = tagOf(once);
+export const onceTag = tagOf(once);
 
 /** The increments in an encoded command, or null if it is another command. */
 export function incrementsIn(data: Uint8Array): Increments | null {

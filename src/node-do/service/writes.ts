@@ -2,6 +2,7 @@
  * Serves clients' commands. A command is refused before it is proposed where possible, and is
  * proposed only once.
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { CommandSchema } from '../../api/gen/command_pb.js';
@@ -20,6 +21,7 @@ import {
   reclaimRulesVersion,
 } from '../../kv/common/batch.ts';
 import type { Credentials } from '../callers.ts';
+import { skewAllowanceMs } from '../leases/clock.ts';
 import type { Leases } from '../leases/leases.ts';
 import type { LocalMember, ProposeOutcome, ReadOutcome } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
@@ -28,7 +30,7 @@ import { mayForgetDefault } from '../upkeep/history-policy.ts';
 import { readInPages } from './reads.ts';
 import { failure, type Replies } from './replies.ts';
 import { type RequestTimings, recordCommandTimings, waitForQuorum } from './timings.ts';
-import { CounterWindows, incrementsIn } from './windows.ts';
+import { CounterWindows, incrementsIn, onceTag } from './windows.ts';
 import { type GateRefusal, type RevertNeeds, WriteGate, writesKeyTwice } from './write-gate.ts';
 
 /** The client on whose behalf a command is proposed. */
@@ -65,12 +67,14 @@ export class WriteService {
 
   async write(
     request: MemberRequest,
-    command: Uint8Array,
+    received: Uint8Array,
     credentials: Credentials | null,
     deadline: number,
     timings: RequestTimings,
   ): Promise<MemberReply> {
     if (!request.mayPropose) return this.replies.redirect(this.platform.slot, true);
+    const isDated = this.platform.hasOwnClock && received[0] === onceTag;
+    const command = isDated ? await this.redated(received, deadline) : received;
     const loginError = needsAuth(credentials) ? await this.refusedLogin(deadline) : null;
     if (loginError) return this.refuse(loginError);
     const refused = this.gate.mayRefuse(command)
@@ -106,6 +110,21 @@ export class WriteService {
     if (isCompacted && isPhysicalCompaction(command))
       await this.member.waitUntil(() => !machine.hasUnusedRows, deadline);
     return this.replyTo(outcome, credentials);
+  }
+
+  /** The router's time decides which stored responses are old, so a wrong one is replaced. */
+  private async redated(data: Uint8Array, deadline: number): Promise<Uint8Array> {
+    const { clockCheck } = this.leases.keys;
+    if (clockCheck.consult() === 'unchecked') await clockCheck.refusal(deadline);
+    const now = this.platform.wallTime();
+    const command = fromBinary(CommandSchema, data);
+    if (command.op.case !== 'once') return data;
+    const aheadMs = Number(command.op.value.timeMs) - now;
+    // Without a majority, the earlier time evicts less.
+    const wrongByMs = clockCheck.verdict === 'agreed' ? Math.abs(aheadMs) : aheadMs;
+    if (wrongByMs <= skewAllowanceMs) return data;
+    command.op.value.timeMs = BigInt(now);
+    return toBinary(CommandSchema, command);
   }
 
   /**

@@ -40,7 +40,13 @@ interface Note {
   readonly revision: number;
 }
 
+interface Member {
+  readonly machine: StateMachine;
+  readonly leases: { readonly keys: { readonly clockCheck: { readonly verdict: string } } };
+}
+
 export class AutoCompaction {
+  private readonly member: Member;
   private readonly platform: Platform;
   private readonly machine: StateMachine;
   private readonly proposals: Proposals;
@@ -56,7 +62,9 @@ export class AutoCompaction {
   /** The revision at the last search of the revisions' times, and when the next search is allowed. */
   private searched: { revision: number; nextAt: number };
 
-  constructor(platform: Platform, machine: StateMachine, proposals: Proposals) {
+  constructor(platform: Platform, member: Member, proposals: Proposals) {
+    const { machine } = member;
+    this.member = member;
     this.platform = platform;
     this.machine = machine;
     this.proposals = proposals;
@@ -81,7 +89,9 @@ export class AutoCompaction {
   note(): void {
     const autoCompaction = this.retention();
     if (autoCompaction?.mode !== 'periodic') return;
-    const now = this.platform.wallTime();
+    // Nobody checks a follower's clock, but an entry's time is agreed (consensus rule 21).
+    const now = this.platform.hasOwnClock ? this.machine.entryTime : this.platform.wallTime();
+    if (now === null) return;
     const { retentionMs } = autoCompaction;
     const last = this.notes.at(-1);
     // If the clock has been set back, the last note is in the future.
@@ -159,11 +169,14 @@ export class AutoCompaction {
         return due - Math.max(0, compactRevision) >= least ? due : 0;
       }
       case 'periodic': {
+        if (this.member.leases.keys.clockCheck.verdict !== 'agreed') return 0;
         const before = this.platform.wallTime() - autoCompaction.retentionMs;
         const last = this.notes.findLastIndex(({ at }) => at <= before);
         const noted = this.notes[last]?.revision ?? 0;
         const found = usesRevisionTimes && last >= 0 ? this.machine.revisionAt(before) : null;
         if (!found?.ok) return noted;
+        // A revision without a time may be recent, if the clocks disagreed when it was written.
+        if (this.platform.hasOwnClock && !this.machine.isDated(found.response)) return noted;
         // A leader with a slow clock dates its revisions too early.
         const atMost = this.notes[last + 1]?.revision ?? revision;
         return Math.max(noted, Math.min(found.response, atMost));

@@ -47,7 +47,7 @@ const orders: Readonly<Record<string, Order>> = {
     ['placement.ts'],
     ['rows'],
     ['jobs'],
-    ['nearby.ts'],
+    ['nearby.ts', 'agreed-time.ts'],
     ['parse-row.ts'],
     ['registry.ts'],
     ['env.ts'],

@@ -80,6 +80,20 @@ export const deadlineMutants: readonly Mutant[] = [
     foundBy: 'hands over instead of sweeping',
   },
   {
+    bug: 'an entry is dated by an unchecked clock',
+    within: 'flushProposals',
+    find: 'keys.clockCheck.consult()',
+    replace: "'agreed' as string",
+    foundBy: 'through a fast leader deletes nothing',
+  },
+  {
+    bug: 'a command with a deadline is proposed without a time',
+    within: 'flushProposals',
+    find: "verdict === 'disputed'",
+    replace: 'false',
+    foundBy: 'without a majority of clocks',
+  },
+  {
     bug: 'a deadline sets no alarm',
     within: 'Leases.alarmAt',
     find: 'this.keys.alarmAt()',

@@ -5,7 +5,6 @@
 
 import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { dateMs } from '../../../api/clock.ts';
 import {
   type ApiToken,
   ApiTokenSchema,
@@ -14,6 +13,7 @@ import {
   TokenScope,
 } from '../../../api/gen/tenant_pb.js';
 import { toHex } from '../../../api/util/bytes.ts';
+import { agreedTime } from '../../../control/agreed-time.ts';
 import { parseDuration } from '../../../group/deadline.ts';
 import { prepareTenantChange, prepareTenantQuery } from '../../../group/prepare.ts';
 import { hashOfToken, signToken } from '../../auth/token-format.ts';
@@ -99,10 +99,11 @@ export async function issueToken(
     readonly ttl: number;
   },
 ): Promise<Issued> {
-  const now = dateMs();
+  const key = await signingKey(call);
+  // A new token removes those that have expired by its time.
+  const now = await agreedTime(call);
   const expires = Math.floor(now / 1_000) + ttl;
   const id = toHex(crypto.getRandomValues(new Uint8Array(8)));
-  const key = await signingKey(call);
   const secret = crypto.getRandomValues(new Uint8Array(16));
   const text = await signToken(
     kind,
