@@ -1,5 +1,6 @@
 /** The registry knows every tenant that holds data, and learns of every write that needs a backup. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { reportUse } from '../../src/control/usage/daily.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -74,6 +75,28 @@ test('a tenant gets its record after an outage of the registry, without another 
   const before = alarms();
   await site.world.pass(5 * hour);
   expect(alarms()).toEqual(before);
+});
+
+test('`default` and an implicit tenant send alerts, and have their use counted', async () => {
+  const sent: string[] = [];
+  const fetch = async (_: string, init: RequestInit) => {
+    const { name, attention } = JSON.parse(String(init.body)).data;
+    sent.push(`${name} ${attention}`);
+    return new Response(null, { status: 204 });
+  };
+  const site = openSite({ ALERT_URL: 'https://alerts.example/', ALERTS: { fetch } });
+  for (const name of ['acme', 'default']) {
+    const group = site.group(name);
+    group.settings = { ...group.settings, quotaBytes: 1 };
+    group.overrides = (instance) => ({
+      reportUse: (use) => reportUse(site.envOf(instance, name), use).then(() => true),
+    });
+    await site.must('POST', `/t/${name}/v1/tokens`, { scope: 'read' });
+  }
+  await site.world.pass(2 * minute);
+  expect(sent.sort()).toEqual(['acme full', 'default full']);
+  const { items } = await site.must('GET', '/admin/usage');
+  expect(items).toMatchObject([{ id: 'acme' }, { id: 'default' }]);
 });
 
 describe.for(['registered', 'implicit', 'default'])('the last write to %s is backed up', (name) => {

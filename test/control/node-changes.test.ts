@@ -245,7 +245,11 @@ for (const returns of [true, false])
       expect(await removal).toContain('may have the only copy');
       await run.fleet.sleep(60_000);
       expect(run.fleet.sites).toEqual([1, 2, 3]);
-      if (!returns) return expect(await run.remove(3)).toBe('removed');
+      if (!returns) {
+        expect(await run.remove(3)).toContain('tenant new-a has no available member');
+        await run.ok('DELETE', '/admin/tenants/new-a?purge=1');
+        return expect(await run.remove(3)).toBe('removed');
+      }
       run.fleet.down.delete(3);
       await run.expectSettled();
       expect(run.fleet.sites).toEqual([1, 2]);

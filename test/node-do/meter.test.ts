@@ -55,6 +55,20 @@ it('a request that woke the members is counted, though they are evicted after it
   expect(registry.reports).toBeLessThan(35);
 });
 
+it('the sparse requests of a tenant without settings are estimated, with few reports', async () => {
+  const registry = new Registry();
+  const cluster = await startCluster({ reportUse: registry.reportUse });
+  for (let n = 0; n < 200; n += 1) {
+    await put(cluster, 1, 'a', String(n));
+    await cluster.world.pass(5_000);
+    cluster.evictIdle();
+  }
+  const counted = Number(cluster.sql(1).first('SELECT requests FROM used_day')?.[0]);
+  expect(Math.abs(counted - 200)).toBeLessThan(75);
+  expect(counted - registry.requests).toBeLessThan(64);
+  expect(registry.reports).toBeLessThan(13);
+});
+
 it('a leader that hands over reports everything, because a move removes it next', async () => {
   const { cluster, registry } = await startMetered();
   const before = registry.requests;

@@ -92,6 +92,7 @@ interface UpdateFlags extends Settings {
 }
 
 interface ListFlags {
+  readonly all?: true;
   readonly attention?: true;
   readonly deleted?: true;
   readonly includeDefault?: true;
@@ -175,13 +176,15 @@ export function defineTenants(program: Command): void {
       .description('list the tenants')
       .option('--attention', 'list only tenants that need attention, with the reasons')
       .option('--deleted', 'list the deleted and replaced tenants that can still be undeleted')
-      .option('--include-default', 'also list the tenant "default"'),
+      .option('--include-default', 'also list the tenant "default"')
+      .option('--all', 'also list "default" and the implicit tenants'),
     'quorate tenants --attention',
-    async (connection, { attention, deleted, includeDefault }: ListFlags) => {
+    async (connection, { all, attention, deleted, includeDefault }: ListFlags) => {
       const items = await listTenants(connection, {
         ...(attention && { attention: '1' }),
         ...(deleted && { state: 'deleted' }),
         ...(includeDefault && { include: 'default' }),
+        ...(all && { include: 'all' }),
       });
       if (items.length === 0 && !deleted && !attention) await warnOfImplicitTenants(connection);
       const defaultFields = deleted ? ['name', 'id', 'deleted_at', 'purge_at'] : fieldsOf(items);

@@ -99,7 +99,7 @@ export async function finishRemoval(
   const requireOnlyCopies = ({ isNodeDown }: Survey) => {
     if (isNodeDown && hasOnlyCopy && !request?.wasNodeDown)
       throw new Unfinished(
-        'it is down, and may have the only copy of an implicit tenant; bring it back first, because another `member remove` would discard that tenant',
+        'it is down, and may have the only copy of an implicit tenant; bring it back first, because another `member remove` would discard that tenant if the registry does not know it yet',
       );
   };
   requireOnlyCopies(survey);

@@ -60,7 +60,7 @@ import { type LoadResult, loadBackup } from './load.ts';
 import { type Patch, RestoreProgress } from './progress.ts';
 import { envOfEntry, isDeletedEntry, restoredRecord, restoredTenant } from './records.ts';
 import { chooseSuccessor, reserve, takeOver } from './replace.ts';
-import { infoNote, joinNotes, lossNote } from './report.ts';
+import { joinNotes, lossNote } from './report.ts';
 import { addTokens, noTokensNote } from './tokens.ts';
 import { isFoundedBy } from './vacate.ts';
 
@@ -318,16 +318,7 @@ export class TenantRestorer {
     const { source } = this.restore;
     const lacksTokens = loaded.tokens === null;
     const { successor } = this.loading;
-    const isUnadopted =
-      !record && !successor && id !== defaultTenant && env.OPEN_TENANTS !== 'true';
-    const note = joinNotes(
-      fallback,
-      source.hasTokens && lacksTokens && noTokensNote,
-      isUnadopted &&
-        infoNote(
-          `it is an implicit tenant; run \`quorate tenants create ${name} --adopt\` to serve it`,
-        ),
-    );
+    const note = joinNotes(fallback, source.hasTokens && lacksTokens && noTokensNote);
     const { group = 'none', atMs } = backup;
     const origin: RestoreOrigin = {
       deployment: source.deployment,

@@ -8,7 +8,7 @@ import { settingsFrom } from '../../api/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus } from '../../group/status.ts';
 import { fullSize } from '../nodes/sizes.ts';
-import { type ControlContext, implicitKey, readRow, tenantKey } from '../registry.ts';
+import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { votersIn } from './create.ts';
@@ -24,9 +24,8 @@ export function currentRecord(context: ControlContext, name: string) {
 /**
  * Like `currentRecord`, but an implicit tenant has a record too, so that replacing it adopts it.
  */
-export async function replaceableRecord(context: ControlContext, name: string) {
-  const isOpen = name === defaultTenant || context.env.OPEN_TENANTS === 'true';
-  return recordOf(context, name, isOpen || (await readRow(context, implicitKey(name))) !== null);
+export function replaceableRecord(context: ControlContext, name: string) {
+  return recordOf(context, name, name === defaultTenant || context.env.OPEN_TENANTS === 'true');
 }
 
 async function recordOf(

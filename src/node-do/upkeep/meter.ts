@@ -7,6 +7,9 @@
  * while the member is busy. A report is sent when the registry lacks an eighth of the day's
  * requests, and for each day that has ended. So a sleeping member needs no timer or alarm for this,
  * and a crash loses at most a minute, or an eighth of an instance's requests.
+ *
+ * A row for each instance would add a quarter to the cost of a sparse read. So a tenant that nobody
+ * has registered counts only a random sample of such instances, and reports them less often.
  */
 import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
 import type { LocalMember } from '../local-member.ts';
@@ -15,6 +18,12 @@ import { usedDayTable } from '../storage/schema.ts';
 import { reportedName } from './usage.ts';
 
 const parts = 8;
+/** An instance with fewer requests is sparse. One in this many is counted, with this weight. */
+const sampleEvery = 4;
+/** This many requests of each day are counted exactly. */
+const exactRequests = 8;
+/** A sparse instance reports only if the registry lacks this many requests. */
+const sparseReportMin = 64;
 const savedWithinMs = 60_000;
 /** A longer pause between two turns counts as sleep. */
 const pauseMs = 1_000;
@@ -118,13 +127,19 @@ export class Meter {
     if (hasLostLeadership) this.hasLed = false;
     this.days ??= this.read();
     const day = Math.floor(platform.wallTime() / dayMs);
-    const today = this.updatedDay(day);
+    const isSparse = !isClosing && !hasLostLeadership && this.isSparse(day);
+    if (isSparse && platform.random() * sampleEvery >= 1) {
+      this.saved = this.totals;
+      return;
+    }
+    const today = this.updatedDay(day, isSparse ? sampleEvery : 1);
+    const untold = today.requests - today.told;
     const isPast = [...this.days.keys()].some((known) => known < day);
     const shouldReport =
       isClosing ||
       hasLostLeadership ||
       isPast ||
-      (today.requests - today.told) * parts >= today.requests;
+      (untold * parts >= today.requests && (!isSparse || untold >= sparseReportMin));
     if (today.requests > 0)
       this.save({ ...today, told: shouldReport ? today.requests : today.told });
     this.hasClosed = isClosing;
@@ -134,16 +149,22 @@ export class Meter {
     else this.days.set(day, { ...today, told: 0 });
   }
 
+  private isSparse(day: number): boolean {
+    const { counters, machine } = this.member;
+    if (machine.settings.current !== null || counters.served >= sampleEvery) return false;
+    return (this.days?.get(day)?.requests ?? 0) >= exactRequests;
+  }
+
   /** Returns the day's row, plus what this instance has counted since it was saved. */
-  private updatedDay(day: number): Day {
+  private updatedDay(day: number, weight: number): Day {
     const { saved, totals: now } = this;
     const none = { requests: 0, rowsWritten: 0, awakeMs: 0, told: 0 };
     const known = this.days?.get(day) ?? { day, life: this.platform.randomId(), ...none };
     return {
       ...known,
-      requests: known.requests + now.requests - saved.requests,
-      rowsWritten: known.rowsWritten + now.rowsWritten - saved.rowsWritten,
-      awakeMs: known.awakeMs + now.awakeMs - saved.awakeMs,
+      requests: known.requests + weight * (now.requests - saved.requests),
+      rowsWritten: known.rowsWritten + weight * (now.rowsWritten - saved.rowsWritten),
+      awakeMs: known.awakeMs + weight * (now.awakeMs - saved.awakeMs),
     };
   }
 

@@ -47,7 +47,7 @@ export const tenantsQuery = {
     'a label name, or name=value',
   ),
   state: choice(...tenantStates),
-  include: choice('default', 'all'),
+  include: choice('default', 'implicit', 'all'),
   attention: flag,
   sort: choice('bytes'),
   limit: integer(1, pageMax),
@@ -115,8 +115,8 @@ export async function listTenants(
   return page(null);
 }
 
-const implicitField = ({ env }: Call, { include }: Filter) =>
-  env.OPEN_TENANTS === 'true' && include !== 'all' && { omits_implicit: true };
+const implicitField = ({ env }: Call, filter: Filter) =>
+  env.OPEN_TENANTS === 'true' && !includesImplicit(filter) && { omits_implicit: true };
 
 /** An unreachable member must not hold up the list. */
 const regionsMs = 1_500;
@@ -127,9 +127,10 @@ const regionsMs = 1_500;
  */
 async function builtInAttention(
   call: UsageContext,
-  { cursor, label, state, include }: QueryOf<typeof tenantsQuery>,
+  query: QueryOf<typeof tenantsQuery>,
   check?: RegionCheck,
 ) {
+  const { cursor, label, state } = query;
   if (cursor !== null || label !== null || state !== null) return {};
   const both = await Promise.all(
     [defaultTenant, systemTenant].map(async (name) => {
@@ -139,10 +140,10 @@ async function builtInAttention(
       const { attention, expiring_tokens } = tenant ?? (await builtInTokens(call, name));
       const entry = { name, attention, expiring_tokens, region_risk: tenant?.region_risk };
       // A list wakes no tenant unless the caller has asked for `default`.
-      if (tenant || !check || (name === defaultTenant && !include)) return entry;
+      if (tenant || !check || (name === defaultTenant && !includesDefault(query))) return entry;
       // The group has sent no report, so only its members know their regions.
-      const query = () => groupStatus(call.env, name);
-      const region_risk = await withTimeout(regionsMs, query).then(regionRiskOf, () => undefined);
+      const status = () => groupStatus(call.env, name);
+      const region_risk = await withTimeout(regionsMs, status).then(regionRiskOf, () => undefined);
       if (!region_risk?.command) return entry;
       return { ...entry, attention: [...(attention ?? []), 'region-risk'], region_risk };
     }),
@@ -228,10 +229,7 @@ export async function* scanTenants(
   }
 }
 
-type Filter = Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state'> & {
-  /** `implicit` is `all` without `default`, whose record may need a call to its members. */
-  readonly include?: 'default' | 'implicit' | 'all' | null;
-};
+type Filter = Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state' | 'include'>;
 
 /**
  * Yields the records after the cursor. If the query includes `default`, it is yielded even if it
@@ -244,7 +242,7 @@ async function* pagesOf(context: ControlContext, query: Filter, cursor: string |
     ? await currentRecord(context, defaultTenant).catch(ignoreInvalidRow)
     : null;
   let implicitDefault = known?.modRevision === 0n ? known : null;
-  const hasImplicit = !keyRange.isGone && (query.include === 'all' || query.include === 'implicit');
+  const hasImplicit = !keyRange.isGone && includesImplicit(query);
   const pages = hasImplicit
     ? scanAllRecords(context, cursor, pageMax)
     : scanRows(context, keyRange.after(cursor), keyRange.end, pageMax);
@@ -262,6 +260,7 @@ async function* pagesOf(context: ControlContext, query: Filter, cursor: string |
 }
 
 const includesDefault = ({ include }: Filter) => include === 'default' || include === 'all';
+const includesImplicit = ({ include }: Filter) => include === 'implicit' || include === 'all';
 
 interface SortKey {
   readonly name: string;

@@ -34,8 +34,7 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   failing: 'Return only jobs whose last attempt failed',
   from: 'The first revision. `/v1/changes` also accepts a time, and `/admin/usage` takes a day. By default, a watch starts now',
   id: 'Select the tenant with this ID. IDs are never reused',
-  include:
-    '`default` also lists the tenant `default`, and `all` lists the implicit tenants as well',
+  include: 'Also list the tenant `default`, the `implicit` tenants, or `all` of them',
   key: 'A single key',
   key64: 'A single key, encoded as base64url',
   keys: 'Include the keys that are attached to the lease',

@@ -19,7 +19,6 @@ import { Badge } from '../../shared/badge.tsx';
 import { type State, toneClass } from '../../shared/states.ts';
 import { fetchDefaultTenant } from '../tenants/default-tenant.ts';
 import { FreeSpaceOfOperator } from '../tenants/free-space.tsx';
-import { ImplicitNote } from '../tenants/implicit-note.tsx';
 import { type Node, NodeAdvice, outageKey, outageText, unreachableOf, useNodes } from './nodes.tsx';
 import {
   fetchBusiest,
@@ -214,7 +213,6 @@ function Attention({ summary, scope, onChanged }: AttentionProps): JSX.Element {
           Show all {pluralize(totals.attention, 'tenant')}
         </a>
       )}
-      {summary.omitsImplicit && <ImplicitNote />}
     </>
   );
 }

@@ -16,14 +16,13 @@ export interface Summary {
   readonly largest: readonly Tenant[];
   readonly troubled: readonly Tenant[];
   readonly builtIn: readonly BuiltIn[];
-  readonly omitsImplicit: boolean;
 }
 
 type TenantPage = Admin['tenants'] & Pick<Summary, 'totals'>;
 
 export async function fetchSummary(signal: AbortSignal): Promise<Summary> {
   const list = (query: string) =>
-    call<TenantPage>(`${adminBase}/tenants?sort=bytes&${query}`, { signal });
+    call<TenantPage>(`${adminBase}/tenants?sort=bytes&include=implicit&${query}`, { signal });
   const [large, troubled] = await Promise.all([
     list(`limit=${rankedMax}`),
     list(`attention=1&limit=${listedMax}`),
@@ -33,7 +32,6 @@ export async function fetchSummary(signal: AbortSignal): Promise<Summary> {
     largest: large.items,
     troubled: troubled.items,
     builtIn: troubled.built_in ?? [],
-    omitsImplicit: troubled.omits_implicit === true,
   };
 }
 

@@ -1,4 +1,4 @@
-/** The tenant `default`, which the registry knows nothing about until one of its settings is changed. */
+/** The tenant `default`, which sends no report while it is empty. */
 
 import type { Overview } from '../../../api/responses/overview.ts';
 import type { Tenant } from '../../../api/responses/tenant.ts';

@@ -73,7 +73,6 @@ export interface Tenants {
   readonly builtIn: readonly BuiltIn[];
   /** Whether the list was truncated. Tenants that need attention are always included. */
   readonly isTruncated: boolean;
-  readonly omitsImplicit: boolean;
 }
 
 const pageItems = 1_000;
@@ -81,13 +80,13 @@ const pagesMax = 20;
 
 export async function fetchTenants(signal: AbortSignal): Promise<Tenants> {
   const [all, deleted] = await Promise.all([
-    list('', signal),
+    list('&include=implicit', signal),
     list('&include=default&state=deleted', signal),
   ]);
-  const { builtIn, isTruncated, omitsImplicit } = all;
-  const rest = { deleted: deleted.items, builtIn, isTruncated, omitsImplicit };
+  const { builtIn, isTruncated } = all;
+  const rest = { deleted: deleted.items, builtIn, isTruncated };
   if (!all.isTruncated) return { all: all.items, ...rest };
-  const troubled = await list('&attention=1', signal);
+  const troubled = await list('&include=implicit&attention=1', signal);
   const known = new Set(all.items.map(({ id }) => id));
   const others = troubled.items.filter(({ id }) => !known.has(id));
   return { all: [...all.items, ...others], ...rest };
@@ -96,7 +95,6 @@ export async function fetchTenants(signal: AbortSignal): Promise<Tenants> {
 async function list(filter: string, signal: AbortSignal) {
   const items: Tenant[] = [];
   const builtIn: BuiltIn[] = [];
-  let omitsImplicit = false;
   let cursor: string | null = null;
   for (let pages = 0; pages < pagesMax; pages++) {
     const from: string = cursor === null ? '' : `&cursor=${cursor}`;
@@ -104,11 +102,10 @@ async function list(filter: string, signal: AbortSignal) {
     const page: Admin['tenants'] = await call<Admin['tenants']>(url, { signal });
     items.push(...page.items);
     builtIn.push(...(page.built_in ?? []));
-    omitsImplicit = page.omits_implicit === true;
     cursor = page.next_cursor;
     if (cursor === null) break;
   }
-  return { items, builtIn, omitsImplicit, isTruncated: cursor !== null };
+  return { items, builtIn, isTruncated: cursor !== null };
 }
 
 type MonthlyUsage = Record<'requests' | 'rows_written', number>;

@@ -1,5 +1,5 @@
 import type { Tenant } from '../../../api/responses/tenant.ts';
-import { adminBase, call } from '../../core/service.ts';
+import { adminBase, call, type RequestError } from '../../core/service.ts';
 import { notify, notifyError } from '../../shared/toasts.tsx';
 
 /**
@@ -11,6 +11,8 @@ export async function hasSameId(name: string, id: string): Promise<boolean> {
     if ((await call<Tenant>(`${adminBase}/tenants/${name}`)).id === id) return true;
     notify({ text: `Nothing was changed, because ${name} is now another tenant.`, isError: true });
   } catch (error) {
+    // An implicit tenant is not found by name, but any later holder of its name would be.
+    if (id === name && (error as RequestError).code === 'tenant-not-found') return true;
     notifyError(error, 'Nothing was changed');
   }
   return false;

@@ -114,8 +114,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
             Storage: {size(usage.bytes)} at revision {count(usage.revision)}
           </>
         )}
-        {/* The usage of `default` is not counted until one of its settings is changed. */}
-        {used && (!isDefault || used.requests > 0) && (
+        {used && (
           <>
             <br />
             This month: {pluralize(used.requests, 'request')}, {pluralize(used.rows_written, 'row')}{' '}
@@ -164,7 +163,18 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
         </div>
       )}
       {created && <Secret {...created} onDone={() => setCreated(null)} />}
-      {state !== 'deleted' && mayWrite && (
+      {tenant.implicit && mayWrite && (
+        <div class="after">
+          <p>This tenant was created by its first request. Adopt it to change or delete it.</p>
+          <button
+            type="button"
+            onClick={() => void attempt(`Adopted ${name}.`, 'PUT', '', { adopt: true })}
+          >
+            Adopt tenant
+          </button>
+        </div>
+      )}
+      {state !== 'deleted' && !tenant.implicit && mayWrite && (
         <>
           {/* The forms save with If-Match, so they start over with the values of each revision. */}
           <Limits

@@ -23,7 +23,6 @@ import {
   useNodes,
 } from '../deployment/nodes.tsx';
 import { fetchDefaultTenant } from './default-tenant.ts';
-import { ImplicitNote } from './implicit-note.tsx';
 import { NewTenant } from './new-tenant.tsx';
 import {
   advice,
@@ -187,7 +186,6 @@ export function Tenants(): JSX.Element {
             Only {count(known.length)} tenants are loaded, including all that need attention.
           </p>
         )}
-        {data.omitsImplicit && <ImplicitNote />}
       </section>
       {chosen && (
         <TenantSide
