@@ -99,9 +99,10 @@ test('a deleted tenant is billed until its data are wiped, and its days are kept
   expect(fleet.registryKeys()).toEqual(['retired/acme']);
 });
 
-test('a report from an unregistered tenant is not stored', async () => {
+test('a report from a purged tenant is not stored', async () => {
   await send('PUT', '/admin/tenants/acme');
-  await report('b', counted(0, 2));
+  await send('DELETE', '/admin/tenants/acme?purge=1');
+  await report('acme', counted(0, 2));
   expect(await billed()).toEqual([]);
 });
 

@@ -44,6 +44,8 @@ async function writeWithoutRegistry(site: Deployment, key: string) {
 
 test('reading `default` writes no record, and a client request never calls the registry', async () => {
   const site = await withData();
+  // The first write's report is sent in the background.
+  await site.world.pass(5_000);
   const { traffic } = site.group('_system');
   const calls = traffic.length;
   beginIsolate();

@@ -66,8 +66,8 @@ test('a report is written if it is an hour newer, or differs significantly', asy
   expect((await reportedUsage()).revision).toBe(11);
 });
 
-test('a report from an unregistered or purged tenant is not stored', async () => {
-  await report();
+test('a report from a tenant that does not have its name is not stored', async () => {
+  await report({ id: 'other' });
   expect(fleet.createdGroups()).toEqual([]);
   await send('PUT', path);
   await report({ id: 'other' });

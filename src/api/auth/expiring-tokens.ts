@@ -27,7 +27,7 @@ export interface TokenReport {
   readonly revokedTokens?: readonly string[];
 }
 
-/** Without a record, which only `default` can get, these tenants report nothing but their tokens. */
+/** These tenants exist even if the registry has no record of them. */
 export const isBuiltIn = (id: string) => id === defaultTenant || id === systemTenant;
 
 export function expiresSoon(createdMs: number, expiresMs: number, nowMs: number): boolean {

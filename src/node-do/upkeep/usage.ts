@@ -131,8 +131,9 @@ export class UsageReports implements Component {
   private get name(): string {
     const { platform, member } = this;
     if (member.machine.settings.current?.state === State.DELETED) return '';
-    if (platform.tenant !== systemTenant) return reportedName(platform, member);
-    return this.health.hasTokenNews ? systemTenant : '';
+    if (platform.tenant === systemTenant) return this.health.hasTokenNews ? systemTenant : '';
+    // A tenant that has lost its last token or lease is empty again, but still has its record.
+    return reportedName(platform, member) || (this.outbox.last ? platform.tenant : '');
   }
 
   /** Another leader may have reported since, and a change of settings may have moved the registry's row. */
