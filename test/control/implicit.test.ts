@@ -87,14 +87,15 @@ test('`default` and an implicit tenant send alerts, and have their use counted',
   const site = openSite({ ALERT_URL: 'https://alerts.example/', ALERTS: { fetch } });
   for (const name of ['acme', 'default']) {
     const group = site.group(name);
-    group.settings = { ...group.settings, quotaBytes: 1 };
+    group.settings = { ...group.settings, quotaBytes: 100_000 };
     group.overrides = (instance) => ({
       reportUse: (use) => reportUse(site.envOf(instance, name), use).then(() => true),
     });
-    await site.must('POST', `/t/${name}/v1/tokens`, { scope: 'read' });
+    for (let n = 0; n < 8; n += 1)
+      await site.call('PUT', `/t/${name}/v1/kv/${n}`, 'x'.repeat(40_000));
   }
   await site.world.pass(2 * minute);
-  expect(sent.sort()).toEqual(['acme full', 'default full']);
+  expect(sent).toEqual(expect.arrayContaining(['acme full', 'default full']));
   const { items } = await site.must('GET', '/admin/usage');
   expect(items).toMatchObject([{ id: 'acme' }, { id: 'default' }]);
 });

@@ -55,7 +55,9 @@ it('a request that woke the members is counted, though they are evicted after it
   expect(registry.reports).toBeLessThan(35);
 });
 
-it('the sparse requests of a tenant without settings are estimated, with few reports', async () => {
+it('the sparse requests of a tenant without settings are estimated, with few reports', {
+  tags: 'long',
+}, async () => {
   const registry = new Registry();
   const cluster = await startCluster({ reportUse: registry.reportUse });
   for (let n = 0; n < 200; n += 1) {
