@@ -26,7 +26,7 @@ test.each([
 });
 
 test('the ledger has a write whose response arrives after its client has given up', async () => {
-  const run = new Run(1, 0, () => {});
+  const run = new Run(1, { nodes: 0 }, () => {});
   const { fleet, ledger } = run;
   vi.spyOn(performance, 'now').mockImplementation(() => Date.now());
   vi.spyOn(fleet, 'serve').mockImplementation(() =>

@@ -20,6 +20,11 @@ export const faults = {
     when: (run) => run.hasNodes && run.fleet.routers.length > 1,
     run: nodeOutage,
   },
+  'stale list of nodes': {
+    weight: 4,
+    when: (run) => run.isChangingNodes,
+    run: (run) => run.fleet.withStaleList(run.anyRouter(), () => aWhile(run)),
+  },
   partition: { weight: 3, run: partition },
   'unreachable group': {
     weight: 2,

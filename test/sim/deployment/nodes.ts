@@ -63,7 +63,7 @@ export async function scaleCluster(run: Run, sequence: readonly number[]): Promi
 }
 
 /** No harm is recorded, so every tenant has to recover without an operator. */
-async function retireNode(run: Run, node: number): Promise<void> {
+export async function retireNode(run: Run, node: number): Promise<void> {
   await removeNode(run, node);
   for (const [group, slot] of run.fleet.slotsAt(node)) {
     group.setAlarm(slot, null);
@@ -98,6 +98,12 @@ function removeNode(run: Run, node: number): Promise<void> {
       await purgeIfLost(run, json.message ?? '');
     },
   );
+}
+
+/** Sends `member remove` once, whatever its result. */
+export async function requestRemoval(run: Run, node: number): Promise<void> {
+  const ID = await memberIdAt(run, peerUrlOf(node));
+  if (ID) await run.send('POST', '/v3/cluster/member/remove', { ID });
 }
 
 /** Follows the advice of a refusal, but only if faults have harmed that tenant. */

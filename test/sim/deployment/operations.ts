@@ -14,6 +14,11 @@ const isFree = (run: Run, name: string) => !hasRecord(run, name);
 const isSuspended = ({ ledger }: Run, name: string) =>
   ledger.current(name).record?.tenant.state === 'suspended';
 
+/** Whether OPEN_TENANTS no longer decides if the name has a tenant. */
+const isSettled = ({ ledger }: Run, name: string) =>
+  name === defaultTenant ||
+  ledger.statesOf(name).some(({ record }) => record?.tenant.state === 'active');
+
 export const pathOf = (name: string) => `/admin/tenants/${name}`;
 export const patch = (run: Run, name: string, body: object) =>
   run.send('PATCH', pathOf(name), body);
@@ -70,6 +75,11 @@ export const operations = {
     run: (run, name) => patch(run, name, { state: 'active' }),
   },
   'back up': { weight: 2, run: (run) => run.send('POST', '/admin/backups') },
+  redeploy: {
+    weight: 2,
+    when: (run) => run.names.every((name) => isSettled(run, name)),
+    run: redeploy,
+  },
   'replace a node': {
     weight: 4,
     when: (run) => run.hasNodes && !run.isChangingNodes,
@@ -77,18 +87,32 @@ export const operations = {
   },
 } satisfies Record<string, Choice>;
 
-async function act(
+export async function act(
   run: Run,
   name: string,
   effect: Action['effect'],
   method: string,
   path: string,
   body?: Record<string, unknown> & { backup?: string },
+  site?: number,
 ): Promise<Action> {
-  const action = { ...(await run.send(method, path, body)), name, effect, backup: body?.backup };
+  const action = {
+    ...(await run.send(method, path, body, { site })),
+    name,
+    effect,
+    backup: body?.backup,
+  };
   run.ledger.actions.push(action);
   run.events.add(`${method} ${path.replace(/^(\/\w+){3}/, 'tenant')} ${action.status}`);
   return action;
+}
+
+/** Switches OPEN_TENANTS. The routers restart, and busy members keep the old setting for a while. */
+async function redeploy({ fleet }: Run): Promise<void> {
+  const OPEN_TENANTS = String(fleet.vars.OPEN_TENANTS !== 'true');
+  Object.assign(fleet.vars, { OPEN_TENANTS });
+  for (const site of fleet.routers) fleet.crashRouter(site);
+  for (const group of fleet.groups.values()) group.evictIdle();
 }
 
 async function create(run: Run, name: string): Promise<void> {

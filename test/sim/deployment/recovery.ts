@@ -2,6 +2,7 @@
 import { votersMax } from '../../../src/api/cluster/node-list.ts';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
+import { folderOf } from '../../../src/backup/saved.ts';
 import { isKnownAsDamaged } from '../damage.ts';
 import { hour } from '../disaster.ts';
 import { access, hurry, keys } from './clients.ts';
@@ -27,6 +28,7 @@ export async function checkRecovery(run: Run): Promise<void> {
   // Deleted tenants are purged after a day.
   await fleet.sleep(24 * hour + settleMs);
   await checkJobs(run, settledAtMs);
+  checkBackups(run);
   for (const name of names) checkMembers(run, name);
   if (run.events.has('cluster scaled')) checkPlacement(run);
   const holders = names
@@ -40,6 +42,23 @@ export async function checkRecovery(run: Run): Promise<void> {
     const slots = isInUse ? [] : membersOf(group).map(({ place }) => place);
     if (slots.length > 0)
       throw new Violation(`a tenant without a name was not purged: ${id}/${slots}`);
+  }
+}
+
+/** Call this after a round of backups that began without faults, and after the last write. */
+export function checkBackups(run: Run): void {
+  const { fleet, ledger } = run;
+  for (const name of run.names) {
+    const { holder: id } = ledger.current(name);
+    if (id === null || needsOperator(run, id)) continue;
+    const revisions = fleet.bucket
+      .names(`${folderOf({ name, id })}/`)
+      .map((file) => Number(/\.r(\d+)\.(.*\.)?snapshot$/.exec(file)?.[1] ?? 0));
+    const saved = Math.max(0, ...revisions);
+    const unsaved = ledger
+      .servedBy(id)
+      .find(({ written, revision }) => written !== undefined && revision > saved);
+    if (unsaved) throw new Violation(`no backup has an acknowledged write: ${unsaved.text}`);
   }
 }
 

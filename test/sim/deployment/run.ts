@@ -17,6 +17,13 @@ export interface Choice {
   run(run: Run, name: string): Promise<unknown>;
 }
 
+/** What a seed does not leave to chance. */
+export interface Setup {
+  readonly nodes?: number | undefined;
+  readonly names?: readonly string[];
+  readonly vars?: Layout['vars'];
+}
+
 interface SendOptions {
   readonly site?: number | undefined;
   readonly token?: string | undefined;
@@ -39,11 +46,11 @@ export class Run {
   private readonly startMs: number;
   private numbers = 0;
 
-  constructor(seed: number, nodes: number | undefined, trace: (line: string) => void) {
+  constructor(seed: number, setup: Setup, trace: (line: string) => void) {
     this.random = new Random(seed);
     this.trace = trace;
-    this.names = ['acme', this.chance(0.25) ? defaultTenant : 'shop'];
-    this.fleet = new Sites(seed, drawLayout(this.random, nodes));
+    this.names = setup.names ?? ['acme', this.chance(0.25) ? defaultTenant : 'shop'];
+    this.fleet = new Sites(seed, drawLayout(this.random, setup));
     this.startMs = this.fleet.world.now;
     this.ledger = new Ledger(this.fleet, this.names, (line) => this.log(line));
     this.log(JSON.stringify(this.fleet.layout));
@@ -155,13 +162,15 @@ export class Run {
   }
 }
 
-function drawLayout(random: Random, nodes = random.pick([0, 0, 0, 0, 0, 3, 3, 5])): Layout {
+function drawLayout(random: Random, setup: Setup): Layout {
+  const { nodes = random.pick([0, 0, 0, 0, 0, 3, 3, 5]) } = setup;
   const vars = {
     MEMBERS: nodes > 0 ? '' : random.pick(['1', '1', '3']),
     OPEN_TENANTS: random.pick(['true', 'false']),
     REPLACE_AFTER: random.pick(['1m', '1m', 'off']),
     KEEP_DELETED_DAYS: '1',
     BACKUP_EVERY: '24h',
+    ...setup.vars,
   };
   return { nodes, distanceMs: random.pick([2, 10, 60]), hasRoom: random.next() < 0.7, vars };
 }

@@ -9,6 +9,7 @@ import { hasRecord, hasRegions, operations } from './operations.ts';
 import { checkRecovery } from './recovery.ts';
 import { Run, Violation } from './run.ts';
 import { checkSafety } from './safety.ts';
+import { scenarioOf } from './scenarios.ts';
 import { recordBatchedRoutes } from './sites.ts';
 
 /** Lower seeds are shorter, so that CI can run more of them. */
@@ -22,7 +23,8 @@ export async function simulate(
 ): Promise<ReadonlySet<string>> {
   const needsRegions =
     seed < firstLongSeed && openingsOf(seed).some(([, { when }]) => when === hasRegions);
-  const run = new Run(seed, sequenceOf(seed)?.[0] ?? (needsRegions ? 0 : undefined), trace);
+  const nodes = sequenceOf(seed)?.[0] ?? (needsRegions ? 0 : undefined);
+  const run = new Run(seed, { nodes, ...scenarioOf(seed)?.[1] }, trace);
   const { fleet } = run;
   const { log, warn, error } = console;
   const toTrace = (...parts: unknown[]) => void run.log(`log: ${parts.join(' ')}`);
@@ -67,6 +69,12 @@ async function operate(run: Run, seed: number): Promise<void> {
   const isLong = seed >= firstLongSeed;
   // This creates `default` and the registry, as the start of a cluster does.
   if (run.hasNodes) await run.send('GET', '/v1/kv/a').then(() => run.fleet.sleep(10_000));
+  const [title, scenario] = scenarioOf(seed) ?? [];
+  if (title && scenario) {
+    await run.draw({ [title]: { weight: 1, run: scenario.run } }, 'acme');
+    checkSafety(run.ledger);
+    if (!isLong) return;
+  }
   for (const name of run.names) {
     if (isLong && run.chance(0.2)) continue;
     if (!hasRecord(run, name)) await operations.create.run(run, name);

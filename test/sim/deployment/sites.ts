@@ -131,6 +131,10 @@ export class Sites extends Deployment {
   beforeEvent: () => void = () => {};
   onDamageReport: (group: Cluster, slot: number) => void = () => {};
   private list: NodeList | null = null;
+  /** The newest list of nodes that any node has stored, as JSON. */
+  private storedList = '';
+  /** The lists of the routers that have missed changes. */
+  private readonly staleLists = new Map<number, string>();
   private readonly processes = new Map<number, Process>();
   private readonly routes = new WeakMap<InvocationMeter, Route>();
   /** The IDs of the tenants that have had a member at each site. */
@@ -139,6 +143,13 @@ export class Sites extends Deployment {
   constructor(seed: number, layout: Layout) {
     super(new Bucket(), { ...layout.vars, ...nodeVars(layout.nodes) }, undefined, seed);
     this.layout = layout;
+    if (this.vars.NODES !== undefined) {
+      this.storedList = this.vars.NODES;
+      Object.assign(
+        this.vars,
+        liveNodes(() => this.storedList),
+      );
+    }
     // Nothing that an earlier run has left in a module may affect this one.
     restartSteadyClock();
     nodeList({ NODES: 'null' });
@@ -221,10 +232,19 @@ export class Sites extends Deployment {
       if (process.callsLeft-- === 0) this.crashRouter(site);
       return process.callsLeft < 0 ? null : meter;
     });
+    const stale =
+      this.staleLists.has(site) && liveNodes(() => this.staleLists.get(site) ?? this.storedList);
     return Promise.race([
       process.crash.promise,
-      running.run(process, work, { ...env, route } as RouterEnv),
+      running.run(process, work, { ...env, ...stale, route } as RouterEnv),
     ]);
+  }
+
+  /** The site's router keeps the present list of nodes until a call returns a newer one, or `work` is done. */
+  async withStaleList(site: number, work: () => Promise<unknown>): Promise<void> {
+    this.staleLists.set(site, this.storedList);
+    await work();
+    this.staleLists.delete(site);
   }
 
   crashRouter(site: number): void {
@@ -280,7 +300,7 @@ export class Sites extends Deployment {
         if (!instance.isStopped) group.onStep(instance.slot);
         return instance.isStopped ? null : instance.meter;
       }),
-      BACKUPS: this.envOf(instance, id).BACKUPS,
+      ...bucketsOf(this.envOf(instance, id)),
     } as RouterEnv;
     // A node is one process. On Cloudflare, a member need not share an isolate with anything.
     const isolate = this.layout.nodes > 0 ? this.processAt(site) : new Isolate();
@@ -319,17 +339,30 @@ export class Sites extends Deployment {
   private envAt(site: number, caller: () => InvocationMeter | null): RouterEnv {
     const env = this.envFor(caller, -site);
     if (this.layout.nodes === 0)
-      return { ...env, routerRegion: regions[site - 1]?.replace('apac', 'apac-se') } as RouterEnv;
+      return {
+        ...env,
+        ...bucketsOf(env),
+        routerRegion: regions[site - 1]?.replace('apac', 'apac-se'),
+      } as RouterEnv;
     const fetch = (url: string, init: RequestInit = {}) => {
       const headers = new Headers(init.headers);
-      if (headers.has(nodeHeaders.member)) return env.NETWORK?.fetch(url, init);
-      return this.overConnection(
-        this.callNode(site, Number(headers.get(nodeHeaders.node)), url),
-        init,
-      );
+      const to = Number(headers.get(nodeHeaders.node));
+      // A stale router does not reach the node that has inherited a removed node's slots.
+      const hasLeft = this.list !== null && isRemoved(this.list, to);
+      if (headers.has(nodeHeaders.member) && !hasLeft) return env.NETWORK?.fetch(url, init);
+      return this.overConnection(this.callNode(site, to, url), init);
     };
-    const notes = async () => Response.json([...this.hostedAt(site)].map((name) => ({ name })));
+    const notes = async (url: string, init?: RequestInit) => {
+      if (url.endsWith('/nodes.json')) this.storeList(site, init?.body as string);
+      return Response.json([...this.hostedAt(site)].map((name) => ({ name })));
+    };
     return { ...env, NODE: String(site), NETWORK: { fetch }, NOTES: { fetch: notes } } as RouterEnv;
+  }
+
+  private storeList(site: number, text: string): void {
+    const versionOf = (list: string) => (JSON.parse(list) as NodeList).version;
+    if (versionOf(text) > versionOf(this.storedList)) this.storedList = text;
+    if (this.staleLists.has(site)) this.staleLists.set(site, text);
   }
 
   private async callNode(from: number, to: number, url: string): Promise<Response> {
@@ -380,7 +413,18 @@ export class Sites extends Deployment {
   }
 }
 
+/** One bucket serves the jurisdiction too. */
+const bucketsOf = ({ BACKUPS }: RouterEnv) => ({ BACKUPS, BACKUPS_EU: BACKUPS });
+
 export const peerUrlOf = (node: number) => `http://n${node}:2380`;
+
+/**
+ * The product caches one list for the process, and parses NODES again whenever it gets another value. This value
+ * yields the current text each time, so several nodes with different lists can share the process.
+ */
+function liveNodes(read: () => string): Partial<RouterEnv> {
+  return { NODES: { toString: read } as unknown as string };
+}
 
 function nodeVars(count: number): Partial<RouterEnv> {
   if (count === 0) return {};
