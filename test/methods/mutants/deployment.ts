@@ -32,4 +32,32 @@ export const deploymentMutants: readonly Mutant[] = [
     replace: 'true',
     foundBy,
   },
+  {
+    bug: 'in a simulated deployment, a stale router founds a purged tenant again',
+    within: 'standingOf',
+    find: "hasName ? 'allowed' : 'forgotten'",
+    replace: "'allowed'",
+    foundBy: 'all nodes replaced behind a stale router',
+  },
+  {
+    bug: 'in a simulated deployment, turning OPEN_TENANTS on splits an EU tenant',
+    within: 'standingOf',
+    find: "return row ? 'gone' : 'allowed'",
+    replace: "return 'allowed'",
+    foundBy: 'tenants opened after a creation in the EU',
+  },
+  {
+    bug: 'in a simulated deployment, no alarm repeats a failed report',
+    within: 'ReportOutbox.retryAt',
+    find: 'this.sent?.retry?.at ?? null',
+    replace: 'null',
+    foundBy: 'last writes during a registry outage',
+  },
+  {
+    bug: 'in a simulated deployment, the removal of a node discards an implicit tenant',
+    within: 'readSizes',
+    find: 'isImplicit: true',
+    replace: '',
+    foundBy: 'removal of the only node of an implicit tenant',
+  },
 ];

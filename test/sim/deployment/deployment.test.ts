@@ -4,7 +4,6 @@ import { combinations } from './episodes.ts';
 import { faults } from './faults.ts';
 import { operations } from './operations.ts';
 import { regressions } from './regressions.ts';
-import { scenarios } from './scenarios.ts';
 import { simulate } from './simulate.ts';
 
 const seeds = Array.from({ length: 18 }, (_, at) => at + 1);
@@ -38,13 +37,14 @@ test.for([110, 150])('seed %i grows and shrinks a cluster', async (seed) => {
   expect(await check(seed)).toContain('cluster scaled');
 });
 
-test.for(Object.keys(scenarios).map((title, at) => ({ title, seed: 101 + at })))(
-  'a scenario keeps the promises: $title',
-  { timeout: 300_000 },
-  async ({ title, seed }) => {
-    expect(await check(seed)).toContain(title);
-  },
-);
+test.for([
+  [101, 'all nodes replaced behind a stale router'],
+  [102, 'tenants opened after a creation in the EU'],
+  [103, 'last writes during a registry outage'],
+  [104, 'removal of the only node of an implicit tenant'],
+] as const)('seed %i: %s', { timeout: 300_000 }, async ([seed, title]) => {
+  expect(await check(seed)).toContain(title);
+});
 
 test('a seed always has the same trace', async () => {
   const [first, second]: [string[], string[]] = [[], []];
