@@ -9,6 +9,8 @@ import { beginIsolate } from '../support/isolate.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
 import { restoreClock } from '../support/real-clock.ts';
 
+vi.mock('cloudflare:workers', () => ({ waitUntil: () => {} }));
+
 const path = '/admin/tenants/acme';
 const key = '/t/acme/v1/kv/owner';
 
