@@ -2,14 +2,10 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { fixedWindow, rateLimiter } from '../../src/client/entries/rate-limit.ts';
 import { connect } from '../../src/client/index.ts';
 import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
-import { openStore } from '../../src/store.ts';
 import { Bucket, Deployment, minute } from '../sim/disaster.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
-import { InvocationMeter } from '../support/platform-limits.ts';
 import { restoreClock } from '../support/real-clock.ts';
-
-vi.mock('cloudflare:workers', () => ({ waitUntil: () => {} }));
 
 const path = '/admin/tenants/acme';
 const key = '/t/acme/v1/kv/owner';
@@ -153,11 +149,8 @@ it.for([
   ['without backups', {}],
   ['with backups', { BACKUP_EVERY: '1h', BACKUPS: new Bucket().binding() }],
 ] as const)("the README's limiter decides the very first request in time, %s", async ([, vars]) => {
-  class Worker extends Fleet {
-    env = this.envFor(() => new InvocationMeter(0));
-  }
   // Every call crosses an ocean, and waits if it creates its object.
-  const fleet = new Worker(1, vars, { groups: { latencyMs: () => 75 } });
+  const fleet = new Fleet(1, vars, { groups: { latencyMs: () => 75 } });
   fleet.reportsUsage = true;
   for (const group of [fleet.group('default'), fleet.group('_system')]) {
     const [carry, readyAt] = [group.carry.bind(group), new Map<number, number>()];
@@ -170,10 +163,10 @@ it.for([
   beginIsolate();
   vi.spyOn(performance, 'now').mockImplementation(() => Date.now());
   const limits = { visitor: fixedWindow({ limit: 20, per: '10m' }) };
-  const limiter = rateLimiter(connect(openStore(fleet.env)), { limits });
+  const fetch = (url: string, init: RequestInit) => fleet.stream(new Request(url, init));
+  const limiter = rateLimiter(connect({ fetch }, { token: 'secret' }), { limits });
   const startMs = fleet.world.now;
   expect(await fleet.world.settle(limiter.consume('local'))).toMatchObject({ allowed: true });
-  process.stdout.write(`FIRST ${fleet.world.now - startMs}\n`);
   expect(fleet.world.now - startMs).toBeLessThan(3_000);
 });
 

@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { rpcs } from '../../src/api/etcd/rpcs.ts';
 import { BatchRequestSchema } from '../../src/api/gen/batch_pb.js';
 import type { TenantId } from '../../src/api/member.ts';
-import { checkFounding } from '../../src/control/tenants/founding.ts';
+import { checkFounding } from '../../src/control/restore/founding.ts';
 import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';

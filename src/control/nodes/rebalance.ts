@@ -32,12 +32,12 @@ import { continuePass, type PassItem } from '../jobs/pass.ts';
 import { submit } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
 import type { ControlContext } from '../registry.ts';
-import { renewTombstones } from '../tenants/founding.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
 import { forgetSize, readSizes, type SizeSource } from './sizes.ts';
 import { markSpread } from './spread.ts';
+import { renewTombstones } from './standing.ts';
 import { listedMembers, tenantsOf } from './tenants.ts';
 
 const changeWithinMs = 15_000;

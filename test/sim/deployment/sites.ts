@@ -39,8 +39,8 @@ import {
 import { scheduleBackups } from '../../../src/control/backups/round.ts';
 import { watchVoters } from '../../../src/control/members/replacement.ts';
 import { requestRebalance, storeNodeList } from '../../../src/control/nodes/change.ts';
+import { checkFounding } from '../../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
-import { checkFounding } from '../../../src/control/tenants/founding.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { Batches } from '../../../src/group/batches.ts';
 import { enterIsolate, Isolate } from '../../../src/group/isolate.ts';

@@ -1,23 +1,38 @@
-/**
- * Decides whether a tenant's first member may create an empty group (see hold.ts in src/node-do).
- */
+/** Decides whether slot 1 may create a group under an ID (consensus-rules.md 22). */
 import { steadyMs } from '../../api/clock.ts';
-import { systemTenant, type TenantId } from '../../api/member.ts';
+import { type FoundingVerdict, systemTenant, type TenantId } from '../../api/member.ts';
 import type { Subrequests } from '../../api/subrequests.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { configuredDestination } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
-import { readRow, tenantKey } from '../registry.ts';
+import { standingOf, writeTombstones } from '../nodes/standing.ts';
+import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { readRecord } from '../rows/records.ts';
 import { readRestore } from '../rows/restore.ts';
 import { parseTenantRestore, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
 
-/** `depth` is that of the request which the member serves. Throws RegistryError. */
-export async function awaitsRestore(env: ControlEnv, id: TenantId, depth: number) {
-  if (id === systemTenant || configuredDestination(env, null) === 'none') return false;
+/** `depth` is that of the request which the member serves. Throws Unfinished and RegistryError. */
+export async function checkFounding(
+  env: ControlEnv,
+  id: TenantId,
+  depth: number,
+): Promise<FoundingVerdict> {
+  if (id === systemTenant) return 'allowed';
   // A slot without a member has no alarm, so these few calls cannot wait for another invocation.
   const subrequests: Subrequests = { run: (_, call) => call(depth + 1) };
   const context = { env: { ...env, subrequests }, deadline: startDeadline(null, steadyMs()) };
+  const [isHeld, standing] = await Promise.all([
+    awaitsRestore(context, id),
+    standingOf(context, id),
+  ]);
+  if (isHeld) return 'held';
+  if (standing !== 'forgotten') return standing;
+  await writeTombstones(context, id);
+  return 'gone';
+}
+
+async function awaitsRestore(context: ControlContext, id: TenantId): Promise<boolean> {
+  if (configuredDestination(context.env, null) === 'none') return false;
   const restore = await readRestore(context);
   if (restore === null) return false;
   if (restore.phase === 'importing') return true;

@@ -1,21 +1,16 @@
 /**
- * Decides whether slot 1 may create a group under an ID (consensus-rules.md 22). Routers cache IDs forever, and
- * with OPEN_TENANTS they take any name for one. Tombstones cannot stop them: a name in a jurisdiction has none,
+ * Reads from the registry whether an ID still belongs to a tenant (consensus-rules.md 22). Routers cache IDs forever,
+ * and with OPEN_TENANTS they take any name for one. Tombstones cannot stop them: a name in a jurisdiction has none,
  * and a node that leaves the cluster takes its tombstones with it.
  */
-import { steadyMs } from '../../api/clock.ts';
 import { haveNodesChanged } from '../../api/cluster/node-list.ts';
 import {
   defaultTenant,
   type FoundingVerdict,
   isDefaultId,
-  systemTenant,
   type TenantId,
   tenantPattern,
 } from '../../api/member.ts';
-import type { Subrequests } from '../../api/subrequests.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import type { ControlEnv } from '../env.ts';
 import { duePrefix, Unfinished } from '../jobs/job.ts';
 import { wipeSlots } from '../members/slots.ts';
 import {
@@ -26,7 +21,6 @@ import {
   scanRows,
   tenantKey,
 } from '../registry.ts';
-import { awaitsRestore } from '../restore/hold.ts';
 import { deletedKey, parseRecord, retiredKey, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
@@ -34,37 +28,18 @@ import { isRunning, readRestore } from '../rows/restore.ts';
 /** `forgotten` is like `gone`, but the ID can never return, so its slots should have tombstones. */
 type Standing = FoundingVerdict | 'forgotten';
 
-/** `depth` is that of the request which the member serves. Throws Unfinished and RegistryError. */
-export async function checkFounding(
-  env: ControlEnv,
-  id: TenantId,
-  depth: number,
-): Promise<FoundingVerdict> {
-  if (id === systemTenant) return 'allowed';
-  // A slot without a member has no alarm, so these few calls cannot wait for another invocation.
-  const subrequests: Subrequests = { run: (_, call) => call(depth + 1) };
-  const context = { env: { ...env, subrequests }, deadline: startDeadline(null, steadyMs()) };
-  const [isHeld, standing] = await Promise.all([
-    awaitsRestore(env, id, depth),
-    standingOf(context, id),
-  ]);
-  if (isHeld) return 'held';
-  if (standing !== 'forgotten') return standing;
-  await writeTombstones(context, id);
-  return 'gone';
-}
-
 /** Replaces the tombstones that have left with their nodes. Throws Unfinished and RegistryError. */
 export async function renewTombstones(context: ControlContext, id: TenantId): Promise<void> {
   if ((await standingOf(context, id)) === 'forgotten') await writeTombstones(context, id);
 }
 
-async function writeTombstones(context: ControlContext, id: TenantId): Promise<void> {
+export async function writeTombstones(context: ControlContext, id: TenantId): Promise<void> {
   // A restore may be about to bring the tenant back.
   if (!isRunning(await readRestore(context))) await wipeSlots(context, id);
 }
 
-async function standingOf(context: ControlContext, id: TenantId): Promise<Standing> {
+/** Throws Unfinished and RegistryError. */
+export async function standingOf(context: ControlContext, id: TenantId): Promise<Standing> {
   const { env } = context;
   // Only a replacement takes this name, and it leaves a member or a tombstone in the slots (rule 16).
   if (id === defaultTenant && !haveNodesChanged(env)) return 'allowed';
