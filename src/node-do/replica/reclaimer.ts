@@ -168,7 +168,7 @@ export class Reclaimer implements Component {
     // Without an agreed clock, only a write that would fail reclaims anything, and only history under `fit`.
     if (refused && !isUrgent) return 'full';
     if (refused) {
-      const revision = this.nextCompaction(true);
+      const revision = nextCompaction(true);
       return revision > 0 ? this.compact(revision, deadline) : 'overloaded';
     }
     if (isUrgent && this.expiry.blocks(allKeys, platform.wallTime())) {
