@@ -76,10 +76,10 @@ export const historyMutants: readonly Mutant[] = [
   },
   {
     rule: 20,
-    bug: 'the leader compacts again before the rows are deleted',
+    bug: 'the leader compacts although an open snapshot keeps the rows',
     within: 'reclaimWhile',
-    find: 'if (isHeld())',
-    replace: 'if (false)',
+    find: ' || machine.hasOpenSnapshot',
+    replace: '',
     foundBy: 'an open backup causes no compactions',
   },
   {
