@@ -60,7 +60,7 @@ describe('rule 20: only new tenants compact by default', () => {
     await expectPolicy(site, 'fit', 'acme');
   });
 
-  test('a restored deployment compacts only where someone chose that', async () => {
+  test('a restored deployment keeps the history policy of each record', async () => {
     const lost = await deployed(['default', 'acme'], open);
     await put(lost, 'implicit', 'v');
     await create(lost, 'chosen', 'v', { history: 'fit' });
@@ -68,23 +68,33 @@ describe('rule 20: only new tenants compact by default', () => {
     await lost.backUp();
     const next = rebuilt(lost, open);
     await next.restore();
-    await expectPolicy(next, 'fit', 'chosen');
-    await expectPolicy(next, 'all', 'default', 'acme', 'implicit');
+    await expectPolicy(next, 'fit', 'chosen', 'acme');
+    await expectPolicy(next, 'all', 'default', 'implicit');
     // These groups and records are now like those of earlier versions.
     await writeFirstRecords(next);
     await next.must('PUT', path('acme'), {});
     await next.must('POST', `${path('acme')}/replace`, {});
-    await expectPolicy(next, 'all', 'default', 'acme', 'implicit');
+    await expectPolicy(next, 'all', 'default', 'implicit');
+    await expectPolicy(next, 'fit', 'acme');
   });
 
   test('a restore does not take the default of the empty tenant that it displaces', async () => {
-    const lost = await deployed(['default', 'acme']);
+    const lost = await deployed(['default', 'acme'], { AUTO_COMPACTION_RETENTION: '1h' });
     await lost.backUp();
-    const next = rebuilt(lost);
+    const next = rebuilt(lost, { AUTO_COMPACTION_RETENTION: '0' });
     await next.must('PATCH', path('default'), { labels: { a: 'b' } });
     await next.must('PUT', path('acme'), {});
     await next.restore();
     await expectPolicy(next, 'all', 'default', 'acme');
+  });
+
+  test('a tenant that a restore replaces gets the policy of its backup', async () => {
+    const lost = await deployed(['acme']);
+    await lost.backUp();
+    const next = rebuilt(lost);
+    await create(next, 'acme', 'early');
+    await next.restore({ replace: true });
+    await expectPolicy(next, 'fit', 'acme');
   });
 
   test('a restored tenant compacts only if someone chose that', async () => {

@@ -257,7 +257,7 @@ test('a second run with BACKUP_SECRET adds the tokens that the first one left ou
     items: [{ name: 'gone', detail: matching('purge it and restore again') }],
   });
   await next.must('DELETE', '/admin/tenants/gone?purge=1&id=gone');
-  expect(await next.restore()).toMatchObject({ incomplete: false, items: [] });
+  expect(await next.restore({ revive: ['gone'] })).toMatchObject({ incomplete: false, items: [] });
   expect(await read(next, 'default', tokens[0].token)).toBe('default');
   expect(await read(next, 'acme', tokens[1].token)).toBe('later');
   await next.must('DELETE', `/t/acme/v1/tokens/${tokens[1].id}`);

@@ -16,6 +16,7 @@ export interface RestoreFlags {
   readonly withoutRegistry?: true;
   readonly dismiss?: true;
   readonly replace?: true;
+  readonly revive?: string[];
 }
 
 type Result = Restore['items'][number]['result'];
@@ -39,8 +40,15 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
     console.error('Dismissed. Any tenant that could not be restored now starts empty.');
     return 0;
   }
-  const { at, deployment, dryRun, withoutRegistry, replace } = flags;
-  const body = { at, deployment, dry_run: dryRun, without_registry: withoutRegistry, replace };
+  const { at, deployment, dryRun, withoutRegistry, replace, revive } = flags;
+  const body = {
+    at,
+    deployment,
+    dry_run: dryRun,
+    without_registry: withoutRegistry,
+    replace,
+    revive,
+  };
   const first = await requestJson<Restore>({ ...client, waits: true }, 'POST', path, body);
   const from = first.deployment && ` from deployment ${first.deployment}, as of ${first.backup_at}`;
   console.error(`${dryRun ? 'Planning a restore' : 'Restoring'}${from ?? ' without a registry'}`);

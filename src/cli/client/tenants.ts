@@ -283,6 +283,11 @@ export function defineTenants(program: Command): void {
         '--replace',
         'replace tenants that have data; their data is kept like that of a deleted tenant',
       )
+      .option(
+        '--revive <names>',
+        'with --all, bring back these tenants, which were purged after an earlier restore (comma-separated)',
+        (names) => names.split(','),
+      )
       .option('--dry-run', 'show what would be restored, and change nothing')
       .option(
         '--without-registry',
@@ -307,6 +312,7 @@ export function defineTenants(program: Command): void {
         throw new Error(
           '--at, --deployment, --dry-run, --without-registry and --dismiss require --all',
         );
+      if (flags.revive) throw new Error('--revive requires --all');
       const { calls } = adminEndpoint(connection);
       const [path, body] = [
         `${tenantPath(name)}/restore`,

@@ -35,6 +35,7 @@ import {
   type BackupStatus,
   backupStatusesOf,
   backupStatusKey,
+  finalBackupKey,
   nameOfLast,
   parseBackupStatuses,
   readBackupStatus,
@@ -94,6 +95,7 @@ export async function summarizeRegistry(
   const everything = await digestOf([
     records,
     ...(await linesOf(context, backupStatusKey(''), false, lastBackup)).filter(Boolean),
+    ...(await linesOf(context, finalBackupKey(''), false, lastBackup)).filter(Boolean),
     ...(await versions(usageKey(''))),
     ...(await versions(usedKey(''))),
   ]);
@@ -291,14 +293,20 @@ export class RegistryContent {
       this.context,
       records.toSorted((a, b) => (a.tenant.name < b.tenant.name ? -1 : 1)),
     );
-    return records.map(({ tenant, growsWithNodes, stateBefore, usage }) => {
+    const finalStatuses = await Promise.all(
+      (hasNames ? [] : records).map(({ tenant }) =>
+        readBackupStatus(this.context, { ...tenant, deletedAt: tenant.deleted_at }),
+      ),
+    );
+    return records.map(({ tenant, growsWithNodes, stateBefore, usage }, at) => {
       const { name, id, created_at } = tenant;
+      const status = finalStatuses[at]?.last ? finalStatuses[at] : backupStatuses.get(id);
       return {
         name,
         id,
         record: { tenant, growsWithNodes, stateBefore },
         usage: usage ?? reports.get(id),
-        ...this.backupsOf(tenant, backupStatuses.get(id), Date.parse(created_at) || undefined),
+        ...this.backupsOf(tenant, status, Date.parse(created_at) || undefined),
       };
     });
   }

@@ -43,10 +43,12 @@ import {
   scanRows,
   tenantKey,
 } from '../registry.ts';
-import { parseRecord } from '../rows/record.ts';
+import { deletedKey, parseRecord } from '../rows/record.ts';
+import { isClosed } from '../rows/records.ts';
 import { reportsOf, usageOf } from '../rows/reports.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
 import { discoverImplicit, possibleImplicitTenants } from '../usage/discovery.ts';
+import { missingFinalBackup } from './deleted.ts';
 import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
@@ -56,6 +58,8 @@ import { type BackupTask, reportFailure, resumeTask, runTask } from './tenant.ts
 import { secretOf } from './tokens.ts';
 
 const roundKey = 'backups';
+/** The positions of deleted tenants are this prefix and their ID, which sorts after all other positions. */
+const deletedPrefix = '~~';
 
 /** The number of tenants saved at once. Each may use 6 MB of the isolate's 128 MB. */
 const concurrency = 4;
@@ -287,6 +291,26 @@ class RoundStep {
   }
 
   private async *itemsAfter(after: string): AsyncGenerator<PassItem<BackupTask>> {
+    if (!after.startsWith(deletedPrefix)) yield* this.named(after);
+    yield* this.deleted(after.startsWith(deletedPrefix) ? after.slice(deletedPrefix.length) : '');
+  }
+
+  private async *deleted(afterId: string): AsyncGenerator<PassItem<BackupTask>> {
+    const { context } = this;
+    const [from, end] = [keyAfter(deletedKey(afterId)), prefixEnd(deletedKey(''))];
+    for await (const rows of scanRows(context, from, end, pageMax))
+      for (const record of this.validRows(rows, parseRecord)) {
+        // A group that is still open may accept more writes, so it waits for the next round.
+        const missing =
+          isClosed(record) && (await missingFinalBackup(withOwnDeadline(context), record));
+        const task = missing
+          ? this.taskFor(missing.tenant, missing.backupStatus, false)
+          : undefined;
+        yield { position: deletedPrefix + record.tenant.id, task };
+      }
+  }
+
+  private async *named(after: string): AsyncGenerator<PassItem<BackupTask>> {
     if (after === '') yield { position: beforeFirstName, task: await this.taskForDefault() };
     if (after < positionPrefixes.discovered) yield* this.registered(after || beforeFirstName);
     if (after < positionPrefixes.implicit && !this.round.hasDiscovered)

@@ -24,6 +24,8 @@ import { readTokens, secretOf, tokenFrames } from './tokens.ts';
 export interface TenantRef {
   readonly name: string;
   readonly id: TenantId;
+  /** The time of its deletion, for the final backup of a deleted tenant (deleted.ts). */
+  readonly deletedAt?: string | undefined;
 }
 
 /** The facts that an incremental backup needs about its predecessor. */
@@ -84,7 +86,7 @@ export async function beginBackup(
 ): Promise<BackupProgress> {
   const atMs = dateMs();
   const source = sourceOf(context, tenant);
-  const response = await openSnapshot(source, 0);
+  const response = await openSnapshot(source, 0, { allowsDeleted: tenant.deletedAt !== undefined });
   if (!response.ok) {
     const isBusy = response.error === 'TooManyRequests';
     const reason = isBusy ? 'too many snapshots are open' : response.detail || response.error;

@@ -17,6 +17,8 @@ import { destinationFor } from './storage.ts';
 /** The field names are stored, and version 0.1.0 reads them. */
 export interface BackupStatus {
   readonly id: TenantId;
+  /** The deletion that this status belongs to. A tenant can be undeleted and deleted again. */
+  readonly deletedAt?: string | undefined;
   /** The newest backup that was read back and listed. */
   readonly last?: LastBackup;
   /** Present while the tenant's backups fail. */
@@ -48,6 +50,12 @@ export const nameOfLast = (tenant: TenantRef, last: LastBackup) => nameOf(folder
 
 export const backupStatusKey = (name: string) => `backups/${name}`;
 
+/** A deleted tenant has released its name, so its status is stored under its ID. */
+export const finalBackupKey = (id: string) => `final-backups/${id}`;
+
+const keyOf = ({ name, id, deletedAt }: TenantRef) =>
+  deletedAt === undefined ? backupStatusKey(name) : finalBackupKey(id);
+
 const backupStatusSchema = v.object({
   id: v.string(),
   last: v.optional(v.object({ place: v.string(), atMs: v.number(), revision: v.number() })),
@@ -68,11 +76,12 @@ function parseBackupStatus(row: Row, env: ControlEnv): BackupStatus {
 /** Ignores the status of an earlier tenant with the same name. */
 export async function readBackupStatus(
   context: ControlContext,
-  { name, id }: TenantRef,
+  tenant: TenantRef,
 ): Promise<BackupStatus> {
-  const row = await readRow(context, backupStatusKey(name));
+  const { id, deletedAt } = tenant;
+  const row = await readRow(context, keyOf(tenant));
   const [status] = parseBackupStatuses(row ? [row] : [], context.env);
-  return status?.id === id ? status : { id };
+  return status?.id === id && status.deletedAt === deletedAt ? status : { id, deletedAt };
 }
 
 /** Returns the statuses by tenant ID. The records must be sorted by name. */
@@ -104,7 +113,7 @@ export function recordBackup(
       since === null ? Math.min(incrementBytesMax, bytes / 2) : leftBytes - bytes;
     const next = { atMs, revision, checksum, mark, sinceMs, leftBytes: remainingBytes };
     const last = { place: destinationId, atMs, group, revision, since, bytes, index, secret };
-    return { id: tenant.id, last: { ...last, ...(mark && { next }) } };
+    return { id: tenant.id, deletedAt: tenant.deletedAt, last: { ...last, ...(mark && { next }) } };
   });
 }
 
@@ -139,7 +148,7 @@ async function update(
   const alerts = alertsOf(context.env, { tenant }, reasonsIn(previous), reasonsIn(status));
   await commit(context, {
     unchanged: [],
-    put: [[backupStatusKey(tenant.name), text], ...alerts],
+    put: [[keyOf(tenant), text], ...alerts],
     drop: [],
   });
 }

@@ -5,6 +5,7 @@
 import { dateMs } from '../../api/clock.ts';
 import { dayMs } from '../../api/usage.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
+import { writeMarker } from '../../backup/markers.ts';
 import { discardParts } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
 import type { Rule } from '../../backup/rule.ts';
@@ -111,7 +112,18 @@ async function begin(
   const next = last?.next;
   const isBase = next && next.leftBytes > 0 && dateMs() - next.sinceMs <= fullEveryMs;
   const base = isBase ? { ...next, group: last.group } : undefined;
-  return beginBackup(withOwnDeadline(context), tenant, base);
+  const backup = await beginBackup(withOwnDeadline(context), tenant, base);
+  if (tenant.deletedAt === undefined) return backup;
+  // The marker comes first, because a backup that is newer than all markers counts as an active tenant's.
+  try {
+    await withTimeout(listMs, () =>
+      writeMarker(directory.files, folderOf(tenant), backup, 'deleted'),
+    );
+  } catch (error) {
+    await closeBackup(withOwnDeadline(context), backup);
+    throw error;
+  }
+  return backup;
 }
 
 /**

@@ -76,7 +76,7 @@ export class TenantBackups {
       fault !== undefined && lossNote(`an older backup was used, because ${fault}`),
       this.entry.isUnlisted &&
         lossNote(
-          "the registry's backup does not list it, so it has default settings, and is active even if it had been deleted or suspended",
+          `the registry's backup does not list it, so it has default settings${isDeletedEntry(this.entry) ? '' : ', and is active even if it had been deleted or suspended'}`,
         ),
       this.entry.isSuperseded &&
         infoNote('a newer tenant has its name, so it is restored as a deleted tenant'),

@@ -35,8 +35,25 @@ export type Eligibility =
    * loses nothing.
    */
   | { readonly kind: 'emptied' }
-  /** An earlier run has restored it. If it is not `isCurrent`, it has been deleted or replaced since. */
-  | { readonly kind: 'restored'; readonly origin: RestoreOrigin; readonly isCurrent: boolean };
+  | Restored;
+
+/** An earlier run has restored the tenant. */
+interface Restored {
+  readonly kind: 'restored';
+  readonly origin: RestoreOrigin;
+  /**
+   * What has become of it since:
+   *
+   * - `current`: it is still there, in the state of its backup.
+   * - `changed`: it was deleted, undeleted or replaced, or another tenant has its name.
+   * - `purged`: nothing is left of it, and its name is free.
+   */
+  readonly fate: 'current' | 'changed' | 'purged';
+}
+
+/** How to get another backup of a tenant that was restored as a deleted one. */
+export const reviveAdvice = ({ name }: BackupEntry) =>
+  `purge it and restore again with --revive ${name}`;
 
 const replaceAdvice = 'run the restore again with --replace';
 
@@ -53,33 +70,45 @@ export const occupiedNotes = {
 } as const;
 
 /**
- * `origin` is from the tenant's row. Throws Unfinished, MemberUnreachableError or RegistryError.
+ * `origin` is from the tenant's row. A tenant that was restored and then purged returns only if `revives` has
+ * its name. Throws Unfinished, MemberUnreachableError or RegistryError.
  */
 export async function eligibilityOf(
   context: ControlContext,
   source: RestoreSource,
   entry: BackupEntry,
   origin: RestoreOrigin | undefined,
+  revives: readonly string[] = [],
 ): Promise<Eligibility> {
   const unsupportedReason = unsupportedTenantReason(context.env, entry);
   if (unsupportedReason !== undefined)
     return { kind: 'unsupported', note: lossNote(unsupportedReason) };
   const obstacle = await obstacleTo(context, entry);
   if (origin !== undefined && origin.deployment === source.deployment) {
-    const id = origin.id ?? entry.id;
-    const isDeleted = await isDeletedHere(context, id);
-    const present = await readRecord(context, tenantKey(entry.name));
-    const holder = isPlaceholder(present) || isDeletedEntry(entry) ? undefined : present?.tenant.id;
-    const isServing =
-      holder === id || (holder === undefined && id === entry.id && obstacle === 'written');
-    const isCurrent = isDeletedEntry(entry) ? isDeleted : isServing;
-    // A name that was reused after the tenant had been restored belongs to a new customer.
-    const isGone = !isServing && !isDeleted && holder === undefined && obstacle !== 'name';
-    if (!isGone) return { kind: 'restored', origin, isCurrent };
+    const fate = await fateOf(context, entry, origin.id ?? entry.id, obstacle);
+    if (fate !== 'purged' || !revives.includes(entry.name))
+      return { kind: 'restored', origin, fate };
   }
   if (obstacle === undefined) return { kind: 'free' };
   if (obstacle !== 'written' && (await isEmptied(context, entry))) return { kind: 'emptied' };
   return { kind: 'occupied', note: occupiedNotes[obstacle] };
+}
+
+/** `id` is the tenant's ID in this deployment. */
+async function fateOf(
+  context: ControlContext,
+  entry: BackupEntry,
+  id: TenantId,
+  obstacle: keyof typeof occupiedNotes | undefined,
+): Promise<Restored['fate']> {
+  if (await isDeletedHere(context, id)) return isDeletedEntry(entry) ? 'current' : 'changed';
+  const present = isDeletedEntry(entry) ? null : await readRecord(context, tenantKey(entry.name));
+  // A name that was reused after the tenant had been restored belongs to a new customer.
+  if (present !== null && !isPlaceholder(present))
+    return present.tenant.id === id ? 'current' : 'changed';
+  if (id === entry.id && obstacle === 'written')
+    return isDeletedEntry(entry) ? 'changed' : 'current';
+  return obstacle === 'name' ? 'changed' : 'purged';
 }
 
 async function isEmptied(context: ControlContext, entry: BackupEntry): Promise<boolean> {
@@ -96,7 +125,7 @@ async function isEmptied(context: ControlContext, entry: BackupEntry): Promise<b
 export const isReplaceable = (entry: BackupEntry, eligibility: Eligibility) =>
   eligibility.kind === 'occupied' ||
   (eligibility.kind === 'restored' &&
-    !eligibility.isCurrent &&
+    eligibility.fate !== 'current' &&
     entry.name === defaultTenant &&
     !isDeletedEntry(entry));
 
@@ -105,9 +134,14 @@ export const isReplaceable = (entry: BackupEntry, eligibility: Eligibility) =>
  * not restore the best backup.
  */
 export function changedSinceNote(
-  origin: RestoreOrigin,
+  { name }: BackupEntry,
+  { origin, fate }: Restored,
   backups: TenantBackups,
 ): RestoreNote | undefined {
+  if (fate === 'purged')
+    return infoNote(
+      `it was restored earlier and has been purged since; to bring it back, add --revive ${name}`,
+    );
   const best = backups.newest()?.backup.name;
   const advice = best ? `; to try ${best}, run \`quorate tenants restore NAME BACKUP\`` : '';
   return joinNotes(
@@ -178,7 +212,7 @@ export function staleNote(
   const revision = settingsRevisionOf(entry);
   const isOtherRecord =
     origin.settingsRevision !== undefined && origin.settingsRevision !== revision;
-  const advice = isDeletedEntry(entry) ? 'purge it and restore again' : replaceAdvice;
+  const advice = isDeletedEntry(entry) ? reviveAdvice(entry) : replaceAdvice;
   return joinNotes(
     !backups.isSatisfiedBy(origin, rejected) &&
       lossNote(

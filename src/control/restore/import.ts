@@ -86,7 +86,9 @@ export async function importBatch(
   for (const subset of [former, others])
     await commitEach(context, subset ?? [], (item) => entryWrites(context(), run, item));
   // Routers send a name's requests to the name's first id until a tombstone there redirects them.
-  const moved = entries.filter(({ name, id }) => name !== id).map(({ name }) => name);
+  const moved = entries
+    .filter((item) => item.name !== item.id || isDeletedEntry(item))
+    .map(({ name }) => name);
   const names = [...new Set([...moved, ...retired])];
   await commitEach(context, names, (item) => retiredWrites(context(), run, item));
   await commitEach(context, used, ([id, item]) => usedWrites(context(), id, item));

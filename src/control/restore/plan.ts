@@ -62,9 +62,7 @@ export async function planRestore(context: ControlContext, options: RestoreOptio
       source = withSearchFailure(source, error.message);
     }
   const page = [...byId.values()].slice(from, end);
-  const items = await Promise.all(
-    page.map((entry) => planTenant(context, source, entry, options.replace)),
-  );
+  const items = await Promise.all(page.map((entry) => planTenant(context, source, entry, options)));
   return { source, total: byId.size, items, next: end < byId.size ? end : null };
 }
 
@@ -72,7 +70,7 @@ async function planTenant(
   context: ControlContext,
   source: RestoreSource,
   entry: BackupEntry,
-  mayReplace = false,
+  { replace: mayReplace = false, revive }: RestoreOptions,
 ): Promise<ReportItem> {
   const { name, id } = entry;
   const itemWith = (result: RestoreResult, note?: RestoreNote): ReportItem => ({
@@ -89,14 +87,15 @@ async function planTenant(
       source,
       entry,
       row ? parseOrFailed(row).origin : undefined,
+      revive,
     );
     if (eligibility.kind === 'unsupported') return itemWith('failed', eligibility.note);
     let replaces =
       eligibility.kind === 'emptied' || (mayReplace && isReplaceable(entry, eligibility));
     if (eligibility.kind === 'occupied' && !replaces) return itemWith('skipped', eligibility.note);
     const backups = await TenantBackups.list(context.env, source, entry);
-    if (eligibility.kind === 'restored' && !eligibility.isCurrent && !replaces)
-      return itemWith('restored', changedSinceNote(eligibility.origin, backups));
+    if (eligibility.kind === 'restored' && eligibility.fate !== 'current' && !replaces)
+      return itemWith('restored', changedSinceNote(entry, eligibility, backups));
     if (eligibility.kind === 'restored')
       replaces ||= mayReplace && isWorthReplacing(entry, eligibility.origin, backups);
     if (eligibility.kind === 'restored' && !replaces) {

@@ -22,10 +22,10 @@ export const isExpired = ({ record }: BackupEntry) =>
 
 /**
  * A tenant without an explicit size gets this deployment's default size, as it would if nodes had
- * been added.
+ * been added. It keeps `default_history`, because this restore compacts the history anyway (consensus-rules.md 20).
  */
 export function restoredTenant(env: ControlEnv, { tenant, growsWithNodes }: SavedRecord): Tenant {
-  const { move: _, default_history: __, replicas, local_reads, ...settings } = tenant;
+  const { move: _, replicas, local_reads, ...settings } = tenant;
   // A cluster of nodes has no regions for replicas.
   const reads = { replicas: nodeList(env) ? [] : replicas, local_reads };
   const rest = { ...settings, ...settingsFrom({ ...settings, ...reads }) };

@@ -47,7 +47,11 @@ export async function chooseSuccessor(
   const saved = entry.record ?? present ?? defaultRecord(env, name, id, dateMs());
   const settings = restoredTenant(env, saved);
   const origin = originOfEntry(entry);
-  const tenant = { ...successorOf(present?.tenant ?? settings, settings), origin };
+  const tenant = {
+    ...successorOf(present?.tenant ?? settings, settings),
+    origin,
+    default_history: entry.record?.tenant.default_history,
+  };
   // API tokens name the id, so the tenant keeps it if that is free. A first id has to lead clients to the holder.
   const regionalContext = { ...context, env: envFor(env, tenant) };
   const isUnclaimed =

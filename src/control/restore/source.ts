@@ -36,6 +36,7 @@ export interface RestoreOptions {
   readonly atMs?: number | undefined;
   readonly withoutRegistry?: boolean | undefined;
   readonly replace?: boolean | undefined;
+  readonly revive?: readonly string[] | undefined;
 }
 
 export class RestoreError extends Error {
@@ -321,7 +322,7 @@ async function withoutRegistry(
 ): Promise<RestoreSource> {
   const warning =
     'Without a backup of the registry, each name gets the data of its last owner that was backed up. ' +
-    `Deleted and suspended tenants come back as active, settings and usage are lost, and ${reissue}.`;
+    `Suspended tenants, and deleted ones without a deletion marker, come back as active, settings and usage are lost, and ${reissue}.`;
   const source = { files: [], untilMs, sharedFromMs, hasTokens: false, warnings: [warning] };
   for await (const { entries } of new UnlistedTenants(env, source).search())
     if (entries.length > 0) return source;

@@ -95,6 +95,7 @@ export async function startRestore(
       imported: 0,
       after: '',
       replaces: options.replace || undefined,
+      revives: options.revive,
       hasSecrets: before?.hasSecrets === true && before.source.deployment === source.deployment,
       startedMs: dateMs(),
     };
@@ -120,17 +121,27 @@ export async function startRestore(
   });
 }
 
-function requestOf({ source: { deployment, untilMs }, replaces }: Restore): RestoreOptions {
+function requestOf({
+  source: { deployment, untilMs },
+  replaces,
+  revives,
+}: Restore): RestoreOptions {
   const atMs = untilMs === Number.MAX_SAFE_INTEGER ? undefined : untilMs;
-  return { deployment, atMs, withoutRegistry: deployment === undefined, replace: replaces };
+  return {
+    deployment,
+    atMs,
+    withoutRegistry: deployment === undefined,
+    replace: replaces,
+    revive: revives,
+  };
 }
 
 /** An option that is left out matches any value. */
 function isSameRequest(restore: Restore, requested: RestoreOptions): boolean {
   const running = requestOf(restore);
   const matches = (option: keyof RestoreOptions) =>
-    !requested[option] || requested[option] === running[option];
-  return (['deployment', 'atMs', 'withoutRegistry', 'replace'] as const).every(matches);
+    !requested[option] || String(requested[option]) === String(running[option]);
+  return (['deployment', 'atMs', 'withoutRegistry', 'replace', 'revive'] as const).every(matches);
 }
 
 /** Abandons the tenants that could not be restored. They start empty, with their settings. */

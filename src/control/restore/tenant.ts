@@ -156,7 +156,8 @@ export class TenantRestorer {
     // An earlier run has loaded the backup, but did not learn that it had succeeded.
     if (transfer && (await isFoundedBy(this.context, entry.id, transfer.group)))
       return this.progress.save({ state: { step: 'loading', entry, transfer } });
-    const eligibility = await eligibilityOf(this.context, this.restore.source, entry, origin);
+    const { source, revives } = this.restore;
+    const eligibility = await eligibilityOf(this.context, source, entry, origin, revives);
     if (this.restore.replaces && isReplaceable(entry, eligibility))
       return this.beginReplacement(entry);
     switch (eligibility.kind) {
@@ -167,10 +168,10 @@ export class TenantRestorer {
       case 'emptied':
         return this.beginReplacement(entry);
       case 'restored': {
-        if (eligibility.isCurrent) return this.review(entry, eligibility.origin);
+        if (eligibility.fate === 'current') return this.review(entry, eligibility.origin);
         await this.claim.undo(entry);
         const backups = await TenantBackups.list(this.base.env, this.restore.source, entry);
-        return this.progress.save(ended('restored', changedSinceNote(eligibility.origin, backups)));
+        return this.progress.save(ended('restored', changedSinceNote(entry, eligibility, backups)));
       }
       case 'free': {
         const obstacle = await this.claim.take(entry);
@@ -386,7 +387,8 @@ export class TenantRestorer {
       // The record is that of an empty tenant which was here before, so the new group lacks its settings.
       if (!entry.record && !origin?.id && (present.due === null || tenant.default_history)) {
         // The new revision replaces any settings that the tenant's job has sent meanwhile.
-        const saved = { ...present, tenant: { ...tenant, revision: tenant.revision + 1 } };
+        const { default_history: _, ...settings } = tenant;
+        const saved = { ...present, tenant: { ...settings, revision: tenant.revision + 1 } };
         const written = await writeRecord(this.context, present, restoredRecord(env, saved));
         await tryStep(this.context, written, finishChange);
       }

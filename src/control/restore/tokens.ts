@@ -7,6 +7,7 @@ import type { ControlContext } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { RestoreNote, RestoreOrigin } from '../rows/tenant-restore.ts';
 import type { TenantBackups } from './choice.ts';
+import { reviveAdvice } from './eligibility.ts';
 import { tokensIn } from './load.ts';
 import { isDeletedEntry } from './records.ts';
 import { lossNote } from './report.ts';
@@ -34,7 +35,7 @@ export async function addTokens(
   if (!tokens) return noTokensNote;
   if (tokens.length > 0 && isDeletedEntry(entry))
     return lossNote(
-      'tokens cannot be added to a deleted tenant; to get them, purge it and restore again',
+      `tokens cannot be added to a deleted tenant; to get them, ${reviveAdvice(entry)}`,
     );
   for (const value of tokens) {
     const request = prepareTenantChange({ case: 'createToken', value });

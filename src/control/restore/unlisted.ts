@@ -9,6 +9,7 @@ import { jurisdictionNames } from '../../api/jurisdiction.ts';
 import { defaultTenant } from '../../api/member.ts';
 import { dayMs } from '../../api/usage.ts';
 import type { File, Files } from '../../backup/files.ts';
+import { Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
 import type { RegistryBatch } from '../backups/registry-file.ts';
 import { configuredDestination, listWithin } from '../backups/storage.ts';
@@ -66,22 +67,25 @@ export class UnlistedTenants {
     for (const [index, { jurisdiction, fromMs }] of searchesOf(this.source).entries()) {
       const destination = configuredDestination(this.env, jurisdiction);
       if (index < from[0] || destination === 'none') continue;
+      const listing = await listWithin(listMs, () => destination.open().list(markerFolder));
+      const markers = new Markers(listing, this.source.untilMs);
       for (let after: string | null = index === from[0] ? from[1] : ''; after !== null; ) {
         const page = await pageOfBackups(destination.open(), after);
         after = page.next;
         const position: SearchPosition = after === null ? [index + 1, ''] : [index, after];
-        yield { entries: this.entriesOf(page.backups, fromMs), position };
+        yield { entries: this.entriesOf(page.backups, fromMs, markers), position };
       }
     }
   }
 
-  private entriesOf(backups: readonly Backup[], fromMs: number): BackupEntry[] {
+  private entriesOf(backups: readonly Backup[], fromMs: number, markers: Markers): BackupEntry[] {
     const { source } = this;
     const hasRegistry = source.deployment !== undefined;
     const untilMs = Math.min(source.untilMs, source.sharedFromMs - 1);
     const found = new Map<string, BackupEntry>();
     const names = new Set<string>();
-    for (const { name: file, atMs } of backups) {
+    for (const backup of backups) {
+      const { name: file, atMs } = backup;
       const { name, id } = ownerOf(file) as Pick<Tenant, 'name' | 'id'>;
       if (atMs < fromMs || atMs > untilMs || this.ids.has(id)) continue;
       this.ids.add(id);
@@ -92,9 +96,16 @@ export class UnlistedTenants {
           : { name, id, record: defaultRecord(this.env, name, id, atMs), selectors };
       const marked: BackupEntry =
         hasRegistry && entry.record ? { ...entry, isUnlisted: true } : entry;
+      const fate = markers.fateAfter(backup);
+      if (fate !== 'unknown') {
+        // A deleted `default` would have to name its successor, which is unknown.
+        if (fate === 'deleted' && name !== defaultTenant) found.set(id, this.asDeleted(marked));
+        continue;
+      }
       // Among the tenants that have had a name, the last one has the newest backup.
       const former = names.has(name) ? marked : this.holders.get(name);
-      if (former && hasRegistry) found.set(former.id, this.superseded(former));
+      if (former && hasRegistry)
+        found.set(former.id, { ...this.asDeleted(former), isSuperseded: true });
       if (names.has(name)) continue;
       names.add(name);
       this.holders.set(name, marked);
@@ -103,8 +114,8 @@ export class UnlistedTenants {
     return [...found.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** The tenant must have been deleted, but the time is unknown. So it is kept as if that happened now. */
-  private superseded(entry: BackupEntry): BackupEntry {
+  /** The tenant has been deleted, but the time is unknown. So it is kept as if that happened now. */
+  private asDeleted(entry: BackupEntry): BackupEntry {
     const now = dateMs();
     const record = entry.record ?? defaultRecord(this.env, entry.name, entry.id, now);
     const tenant: Tenant = {
@@ -115,7 +126,7 @@ export class UnlistedTenants {
       purge_at: timestamp(now + Math.max(1, keptDays(this.env)) * dayMs),
     };
     const stateBefore = record.tenant.state;
-    return { ...entry, record: { ...record, tenant, stateBefore }, isSuperseded: true };
+    return { ...entry, record: { ...record, tenant, stateBefore } };
   }
 }
 

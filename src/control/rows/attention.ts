@@ -83,7 +83,7 @@ export function attentionReasonsOf(
 ): Reason[] {
   const { tenant, due, isResizing } = record;
   // A deleted tenant's job runs again only when its retention period ends.
-  if (tenant.state === 'deleted') return [];
+  if (tenant.state === 'deleted') return isUnsaved ? ['unsaved'] : [];
   const changedAt = Date.parse(tenant.updated_at ?? tenant.created_at);
   const isPending = due !== null || lacksLocalReads(record, usage);
   const isLate = isPlaceholder(record) || (isPending && nowMs - changedAt > firstRunDelayMs);

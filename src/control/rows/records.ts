@@ -72,10 +72,10 @@ export async function writeRecord(
 export async function dropRecord(
   context: ControlContext,
   { tenant, due, modRevision }: TenantRecord,
-  { unchanged = [], put = [], ...more }: Partial<Omit<RegistryChange, 'drop'>> = {},
+  { unchanged = [], put = [], drop: others = [], ...more }: Partial<RegistryChange> = {},
 ): Promise<void> {
   const key = keyOf(tenant);
-  const drop = [key, ...jobKeys(due)];
+  const drop = [key, ...jobKeys(due), ...others];
   await commit(context, { unchanged: [[key, modRevision], ...unchanged], put, drop, ...more });
 }
 

@@ -49,6 +49,8 @@ export interface Restore {
   readonly source: RestoreSource;
   /** The operator has chosen to replace tenants that have been written to. */
   readonly replaces?: boolean | undefined;
+  /** The names of purged tenants that the operator wants back, although an earlier run has restored them. */
+  readonly revives?: readonly string[] | undefined;
   /** The secrets have been restored, possibly by an earlier run. Those revoked since must not return. */
   readonly hasSecrets: boolean;
   readonly phase: 'importing' | 'claiming' | 'loading' | 'done';

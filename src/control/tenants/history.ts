@@ -1,6 +1,6 @@
 /**
  * A new tenant compacts its history to fit its quota, although nobody has chosen that. Its record
- * says so in `default_history`, which is not a setting, so no restore copies it.
+ * says so in `default_history`, which is not a setting, so only the restore of a whole deployment copies it.
  */
 import type { MemberStatus } from '../../api/member.ts';
 import type { GroupStatus } from '../../group/status.ts';

@@ -7,6 +7,8 @@
 import { dateMs } from '../../api/clock.ts';
 import { furtherSlots, nodeList } from '../../api/cluster/node-list.ts';
 import { agreedTime } from '../agreed-time.ts';
+import { markPurged } from '../backups/deleted.ts';
+import { finalBackupKey } from '../backups/status.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
 import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
 import { moveGroup } from '../members/group-move.ts';
@@ -204,6 +206,8 @@ export async function finishPurge(context: ControlContext, initial: TenantRecord
     ...(isClosed(record) ? [] : furtherSlots(context.env)),
   ];
   await wipeSlots(context, tenant.id, slots, tenant.replaced_by);
-  await dropRecord(context, record, await closeUsageWrites(context, tenant.id));
+  await markPurged(context, tenant);
+  const writes = await closeUsageWrites(context, tenant.id);
+  await dropRecord(context, record, { ...writes, drop: [finalBackupKey(tenant.id)] });
   return tenant;
 }

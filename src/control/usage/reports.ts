@@ -19,6 +19,7 @@ import {
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { memberStatus } from '../../group/status.ts';
+import { missingFinalBackup } from '../backups/deleted.ts';
 import { backupStatusesOf, isUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
@@ -219,8 +220,9 @@ export async function withUsage(
   const backupStatuses = context.env.BACKUP_EVERY
     ? await backupStatusesOf(context, undeleted)
     : null;
+  const unsaved = await Promise.all(records.map((record) => missingFinalBackup(context, record)));
   const nowMs = dateMs();
-  return records.map((record) => {
+  return records.map((record, at) => {
     const tenant = {
       ...record.tenant,
       ...(record.growsWithNodes && { grows_with_nodes: true as const }),
@@ -232,7 +234,7 @@ export async function withUsage(
       record,
       usage,
       nowMs,
-      isUnsaved(backupStatuses?.get(tenant.id)),
+      unsaved[at] !== null || isUnsaved(backupStatuses?.get(tenant.id)),
       outageReasonsOf(context.env, record, usage, context.unreachableNodes),
     );
     const attention = reasons.length > 0 ? { attention: reasons } : {};

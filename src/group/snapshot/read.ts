@@ -62,8 +62,9 @@ export interface OpenBackup {
 export async function openSnapshot(
   { env, tenant, credentials, deadline }: BackupCall,
   revision: number,
+  { allowsDeleted = false } = {},
 ): Promise<({ readonly ok: true } & BackupOpened) | Refused> {
-  const value = create(BackupOpenSchema, { revision: BigInt(revision) });
+  const value = create(BackupOpenSchema, { revision: BigInt(revision), allowsDeleted });
   const op: MemberOp = { case: 'backupOpen', value };
   const result = await sendToGroup({ env, tenant, credentials, kind: 'read', op, deadline });
   if (!result.ok) return result;

@@ -172,6 +172,11 @@ export class ClientService {
     const credentials = credentialsOf(request, this.platform.wallTime());
     const permitted = (needs: Needs) => this.member.machine.permit(credentials, needs);
     const checkRoot = () => permitted(rootOnly);
+    // The backup job saves a deleted tenant's last writes and its tokens. No client can request either.
+    const checkBackup = () => {
+      const refused = checkRoot();
+      return refused === 'TenantDeleted' && credentials?.kind === 'operator' ? null : refused;
+    };
     const checkGroupAdmin = () => permitted(groupAdmin);
     const { browse } = this.member.machine;
     switch (op.case) {
@@ -240,14 +245,21 @@ export class ClientService {
         return this.serveGroupMaintenance(request, op.value, checkGroupAdmin, deadline);
       case 'backupOpen':
         return this.atReadPoint(deadline, () =>
-          this.openBackup(checkRoot, Number(op.value.revision)),
+          this.openBackup(
+            op.value.allowsDeleted ? checkBackup : checkRoot,
+            Number(op.value.revision),
+          ),
         );
-      case 'tenant':
+      case 'tenant': {
+        const { query } = op.value;
+        const check =
+          query.case === 'listTokens' && query.value.asRecords ? checkBackup : checkRoot;
         return this.atReadPoint(deadline, () =>
-          serveTenantQuery(this.member, this.replies, op.value, checkRoot, (pages) =>
+          serveTenantQuery(this.member, this.replies, op.value, check, (pages) =>
             readInPages(this.platform, pages, deadline),
           ),
         );
+      }
       default:
         return this.reads.linearizableRead(request, reader, timings);
     }

@@ -44,11 +44,11 @@ export const historyMutants: readonly Mutant[] = [
   },
   {
     rule: 20,
-    bug: 'a restore copies the default',
+    bug: 'the restore of a deployment drops the default',
     within: 'restoredTenant',
-    find: 'default_history: __,',
-    replace: '',
-    foundBy: 'a restored deployment compacts only where',
+    find: 'move: _,',
+    replace: 'move: _, default_history: __,',
+    foundBy: 'a restored deployment keeps the history policy',
   },
   {
     rule: 20,

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { dateMs } from '../../../api/clock.ts';
+import { tenantPattern, tenantRule } from '../../../api/member.ts';
 import { endOfRange, parsePointInTime } from '../../../api/util/parse-time.ts';
 import { readDeployment, updateDeployment } from '../../../control/backups/deployment.ts';
 import { failureKey, parseFailure } from '../../../control/jobs/job.ts';
@@ -28,6 +29,9 @@ export const restoreAllBody = v.strictObject({
   without_registry: v.optional(v.boolean(), false),
   /** Also restores the tenants that have been written to. Their data is kept like a deleted tenant's. */
   replace: v.optional(v.boolean(), false),
+  revive: v.optional(
+    v.pipe(v.array(v.pipe(v.string(), v.regex(tenantPattern, tenantRule))), v.maxLength(100)),
+  ),
   cursor: v.optional(
     v.pipe(v.string(), v.regex(/^\d{1,9}$/, 'must be the next_cursor of a dry run')),
   ),
@@ -68,6 +72,7 @@ export async function serveRestoreAll(call: Call, body: v.InferOutput<typeof res
     deployment,
     withoutRegistry,
     replace: body.replace,
+    revive: body.revive,
     atMs: at === undefined ? at : timeOf(at),
   };
   if (!isDryRun) {

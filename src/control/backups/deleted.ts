@@ -1,0 +1,59 @@
+/**
+ * The backups of deleted tenants. A round saves each of them once more after its group is closed, so that its
+ * last writes can be undeleted after a disaster. A purge only leaves a marker (src/backup/markers.ts).
+ */
+import { dateMs } from '../../api/clock.ts';
+import { isScratchId } from '../../api/drill.ts';
+import { reasonOf } from '../../backup/files.ts';
+import { writeMarker } from '../../backup/markers.ts';
+import { folderOf } from '../../backup/saved.ts';
+import { withTimeout } from '../../group/deadline.ts';
+import { type ControlContext, readRow } from '../registry.ts';
+import type { Tenant, TenantRecord } from '../rows/record.ts';
+import type { TenantRef } from './save.ts';
+import {
+  type BackupStatus,
+  backupStatusKey,
+  finalBackupKey,
+  parseBackupStatuses,
+  readBackupStatus,
+} from './status.ts';
+import { destinationFor, scheduleOf } from './storage.ts';
+
+const markerMs = 5_000;
+
+/** Returns null unless the tenant is deleted and still lacks its final backup. */
+export async function missingFinalBackup(
+  context: ControlContext,
+  { tenant: { name, id, state, deleted_at, updated_at }, stateBefore }: TenantRecord,
+): Promise<{ readonly tenant: TenantRef; readonly backupStatus: BackupStatus } | null> {
+  // A successor that is being prepared is listed as deleted, and its record has never been updated.
+  const hasServed = stateBefore !== 'creating' && updated_at !== undefined && !isScratchId(id);
+  if (state !== 'deleted' || !hasServed || scheduleOf(context.env) === 'off') return null;
+  const tenant = { name, id, deletedAt: deleted_at };
+  const backupStatus = await readBackupStatus(context, tenant);
+  return backupStatus.last ? null : { tenant, backupStatus };
+}
+
+/** Only logs a failure of the destination, which must not keep the data from being erased. */
+export async function markPurged(context: ControlContext, tenant: Tenant): Promise<void> {
+  const { name, id } = tenant;
+  const destination = destinationFor(context.env, id);
+  if (destination === 'none') return;
+  const keys = [finalBackupKey(id), backupStatusKey(name)];
+  const rows = await Promise.all(keys.map((key) => readRow(context, key)));
+  const statuses = parseBackupStatuses(
+    rows.filter((row) => row !== null),
+    context.env,
+  );
+  const last = statuses.find((status) => status.id === id && status.last)?.last;
+  if (last === undefined) return;
+  const moment = { group: last.group, atMs: dateMs() };
+  try {
+    await withTimeout(markerMs, () =>
+      writeMarker(destination.open(), folderOf(tenant), moment, 'purged'),
+    );
+  } catch (error) {
+    console.error(`the backups of ${name} could not be marked as purged: ${reasonOf(error)}`);
+  }
+}
