@@ -60,7 +60,7 @@ describe('rule 20: only new tenants compact by default', () => {
     await expectPolicy(site, 'fit', 'acme');
   });
 
-  test('a restored deployment keeps the history policy of each record', async () => {
+  test('a restored deployment keeps the history policy of each tenant', async () => {
     const lost = await deployed(['default', 'acme'], open);
     await put(lost, 'implicit', 'v');
     await create(lost, 'chosen', 'v', { history: 'fit' });
@@ -68,14 +68,22 @@ describe('rule 20: only new tenants compact by default', () => {
     await lost.backUp();
     const next = rebuilt(lost, open);
     await next.restore();
-    await expectPolicy(next, 'fit', 'chosen', 'acme');
-    await expectPolicy(next, 'all', 'default', 'implicit');
+    await expectPolicy(next, 'fit', 'chosen', 'default', 'acme', 'implicit');
+  });
+
+  test('a restored deployment gives no tenant a default that it did not have', async () => {
+    const lost = await deployed(['default', 'acme'], { ...open, AUTO_COMPACTION_RETENTION: '1h' });
+    await put(lost, 'implicit', 'v');
+    await lost.world.pass(120_000);
+    await lost.backUp();
+    const next = rebuilt(lost, { ...open, AUTO_COMPACTION_RETENTION: '0' });
+    await next.restore();
+    await expectPolicy(next, 'all', 'default', 'acme', 'implicit');
     // These groups and records are now like those of earlier versions.
     await writeFirstRecords(next);
     await next.must('PUT', path('acme'), {});
     await next.must('POST', `${path('acme')}/replace`, {});
-    await expectPolicy(next, 'all', 'default', 'implicit');
-    await expectPolicy(next, 'fit', 'acme');
+    await expectPolicy(next, 'all', 'default', 'acme', 'implicit');
   });
 
   test('a restore does not take the default of the empty tenant that it displaces', async () => {
@@ -89,12 +97,12 @@ describe('rule 20: only new tenants compact by default', () => {
   });
 
   test('a tenant that a restore replaces gets the policy of its backup', async () => {
-    const lost = await deployed(['acme']);
+    const lost = await deployed(['default', 'acme']);
     await lost.backUp();
     const next = rebuilt(lost);
-    await create(next, 'acme', 'early');
+    for (const name of ['default', 'acme']) await create(next, name, 'early');
     await next.restore({ replace: true });
-    await expectPolicy(next, 'fit', 'acme');
+    await expectPolicy(next, 'fit', 'default', 'acme');
   });
 
   test('a restored tenant compacts only if someone chose that', async () => {

@@ -319,7 +319,7 @@ export class RegistryContent {
     tenant: TenantRef,
     backupStatus: BackupStatus | undefined,
     createdMs = startOf(this.spec.deployment),
-  ): Pick<BackupEntry, 'selectors' | 'newest'> {
+  ): Pick<BackupEntry, 'selectors' | 'newest' | 'fits'> {
     const restored = this.restores?.get(tenant.id)?.origin;
     // A backup that was restored under a new ID is in another tenant's directory.
     const origin = restored?.id === undefined ? restored : undefined;
@@ -336,6 +336,6 @@ export class RegistryContent {
         ? { group: 'none', fromMs: Math.min(sinceMs, last.atMs), untilMs: last.atMs }
         : { group: last.group, fromMs: 0 };
     const selectors = [known, { group: 'any', fromMs: this.spec.atMs }, ...earlier];
-    return { selectors, newest: nameOfLast(tenant, last) };
+    return { selectors, newest: nameOfLast(tenant, last), fits: last.fits };
   }
 }

@@ -10,7 +10,7 @@ import {
   type SnapshotVersion,
   SnapshotVersionSchema,
 } from '../../api/gen/snapshot_pb.js';
-import type { TenantId } from '../../api/member.ts';
+import { type TenantId, withHistory } from '../../api/member.ts';
 import type { Files } from '../../backup/files.ts';
 import { discardParts, noSavedParts, type SavedParts, savePart } from '../../backup/parts.ts';
 import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
@@ -50,8 +50,9 @@ export interface BackupProgress extends BackupId {
   /** An encoded chunk to write before the next part, or ''. */
   readonly head: string;
   readonly progress: SavedParts;
-  /** These two fields have the same meaning as in the tenant's backup status (status.ts). */
+  /** These three fields have the same meaning as in the tenant's backup status (status.ts). */
   readonly index?: number;
+  readonly fits?: true | undefined;
   readonly secret?: string | undefined;
   /** The number of steps in which the next part has failed. */
   readonly failures?: number;
@@ -95,7 +96,7 @@ export async function beginBackup(
   const revision = Number(response.revision);
   const opened = { snapshot: response.id, place: response.place };
   try {
-    const group = await groupAt(source, opened);
+    const { group, fits } = await groupAt(source, opened);
     const index = Number(response.appliedIndex);
     const full = withName({
       tenant,
@@ -103,6 +104,7 @@ export async function beginBackup(
       group,
       revision,
       index,
+      fits,
       mark: '',
       ...opened,
       ...fromStart,
@@ -131,9 +133,10 @@ function withName(backup: Omit<BackupProgress, 'name'>): BackupProgress {
   return { ...backup, name: nameOf(folderOf(backup.tenant), backup) };
 }
 
-async function groupAt({ env, tenant }: Source, { place: slot }: OpenSnapshot): Promise<string> {
-  const status = await memberStatus(env, tenant, slot, {});
-  if ('born' in status && status.groupId) return status.groupId;
+async function groupAt({ env, tenant }: Source, { place: slot }: OpenSnapshot) {
+  const status = await memberStatus(env, tenant, slot, { [withHistory]: '1' });
+  if ('born' in status && status.groupId)
+    return { group: status.groupId, fits: status.history?.policy === 'fit' || undefined };
   const reason = 'error' in status ? status.error : 'it has left the group';
   throw new SnapshotUnavailable(`member ${slot} did not report its Raft group: ${reason}`);
 }

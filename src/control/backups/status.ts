@@ -37,6 +37,8 @@ export interface LastBackup extends BackupId {
   readonly index?: number | undefined;
   /** The fingerprint of the BACKUP_SECRET that its tokens are encrypted with. Absent if it has none. */
   readonly secret?: string | undefined;
+  /** The tenant's history was `fit`. */
+  readonly fits?: true | undefined;
   /** Present if the next backup may be incremental. */
   readonly next?: BackupBase & {
     /** The time of the last full backup. */
@@ -105,14 +107,14 @@ export function recordBackup(
   backup: BackupProgress,
   destinationId: string,
 ): Promise<void> {
-  const { tenant, atMs, group, revision, since, mark, progress, index, secret } = backup;
+  const { tenant, atMs, group, revision, since, mark, progress, index, secret, fits } = backup;
   const { bytes, checksum } = progress;
   return update(context, tenant, (previous) => {
     const { sinceMs = atMs, leftBytes = 0 } = (since !== null && previous.last?.next) || {};
     const remainingBytes =
       since === null ? Math.min(incrementBytesMax, bytes / 2) : leftBytes - bytes;
     const next = { atMs, revision, checksum, mark, sinceMs, leftBytes: remainingBytes };
-    const last = { place: destinationId, atMs, group, revision, since, bytes, index, secret };
+    const last = { place: destinationId, atMs, group, revision, since, bytes, index, secret, fits };
     return { id: tenant.id, deletedAt: tenant.deletedAt, last: { ...last, ...(mark && { next }) } };
   });
 }

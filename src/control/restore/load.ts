@@ -22,6 +22,7 @@ export interface LoadSpec {
   readonly from: TenantId;
   readonly into: TenantId;
   readonly settings: TenantSettings | undefined;
+  readonly fitsByDefault: boolean;
   readonly hasTime: () => boolean;
 }
 
@@ -39,7 +40,7 @@ export async function loadBackup(
   stored: UsableBackup,
   transfer: Transfer,
 ): Promise<LoadResult> {
-  const { env, from, into, settings, hasTime } = load;
+  const { env, from, into, settings, fitsByDefault, hasTime } = load;
   const encrypted: Uint8Array[] = [];
   let tokens = null as CreateToken[] | null;
   let read = transfer.before;
@@ -61,7 +62,7 @@ export async function loadBackup(
   const finish = async () => {
     tokens = await decrypt(env, from, encrypted);
     const bumpRevision = BigInt(bumpOf(stored.backup, dateMs()));
-    return { bumpRevision, tokens: tokens ?? [], ...(settings && { settings }) };
+    return { bumpRevision, tokens: tokens ?? [], fitsByDefault, ...(settings && { settings }) };
   };
   try {
     const result = await sendSnapshot(env, into, transfer, { batches: batches(), finish, hasTime });

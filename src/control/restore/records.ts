@@ -35,6 +35,11 @@ export function restoredTenant(env: ControlEnv, { tenant, growsWithNodes }: Save
   return growsWithNodes ? { ...rest, size: groupSize(env) } : rest;
 }
 
+/** The default history that the tenant had when it was backed up. */
+export const historyOfEntry = ({ record, fits }: BackupEntry): Pick<Tenant, 'default_history'> => ({
+  default_history: record ? record.tenant.default_history : fits && 'fit',
+});
+
 /** The record of a tenant whose settings are unknown. */
 export function defaultRecord(
   env: ControlEnv,

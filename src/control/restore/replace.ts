@@ -22,7 +22,13 @@ import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { reserveSuccessor, successorOf } from '../tenants/successor.ts';
 import { takeName } from '../tenants/take-name.ts';
 import { isDeletedHere } from './eligibility.ts';
-import { defaultRecord, isDeletedEntry, restoredRecord, restoredTenant } from './records.ts';
+import {
+  defaultRecord,
+  historyOfEntry,
+  isDeletedEntry,
+  restoredRecord,
+  restoredTenant,
+} from './records.ts';
 import { infoNote, joinNotes, lossNote } from './report.ts';
 import { hasData, vacate } from './vacate.ts';
 
@@ -50,7 +56,7 @@ export async function chooseSuccessor(
   const tenant = {
     ...successorOf(present?.tenant ?? settings, settings),
     origin,
-    default_history: entry.record?.tenant.default_history,
+    ...historyOfEntry(entry),
   };
   // API tokens name the id, so the tenant keeps it if that is free. A first id has to lead clients to the holder.
   const regionalContext = { ...context, env: envFor(env, tenant) };
@@ -118,7 +124,7 @@ async function takeFreeName(context: ControlContext, { entry, successor }: Repla
   if (reserved?.tenant.state !== 'deleted')
     throw new TenantError('not-found', 'the restored data was purged before it got its name');
   const saved = entry.record ?? defaultRecord(context.env, name, id, dateMs());
-  const tenant = { ...saved.tenant, id, origin: originOfEntry(entry) };
+  const tenant = { ...saved.tenant, ...historyOfEntry(entry), id, origin: originOfEntry(entry) };
   const record = restoredRecord(context.env, { ...saved, tenant });
   const written = isDeleted
     ? await writeRecord(context, reserved, record)

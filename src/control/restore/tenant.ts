@@ -58,7 +58,13 @@ import {
 } from './eligibility.ts';
 import { type LoadResult, loadBackup } from './load.ts';
 import { type Patch, RestoreProgress } from './progress.ts';
-import { envOfEntry, isDeletedEntry, restoredRecord, restoredTenant } from './records.ts';
+import {
+  envOfEntry,
+  historyOfEntry,
+  isDeletedEntry,
+  restoredRecord,
+  restoredTenant,
+} from './records.ts';
 import { chooseSuccessor, reserve, takeOver } from './replace.ts';
 import { joinNotes, lossNote } from './report.ts';
 import { addTokens, noTokensNote } from './tokens.ts';
@@ -293,7 +299,15 @@ export class TenantRestorer {
     const { id, record } = entry;
     const env = envOfEntry(this.base.env, entry);
     const settings = record && settingsOf(this.context, restoredTenant(this.base.env, record));
-    const load = { env, from: id, into: id, settings, hasTime: () => hasTime(this.base) };
+    const fitsByDefault = !record && entry.fits === true;
+    const load = {
+      env,
+      from: id,
+      into: id,
+      settings,
+      fitsByDefault,
+      hasTime: () => hasTime(this.base),
+    };
     if (successor === undefined) return loadBackup(load, chosen, transfer);
     // A successor gets its settings when it takes over.
     await reserve(this.context, successor);
@@ -387,8 +401,8 @@ export class TenantRestorer {
       // The record is that of an empty tenant which was here before, so the new group lacks its settings.
       if (!entry.record && !origin?.id && (present.due === null || tenant.default_history)) {
         // The new revision replaces any settings that the tenant's job has sent meanwhile.
-        const { default_history: _, ...settings } = tenant;
-        const saved = { ...present, tenant: { ...settings, revision: tenant.revision + 1 } };
+        const changed = { ...tenant, ...historyOfEntry(entry), revision: tenant.revision + 1 };
+        const saved = { ...present, tenant: changed };
         const written = await writeRecord(this.context, present, restoredRecord(env, saved));
         await tryStep(this.context, written, finishChange);
       }

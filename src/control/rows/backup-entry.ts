@@ -8,6 +8,8 @@ export interface BackupEntry {
   readonly id: TenantId;
   /** Absent for `default` and implicit tenants. */
   readonly record?: Pick<TenantRecord, 'tenant' | 'growsWithNodes' | 'stateBefore'>;
+  /** Its history was `fit` at its newest backup. This counts only if it has no record. */
+  readonly fits?: true | undefined;
   readonly usage?: TenantUsage | undefined;
   /**
    * Another deployment may use the same directory, so only backups that match one of these are the

@@ -171,7 +171,7 @@ export class Restore {
       machine.install(Number(bumpRevision));
       machine.renewSecret(this.newSecret());
       machine.addServiceRecords(tokens, settings);
-      birth = recordRestored(this.state, id, machine.appliedIndex);
+      birth = recordRestored(this.state, id, machine.appliedIndex, options);
     });
     if (!birth || reply.outcome !== Outcome.DONE) return reply;
     this.machine = null;
@@ -331,12 +331,23 @@ function clearSlot(state: SlotState): void {
  * have the state, and could elect a leader without it. They are added later, like any new member.
  * Must be called within a transaction.
  */
-function recordRestored(state: SlotState, groupId: string, index: number): BirthRecord {
+function recordRestored(
+  state: SlotState,
+  groupId: string,
+  index: number,
+  { fitsByDefault }: RestoreCommit,
+): BirthRecord {
   const { sql, slot } = state.platform;
   const { incarnation } = state.ensureIdentity();
   const founding = { voters: [{ place: slot, incarnation }], outgoing: [], learners: [] };
   const rulesVersion = state.code.rules;
-  const birth = create(BirthRecordSchema, { groupId, size: 1, founding, rulesVersion });
+  const birth = create(BirthRecordSchema, {
+    groupId,
+    size: 1,
+    founding,
+    rulesVersion,
+    fitsByDefault,
+  });
   saveBirth(sql, birth);
   initializeAfter(sql, index, fromWireConfiguration(birth.founding as Configuration));
   return birth;
