@@ -290,8 +290,12 @@ let router: RouterApp | undefined;
 export function openStore(
   env: QuorateEnv,
   tenant: string = defaultTenant,
-  { create = true }: StoreOptions = {},
+  options: StoreOptions = {},
 ): OwnStore {
+  const { create = true } = options;
+  const onCreate = () => {
+    if (options.create === undefined && env.OPEN_TENANTS !== 'true') warnOfCreation(tenant);
+  };
   if (create && !tenantPattern.test(tenant))
     throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
   configureClock(env);
@@ -323,7 +327,7 @@ export function openStore(
       attempt.setTenant(id);
       return serveRest(request, located, id, site, lifetime);
     };
-    const id = (create ? ownIdOf : registeredIdOf)(located, tenant);
+    const id = create ? ownIdOf(located, tenant, onCreate) : registeredIdOf(located, tenant);
     const served = await catchRegistryError(restCalls, id.then(serve));
     if (attempt.isFinal(served)) return served;
     const repeat = (copy: Request) => send(copy, url, located, false);
@@ -382,6 +386,12 @@ export function openStore(
     cacheKey: { value: [env.RAFT_NODE, `${create}/${tenant}`] },
     deployment: { value: { fetch: serveDeployment } },
   });
+}
+
+function warnOfCreation(tenant: string): void {
+  console.warn(
+    `openStore is creating the tenant ${tenant}. If the name comes from a request, pass { create: false }, or any visitor can create tenants. Pass { create: true } to turn this warning off.`,
+  );
 }
 
 /** Options that `/v1` takes as headers. */

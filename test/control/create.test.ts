@@ -79,7 +79,10 @@ describe('PUT /admin/tenants/{name}', () => {
     const adopted = await send('PUT', '/admin/tenants/acme', { adopt: true });
     expect(adopted).toMatchObject({ status: 201, json: { id: 'acme', size: 3 } });
     expect((await send('GET', '/t/acme/v1/kv/a')).json).toBe(1);
-    expect((await send('PUT', '/admin/tenants/nobody', { adopt: true })).status).toBe(404);
+    expect(await send('PUT', '/admin/tenants/nobody', { adopt: true })).toMatchObject({
+      status: 404,
+      json: { detail: expect.stringContaining('generated ID cannot be adopted') },
+    });
   });
 
   test('keeps labels that are named like inherited object properties', async () => {

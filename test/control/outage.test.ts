@@ -40,6 +40,13 @@ describe('a tenant is created on the nodes that are up, and grows when the other
     expect(nodes.members('acme')).toEqual([]);
   });
 
+  it('a clone is refused instead, and the response says what it needs', async () => {
+    const nodes = await new Nodes().start();
+    nodes.setDown(2);
+    const refused = await nodes.call('POST', '/admin/tenants/first/clone', { as: 'copy' });
+    expect(refused?.json.detail).toMatch(/on node n2\. A clone, .* until it is back or replaced/);
+  });
+
   it('the missing member is reported, and joins soon after a long outage', async () => {
     const nodes = await new Nodes().start();
     nodes.setDown(2);

@@ -220,6 +220,8 @@ export function defineTenants(program: Command): void {
         connection,
         flags.includeDefault && { include: 'default' },
       );
+      if (!flags.includeDefault) warn('the tenant "default" is left out; add --include-default');
+      await warnOfImplicitTenants(connection);
       return backUp(connection, all as never, destination, flags);
     },
   );

@@ -196,7 +196,10 @@ export async function newTenant(
     : null;
   const voters = status ? votersIn(status) : 0;
   if (adopt && voters === 0)
-    throw new TenantError('not-found', `adopt: no tenant named ${name} has any data`);
+    throw new TenantError(
+      'not-found',
+      `adopt: no tenant named ${name} has any data. A tenant with a generated ID cannot be adopted; restore it from a backup instead`,
+    );
   if (!adopt && voters > 0) throw hasDataError(name);
   // If OPEN_TENANTS is turned on again, routers would find an earlier implicit tenant under the name.
   const mayBeImplicit = status !== null && jurisdiction !== null && !isRetired;
@@ -236,10 +239,14 @@ export function votersIn({ tenant: id, leader, members }: GroupStatus): number {
   if (unreachable.length > 0) {
     const nodes = [...new Set(unreachable.flatMap(({ region }) => region ?? []))];
     const where = nodes.length > 0 ? ` on node ${nodes.join(' and ')}` : '';
+    const advice =
+      nodes.length > 0
+        ? '. A clone, restore or adoption has to wait until it is back or replaced'
+        : '';
     const who = `member ${unreachable.map(({ place: slot }) => slot).join(' and ')}${where}`;
     throw new TenantError(
       'not-ready',
-      `cannot check whether ${id} already has data: no response from ${who}`,
+      `cannot check whether ${id} already has data: no response from ${who}${advice}`,
     );
   }
   return 0;

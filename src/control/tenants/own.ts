@@ -19,9 +19,14 @@ const creationMs = 30_000;
 const retryDelayMs = 50;
 
 /**
- * The tenant's id, or null if the name is invalid or its tenant was deleted. Throws RegistryError.
+ * The tenant's id, or null if the name is invalid or its tenant was deleted. `onCreate` is called before a new
+ * tenant is created. Throws RegistryError.
  */
-export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
+export async function ownIdOf(
+  env: ControlEnv,
+  name: string,
+  onCreate = () => {},
+): Promise<TenantId | null> {
   const cached = cachedIdOf(env, name);
   if (cached !== null || !tenantPattern.test(name)) return cached;
   if (name === defaultTenant) return idOf(env, name);
@@ -34,16 +39,21 @@ export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId |
       if (isPlaceholder(record)) throw await notCreatedError(context, record);
     } else if ((await readRow(context, retiredKey(name))) !== null) return null;
     // Several first calls may race. Each repeats the steps, and one of them finishes the creation.
-    if (!(await tryToCreate(context, name))) await sleep(retryDelayMs);
+    if (!(await tryToCreate(context, name, onCreate))) await sleep(retryDelayMs);
   }
   throw new RegistryError(refused('NoLeader', false, `${name} is being created`));
 }
 
 /** Returns whether the tenant serves. Another request may be creating it with other settings. */
-async function tryToCreate(context: ControlContext, name: string): Promise<boolean> {
+async function tryToCreate(
+  context: ControlContext,
+  name: string,
+  onCreate: () => void,
+): Promise<boolean> {
   try {
     // The tenant may have data that the registry does not know of.
     const adopt = (await countVoters(context.env, firstIdOf(name))) > 0;
+    if (!adopt) onCreate();
     return (await createTenant(context, name, { labels: {}, adopt })).isFinished;
   } catch (error) {
     if (error instanceof TenantError && error.problem !== 'invalid') return false;

@@ -2,7 +2,7 @@
 
 import { env } from 'cloudflare:workers';
 import type * as v from 'valibot';
-import { beforeEach, expect, expectTypeOf, it } from 'vitest';
+import { beforeEach, expect, expectTypeOf, it, vi } from 'vitest';
 import type { responseSchemas } from '../../../src/api/responses/v1.ts';
 import { connectAdmin } from '../../../src/client/entries/admin.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -103,7 +103,9 @@ it('finds the tenant that HTTP finds, also one with the name of a deleted one', 
 });
 
 it('creates a tenant for a new name, which HTTP finds too', async () => {
-  const puts = ['a', 'b', 'c'].map((key) => openStore(closed, 'made-here').put(key, key));
+  const puts = ['a', 'b', 'c'].map((key) =>
+    openStore(closed, 'made-here', { create: true }).put(key, key),
+  );
   await Promise.all(puts);
   expect(await (await send('GET', '/t/made-here/v1/kv/c')).text()).toBe('c');
 });
@@ -116,13 +118,13 @@ it('keeps what it wrote before the registry knew the tenant', async () => {
 });
 
 it('needs no token, even if external requests do', async () => {
-  await openStore(closed, 'closed').put('key', 'value');
+  await openStore(closed, 'closed', { create: true }).put('key', 'value');
   expect(await openStore(closed, 'closed').get('key')).toMatchObject({ value: 'value' });
   expect(() => openStore(env, 'No Name')).toThrow('invalid tenant name');
 });
 
 it('is a binding for the client library, with its locks, leases and watches', async () => {
-  const db = connect(openStore(closed, 'bound'));
+  const db = connect(openStore(closed, 'bound', { create: true }));
   const written = await db.withLock('job', async (lock) => lock.put('report', 'done'));
   for await (const { events } of db.watch({ prefix: 'report', from: written.revision })) {
     expect(events).toMatchObject([{ type: 'put', key: 'report' }]);
@@ -235,4 +237,12 @@ it('a ticket from the store is signed with API_TOKEN, and never with a public ke
   };
   expect(await statusWith('sesame')).toBe(200);
   expect([await statusWith('sesame', 'other'), await statusWith('')]).toEqual([401, 401]);
+});
+
+it('warns when it creates a tenant only because that is the default', async () => {
+  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
+  await openStore(closed, 'chosen', { create: true }).put('a', '1');
+  for (const name of ['chosen', 'visitor']) await openStore(closed, name).put('a', '2');
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('creating the tenant visitor')]]);
+  warn.mockRestore();
 });
