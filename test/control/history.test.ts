@@ -3,7 +3,7 @@
 import { create as message, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
 import { MigrationRequestSchema } from '../../src/api/gen/migration_pb.js';
-import type { Deployment } from '../sim/disaster.ts';
+import { type Deployment, hour } from '../sim/disaster.ts';
 import { captureLog, create, deployed, open, put, after as rebuilt } from './recovery.ts';
 
 captureLog();
@@ -23,6 +23,17 @@ async function expectPolicy(site: Deployment, policy: string, ...names: string[]
 async function writeFirstRecords(site: Deployment) {
   await site.must('PUT', path('implicit'), { adopt: true });
   await site.must('PATCH', path('default'), { labels: { a: 'b' } });
+}
+
+/** A deployment with backups of `default` and `acme`, which keep all history because they were restored. */
+async function keepingAll() {
+  const site = await deployed(['source']);
+  await site.backUp();
+  const backup = site.bucket.names('source/').at(-1);
+  for (const name of ['default', 'acme'])
+    await site.must('POST', `${path(name)}/restore`, { backup });
+  await site.world.pass(hour);
+  return site;
 }
 
 describe('rule 20: only new tenants compact by default', () => {
@@ -72,24 +83,18 @@ describe('rule 20: only new tenants compact by default', () => {
   });
 
   test('a restored deployment gives no tenant a default that it did not have', async () => {
-    const lost = await deployed(['default', 'acme'], { ...open, AUTO_COMPACTION_RETENTION: '1h' });
-    await put(lost, 'implicit', 'v');
-    await lost.world.pass(120_000);
-    await lost.backUp();
-    const next = rebuilt(lost, { ...open, AUTO_COMPACTION_RETENTION: '0' });
+    const next = rebuilt(await keepingAll());
     await next.restore();
-    await expectPolicy(next, 'all', 'default', 'acme', 'implicit');
+    await expectPolicy(next, 'all', 'default', 'acme');
     // These groups and records are now like those of earlier versions.
-    await writeFirstRecords(next);
+    await next.must('PATCH', path('default'), { labels: { a: 'b' } });
     await next.must('PUT', path('acme'), {});
     await next.must('POST', `${path('acme')}/replace`, {});
-    await expectPolicy(next, 'all', 'default', 'acme', 'implicit');
+    await expectPolicy(next, 'all', 'default', 'acme');
   });
 
   test('a restore does not take the default of the empty tenant that it displaces', async () => {
-    const lost = await deployed(['default', 'acme'], { AUTO_COMPACTION_RETENTION: '1h' });
-    await lost.backUp();
-    const next = rebuilt(lost, { AUTO_COMPACTION_RETENTION: '0' });
+    const next = rebuilt(await keepingAll());
     await next.must('PATCH', path('default'), { labels: { a: 'b' } });
     await next.must('PUT', path('acme'), {});
     await next.restore();

@@ -40,10 +40,13 @@ describe('a tenant is created on the nodes that are up, and grows when the other
     expect(nodes.members('acme')).toEqual([]);
   });
 
-  it('a clone is refused instead, and the response says what it needs', async () => {
+  it('a clone needs every node, and its response says so', async () => {
     const nodes = await new Nodes().start();
+    await nodes.call('PUT', path, {});
     nodes.setDown(2);
-    const refused = await nodes.call('POST', '/admin/tenants/first/clone', { as: 'copy' });
+    const waiting = await nodes.call('POST', '/admin/tenants/first/clone', { as: 'small' });
+    expect(waiting?.json.warning).toMatch('until node n2 is back or replaced');
+    const refused = await nodes.call('POST', `${path}/clone`, { as: 'large' });
     expect(refused?.json.detail).toMatch(/on node n2\. A clone, .* until it is back or replaced/);
   });
 

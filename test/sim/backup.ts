@@ -85,7 +85,7 @@ export function chunk(number: number, data: Uint8Array): RestoreRequest['step'] 
 
 export function commit(chunks: number, bump = 0): RestoreRequest['step'] {
   const value = { $typeName: 'quorate.v1.RestoreCommit' as const, chunks, tokens: [] };
-  return { case: 'commit', value: { ...value, bumpRevision: BigInt(bump) } };
+  return { case: 'commit', value: { ...value, bumpRevision: BigInt(bump), fitsByDefault: false } };
 }
 
 /** Sends all steps except the commit. `between` runs after each step. */

@@ -382,6 +382,7 @@ export function defineTenants(program: Command): void {
         `${tenantPath(name)}/clone`,
         body,
       );
+      if (typeof initial.warning === 'string') warn(initial.warning);
       const tenant = await finishedClone(client, tenantPath(as), initial);
       return printSettled(connection, tenant, `${as} has all the keys, but it still lacks members`);
     },

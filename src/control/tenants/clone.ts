@@ -11,6 +11,7 @@ import { readRecord } from '../rows/records.ts';
 import { checkNewName, insertRecord, newTenant } from './create.ts';
 import { currentRecord } from './current.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
+import { findOutage, namesOf } from './founders.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
 
 export interface CloneSpec {
@@ -61,5 +62,9 @@ export async function cloneTenant(
       copy,
     });
   });
-  return tryStep(context, record, finishCreation);
+  const progress = await tryStep(context, record, finishCreation);
+  const outage = progress.isFinished ? null : await findOutage(context.env);
+  if (outage === null) return progress;
+  const warning = `${as} cannot be completed until ${namesOf(outage.down)} is back or replaced`;
+  return { ...progress, tenant: { ...progress.tenant, warning } };
 }

@@ -16,7 +16,7 @@ export const historyMutants: readonly Mutant[] = [
     within: 'fitsHistory',
     find: 'birth.fitsByDefault &&',
     replace: '',
-    foundBy: 'a restored deployment compacts only where',
+    foundBy: 'a restored deployment gives no tenant a default',
   },
   {
     rule: 20,
@@ -64,7 +64,7 @@ export const historyMutants: readonly Mutant[] = [
     within: 'historyOfGroup',
     find: 'fit : {}',
     replace: 'fit : fit',
-    foundBy: 'a restored deployment compacts only where',
+    foundBy: 'a restored deployment gives no tenant a default',
   },
   {
     rule: 20,
