@@ -2,9 +2,10 @@
  * Writes trigger the automatic compaction of history beyond the retention
  * (docs/decisions/maintenance.md).
  */
+import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import { type MemberRequest, PingSchema } from '../../src/api/gen/member_pb.js';
 import type { AutoCompaction } from '../../src/node-do/settings.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { raise } from '../kv/maintenance.ts';
@@ -57,11 +58,17 @@ describe('one wrong clock among self-hosted nodes', () => {
     const { revision } = cluster.status(1);
     await cluster.world.pass(2 * hourMs);
     cluster.refuse = ({ from, to }) => from === 3 || to === 3;
-    cluster.skew(1, 2 * hourMs);
+    cluster.skew(2, 2 * hourMs);
+    cluster.stopAll();
     await puts(cluster, 3);
-    cluster.skew(1, 0);
-    await cluster.world.pass(2_000);
-    await puts(cluster, 1);
+    cluster.skew(2, 0);
+    await cluster.world.pass(600);
+    // The clock is agreed again, and no entry has a recent time yet.
+    const askTime = { case: 'askTime', value: create(PingSchema) } as const;
+    for (let n = 0; n < 3; n += 1) {
+      responseOf(await cluster.world.settle(cluster.request(1, askTime, { operator: true })));
+      await cluster.world.pass(600);
+    }
     await cluster.world.pass(2_000);
     expect(compacted(cluster)).toBeLessThanOrEqual(revision);
   });
