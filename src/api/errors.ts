@@ -203,12 +203,12 @@ export const etcdErrors = {
     code: InvalidArgument,
     message: 'quorate: this idempotency key was already used for a different request',
   },
-  /** A serializable read requires a newer state than this member can prove that it has. */
   /** The request depends on a deadline, and has had no effect. */
   ClocksDisagree: {
     code: Unavailable,
     message: "quorate: the nodes' clocks disagree; correct them and try again",
   },
+  /** A serializable read requires a newer state than this member can prove that it has. */
   TooStale: {
     code: Unavailable,
     message: 'quorate: this member cannot guarantee that its data is as recent as requested',

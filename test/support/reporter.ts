@@ -53,7 +53,7 @@ export class QuietReporter extends DefaultReporter {
       appendFileSync(process.env.TEST_DURATIONS, `${seconds} s\t${file.relativeModuleId}\n`);
     }
     this.finishedFiles += 1;
-    if (!file.ok()) this.print(`\nFAIL ${file.relativeModuleId}\n`);
+    if (!file.ok()) this.print(`\nFAIL ${file.relativeModuleId}\n${failuresOf(file).join('')}`);
     else this.print(this.finishedFiles % dotsPerLine === 0 ? '.\n' : '.');
   }
 
@@ -89,6 +89,13 @@ export class QuietReporter extends DefaultReporter {
       stream.write = write;
     };
   }
+}
+
+/** A line for each failed test, so that you can start on it before a long run ends. */
+function failuresOf(file: TestModule): string[] {
+  return [...file.children.allTests('failed')].map(
+    (test) => `  ${test.name}: ${test.result().errors?.[0]?.message.slice(0, 200)}\n`,
+  );
 }
 
 function undeclaredExceptions(output: string, files: readonly TestModule[]): string[] {
