@@ -10,6 +10,7 @@ import { folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import type { Tenant, TenantRecord } from '../rows/record.ts';
+import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import type { TenantRef } from './save.ts';
 import {
   type BackupStatus,
@@ -32,7 +33,12 @@ export async function missingFinalBackup(
   if (state !== 'deleted' || !hasServed || scheduleOf(context.env) === 'off') return null;
   const tenant = { name, id, deletedAt: deleted_at };
   const backupStatus = await readBackupStatus(context, tenant);
-  return backupStatus.last ? null : { tenant, backupStatus };
+  if (backupStatus.last) return null;
+  // A tenant that was restored as a deleted one still has the backup that it came from.
+  const row = await readRow(context, tenantRestoreKey(id));
+  const origin = row ? parseOrFailed(row).origin : undefined;
+  const isRestored = origin && !origin.id && origin.restoredMs >= Date.parse(deleted_at ?? '');
+  return isRestored ? null : { tenant, backupStatus };
 }
 
 /** Only logs a failure of the destination, which must not keep the data from being erased. */
