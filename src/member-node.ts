@@ -15,10 +15,10 @@ import type { ControlEnv } from './control/env.ts';
 import { followRegistryReplicas } from './control/members/registry-move.ts';
 import { watchVoters } from './control/members/replacement.ts';
 import { requestRebalance, storeNodeList } from './control/nodes/change.ts';
+import { discoverLocalTenants } from './control/nodes/discovery.ts';
 import { checkFounding } from './control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './control/runner.ts';
 import { reportUse } from './control/usage/daily.ts';
-import { discoverLocalTenants } from './control/usage/discovery.ts';
 import { reportUsage } from './control/usage/reports.ts';
 import { RaftNode as Node } from './node-do/raft-node.ts';
 

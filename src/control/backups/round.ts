@@ -28,6 +28,7 @@ import {
   type Reconciler,
 } from '../jobs/job.ts';
 import { continuePass, type PassItem } from '../jobs/pass.ts';
+import { discoverImplicit, possibleImplicitTenants } from '../nodes/discovery.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -47,7 +48,6 @@ import { deletedKey, parseRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { reportsOf, usageOf } from '../rows/reports.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
-import { discoverImplicit, possibleImplicitTenants } from '../usage/discovery.ts';
 import { missingFinalBackup } from './deleted.ts';
 import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';

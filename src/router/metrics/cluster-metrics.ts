@@ -15,13 +15,13 @@ import {
   parseBackupStatuses,
 } from '../../control/backups/status.ts';
 import { scheduleOf } from '../../control/backups/storage.ts';
+import { possibleImplicitTenants } from '../../control/nodes/discovery.ts';
 import { ignoreInvalidRow, parseEach } from '../../control/parse-row.ts';
 import { type ControlContext, prefixEnd, RegistryError, scanRows } from '../../control/registry.ts';
 import { attentionReasonsOf } from '../../control/rows/attention.ts';
 import { parseAnyRecord, readAnyRecord, scanAllRecords } from '../../control/rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../../control/rows/record.ts';
 import { reportsOf } from '../../control/rows/reports.ts';
-import { possibleImplicitTenants } from '../../control/usage/discovery.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import { perIsolate } from '../../group/isolate.ts';

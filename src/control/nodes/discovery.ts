@@ -11,9 +11,9 @@ import { startDeadline } from '../../group/deadline.ts';
 import { perIsolate } from '../../group/isolate.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
-import { tenantsOf } from '../nodes/tenants.ts';
 import {
   type ControlContext,
+  commit,
   ignoreConflict,
   implicitKey,
   readRow,
@@ -21,7 +21,7 @@ import {
 } from '../registry.ts';
 import { mayBeImplicit } from '../rows/implicit.ts';
 import { retiredKey } from '../rows/record.ts';
-import { saveReport } from './reports.ts';
+import { tenantsOf } from './tenants.ts';
 
 const workMs = 10_000;
 const retryMs = 60_000;
@@ -50,13 +50,16 @@ export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
 }
 
 export async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
-  for (const keyOf of [implicitKey, tenantKey, retiredKey])
-    if ((await readRow(context, keyOf(id))) !== null) return;
+  const keys = [implicitKey(id), tenantKey(id), retiredKey(id)];
+  for (const key of keys) if ((await readRow(context, key)) !== null) return;
   const atMs = dateMs();
   const member = newestOf(await groupStatus(context.env, id));
   if (member === undefined || (member.revision <= 1 && !member.authEnabled)) return;
   const { voters: members, databaseBytes: bytes, revision } = member;
   const report = { id, name: id, atMs, members, bytes, revision };
-  // As with a retry, a newer report takes precedence.
-  await saveReport(context, report, true).catch(ignoreConflict);
+  await commit(context, {
+    unchanged: keys.map((key) => [key, 0n]),
+    put: [[implicitKey(id), JSON.stringify(report)]],
+    drop: [],
+  }).catch(ignoreConflict);
 }
