@@ -307,6 +307,8 @@ export interface MemberMetrics {
   /** etcd's alarm names: NOSPACE, CORRUPT. */
   readonly alarms?: readonly string[];
   readonly activity?: readonly ActiveMinute[];
+  /** The term of the last log entry. Version 0.4.0 omits it. */
+  readonly lastTerm?: number;
 }
 
 export interface PeerMetrics {

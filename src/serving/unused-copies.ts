@@ -65,8 +65,11 @@ export async function deleteUnusedCopies(
     await sleep(0);
     const fileOf = (slot: number) =>
       databaseOf(dataDirectory, objectIdOf(memberName(tenant, slot)));
-    const isCopy = (slot: number) =>
-      ringPositionOf(list, tenant, slot).node !== own && existsSync(fileOf(slot));
+    const isCopy = (slot: number) => {
+      const { node, since } = ringPositionOf(list, tenant, slot);
+      // A slot that this node has inherited uses another file (`suffixOf`).
+      return (node !== own || since !== firstVersion) && existsSync(fileOf(slot));
+    };
     // Every group has queried the founding slots, which left a file for each.
     if (!foundingSlots.some(isCopy)) continue;
     let verdict: CopyVerdict | null = null;

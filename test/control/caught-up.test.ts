@@ -15,6 +15,9 @@ it('a node is not ready while a member catches up, and then stops querying its t
   await nodes.call('GET', `${key}?timeout=30s`);
   for (let n = 0; n < 8; n += 1)
     expect((await nodes.call('PUT', key + n, 'x'.repeat(1_000_000)))?.status).toBe(201);
+  // A probe that comes while the node is cut off cannot tell whether its members are behind.
+  nodes.setDown(2, 3);
+  await nodes.world.settle(nodes.fetch('/readyz/caught_up', { headers }));
   nodes.setDown();
   const acme = nodes.group('acme');
   const isHere = (id: string, slot: number) => slot > 0 && nodes.nodeOf(id, slot) === 1;

@@ -40,3 +40,37 @@ it('a survivor with a longer log keeps its data until the operator names it', as
   expect((await recover({ place: 4, successor: 5 })).status).toBe(200);
   expect(group.status(4).born).toBe(false);
 });
+
+it('a survivor keeps an acknowledged write that the longer log of a former leader lacks', async () => {
+  vi.spyOn(console, 'error').mockImplementation(() => {});
+  const site = new Deployment(new Bucket(), { BACKUP_EVERY: '' });
+  await site.must('PUT', path, { size: 5 });
+  await site.must('PUT', key, 'old');
+  const group = site.group('acme');
+  const former = group.leader() as number;
+  const crosses = (side: number[]) => (call: { from: number; to: number }) =>
+    call.from > 0 && call.to > 0 && side.includes(call.from) !== side.includes(call.to);
+  group.refuse = crosses([former]);
+  const pending = Array.from({ length: 8 }, async (_, n) => {
+    await new Promise((resolve) => setTimeout(resolve, 20 * n));
+    await site.request('PUT', `${key}${n}?timeout=1s`, 'never committed');
+  });
+  await site.world.settle(Promise.all(pending));
+  group.refuse = ({ from, to }) => from === former || to === former;
+  await site.must('PUT', `${key}?timeout=30s`, 'acknowledged');
+  const other = [1, 2, 3, 4, 5].find(
+    (slot) => group.status(slot).role === 'follower' && slot !== former,
+  ) as number;
+  group.refuse = ({ from, to }) =>
+    [from, to].some((slot) => slot > 0 && slot !== former && slot !== other);
+  await site.call('GET', `${key}?timeout=10s`);
+  const [stale, sound] = [group.status(former), group.status(other)];
+  expect(stale.lastIndex).toBeGreaterThanOrEqual(sound.lastIndex);
+  expect(stale.term).toBe(sound.term);
+  const { json } = await site.call('POST', '/t/acme/v1/recover', {
+    group: stale.groupId,
+    place: former,
+  });
+  expect(json.remaining).toContainEqual(expect.objectContaining({ place: other }));
+  expect(group.status(other).born).toBe(true);
+});

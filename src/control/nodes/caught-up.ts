@@ -2,7 +2,7 @@
 import { steadyMs } from '../../api/clock.ts';
 import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
 import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
-import { skipUnreachableNodes } from '../../api/cluster/nodes.ts';
+import { isAcceptedByMajority, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
 import type { TenantId } from '../../api/member.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { lagsOf } from '../../group/lag.ts';
@@ -22,6 +22,8 @@ let havePassedAll = false;
 
 export async function hasCaughtUp(routerEnv: ControlEnv): Promise<boolean> {
   if (havePassedAll || nodeList(routerEnv) === null) return true;
+  // To a node that is cut off, every tenant seems to have no quorum, and would pass for good.
+  if (!(await isAcceptedByMajority(routerEnv))) return false;
   const env = await skipUnreachableNodes(routerEnv);
   const deadline = startDeadline(checkMs, steadyMs());
   const open = (await listLocalTenants(env)).filter((tenant) => !passed.has(tenant));

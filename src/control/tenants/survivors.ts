@@ -1,5 +1,10 @@
 /** After a recovery, the other members of the old group serve its data until they are told to leave it. */
-import { memberPaths, type RecoverRequest, type TenantId } from '../../api/member.ts';
+import {
+  type MemberStatus,
+  memberPaths,
+  type RecoverRequest,
+  type TenantId,
+} from '../../api/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { type GroupStatus, isInitialized, memberStatus } from '../../group/status.ts';
@@ -12,7 +17,7 @@ interface Remaining {
   readonly detail: string;
 }
 
-/** Returns the members that may still belong to the old group. `before` is the status before the recovery. */
+/** Returns the members that may still belong to the old group. The status is from before the recovery, with metrics. */
 export async function dismissSurvivors(
   env: ControlEnv,
   { tenant, members }: GroupStatus,
@@ -23,7 +28,7 @@ export async function dismissSurvivors(
     if (!('born' in member)) return member.error;
     if (!member.born || member.groupId !== request.group) return null;
     // Leaving erases the member's data.
-    if (!chosen || member.lastIndex > chosen.lastIndex || member.term > chosen.term)
+    if (!chosen || !hasAllWritesOf(chosen, member))
       return 'it may have writes that the recovered member lacks';
     const init = { method: 'POST', body: JSON.stringify(request) };
     const hasLeft = await withTimeout(leaveTimeoutMs, async () => {
@@ -39,6 +44,13 @@ export async function dismissSurvivors(
     const detail = reasons[at];
     return detail ? [{ place, detail }] : [];
   });
+}
+
+/** A longer log proves nothing by itself, because a former leader's log may end with entries that were never committed. */
+function hasAllWritesOf(chosen: MemberStatus, other: MemberStatus): boolean {
+  if (other.lastIndex <= chosen.commitIndex) return true;
+  const isAsRecent = (chosen.metrics?.lastTerm ?? 0) >= (other.metrics?.lastTerm ?? Infinity);
+  return isAsRecent && chosen.lastIndex >= other.lastIndex;
 }
 
 /** Returns the successor's group if the slot belongs to no other group, and otherwise null. */

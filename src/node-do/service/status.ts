@@ -212,6 +212,7 @@ export function memberMetrics(platform: Platform, member: ObservedMember): Membe
     // A suspected leader may no longer lead.
     hasLeader: core.leaderHint !== null && !core.isSuspecting,
     pendingProposals: member.pendingProposals,
+    lastTerm: core.termAt(core.lastIndex),
     authRevision: machine.auth.revision,
     isReceivingSnapshot: machine.receiving !== null,
     hasPackedRows: machine.isPacked,
