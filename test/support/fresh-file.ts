@@ -3,10 +3,10 @@
  * or on a simulated world's clock, and most leave something in the router's caches.
  */
 import { flushCompileCache } from 'node:module';
-import { vi } from 'vitest';
+import { afterAll, vi } from 'vitest';
 import { restartSteadyClock } from '../../src/api/clock.ts';
 import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
-import { beginFile } from './real-clock.ts';
+import { beginFile, restoreClock } from './real-clock.ts';
 
 vi.useRealTimers();
 beginFile();
@@ -14,3 +14,5 @@ restartSteadyClock();
 enterIsolate(new Isolate());
 // Shares the modules that this process has compiled with the other workers. Node would wait until it exits.
 flushCompileCache();
+// Vitest cannot import this file for the next test file while a simulated clock is running.
+afterAll(restoreClock);
