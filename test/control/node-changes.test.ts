@@ -88,7 +88,7 @@ function scenario(title: string, nodes: number, work: (run: Operator) => Promise
   test(title, async () => {
     for (const level of ['log', 'warn', 'error'] as const)
       vi.spyOn(console, level).mockReturnValue();
-    const run = new Operator(1, nodes, () => {});
+    const run = new Operator(1, { nodes }, () => {});
     Object.assign(run.fleet.layout, { distanceMs: 2 });
     Object.assign(run.fleet.vars, { OPEN_TENANTS: 'true', REPLACE_AFTER: '1m' });
     const start = run.ok('PUT', '/v1/kv/k', 1).then(() => run.fleet.sleep(10_000));
