@@ -96,3 +96,28 @@ test.each([{}, open])('a rerun revives a purged tenant only by name (%o)', async
   beginIsolate();
   expect([await read(next, 'acme'), await read(next, 'shop')]).toEqual([404, 'shop']);
 });
+
+test.each([
+  ['has failed', 'access denied (10003)'],
+  ['is being retried', 'internal error (10001)'],
+])('a tenant that is purged while its restore %s returns only by name', async (_, fault) => {
+  const lost = await deployed(['acme']);
+  await lost.backUp();
+  const next = after(lost);
+  next.bucket.before = (_, key) => {
+    if (key.startsWith('acme/')) throw new Error(fault);
+  };
+  await next.must('POST', '/admin/restore', {});
+  await next.world.pass(20_000);
+  await next.must('DELETE', '/admin/tenants/acme?purge=1');
+  await next.restored();
+  next.bucket.before = () => {};
+  const items = [{ result: 'skipped', detail: expect.stringMatching('--revive acme') }];
+  expect(await next.restore()).toMatchObject({ incomplete: false, items });
+  expect(await next.must('POST', '/admin/restore', { dry_run: true })).toMatchObject({ items });
+  await next.restore({ replace: true });
+  expect([await read(next, 'acme'), await listed(next)]).toEqual([404, []]);
+  await next.restore({ revive: ['acme'] });
+  beginIsolate();
+  expect(await read(next, 'acme')).toBe('acme');
+});

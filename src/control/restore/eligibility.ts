@@ -14,6 +14,7 @@ import {
   parseOrFailed,
   type RestoreNote,
   type RestoreOrigin,
+  type TenantRestore,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
 import { votersIn } from '../tenants/create.ts';
@@ -65,7 +66,7 @@ export const occupiedNotes = {
     `another tenant with this name has been written to in this deployment; to get the backup, ${replaceAdvice}`,
   ),
   deleted: lossNote(
-    `a deleted tenant in this deployment has the same ID; purge it and restore again, or ${replaceAdvice}`,
+    `a deleted tenant in this deployment has the same ID; purge it and restore again with --revive, or ${replaceAdvice}`,
   ),
 } as const;
 
@@ -92,6 +93,19 @@ export async function eligibilityOf(
   if (obstacle === undefined) return { kind: 'free' };
   if (obstacle !== 'written' && (await isEmptied(context, entry))) return { kind: 'emptied' };
   return { kind: 'occupied', note: occupiedNotes[obstacle] };
+}
+
+/** Returns a note if the operator purged the tenant before a run had restored it, and has not asked for it back. */
+export async function purgedUnrestoredNote(
+  context: ControlContext,
+  { name, id, state }: TenantRestore,
+  revives: readonly string[] = [],
+): Promise<RestoreNote | undefined> {
+  if (state.step !== 'deleted' || revives.includes(name)) return undefined;
+  if ((await readRecord(context, deletedKey(id)))?.tenant.state === 'deleted') return undefined;
+  return infoNote(
+    `it was purged before it had been restored; to bring it back, add --revive ${name}`,
+  );
 }
 
 /** `id` is the tenant's ID in this deployment. */

@@ -35,6 +35,7 @@ import {
 import { parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 import { firstIdOf } from '../tenants/names.ts';
 import { keptDays } from '../usage/daily.ts';
+import { purgedUnrestoredNote } from './eligibility.ts';
 import { isDeletedEntry, isExpired, placeholderOf } from './records.ts';
 import { openFile, secretsIn } from './source.ts';
 
@@ -75,7 +76,7 @@ function addSigningKey(context: ControlContext, key: string, text: string): Prom
 /** Idempotent. */
 export async function importBatch(
   base: ControlContext,
-  { run }: Restore,
+  restore: Restore,
   { entries = [], retired = [], used = [] }: RegistryBatch,
 ): Promise<void> {
   const context = () => withOwnDeadline(base);
@@ -84,13 +85,13 @@ export async function importBatch(
     entries.filter((item) => item.isSuperseded === mark),
   );
   for (const subset of [former, others])
-    await commitEach(context, subset ?? [], (item) => entryWrites(context(), run, item));
+    await commitEach(context, subset ?? [], (item) => entryWrites(context(), restore, item));
   // Routers send a name's requests to the name's first id until a tombstone there redirects them.
   const moved = entries
     .filter((item) => item.name !== item.id || isDeletedEntry(item))
     .map(({ name }) => name);
   const names = [...new Set([...moved, ...retired])];
-  await commitEach(context, names, (item) => retiredWrites(context(), run, item));
+  await commitEach(context, names, (item) => retiredWrites(context(), restore.run, item));
   await commitEach(context, used, ([id, item]) => usedWrites(context(), id, item));
 }
 
@@ -121,13 +122,16 @@ async function readEarlier(context: ControlContext, id: TenantId) {
 
 async function entryWrites(
   context: ControlContext,
-  run: string,
+  { run, revives }: Restore,
   entry: BackupEntry,
 ): Promise<Writes> {
   const { name, id, record } = entry;
   const { key, guard, known: existing } = await readEarlier(context, id);
   const isImported = existing?.run === run && existing.state.step !== 'retiring';
   if ((isImported && !entry.isSuperseded) || isExpired(entry)) return noWrites;
+  const note = existing && (await purgedUnrestoredNote(context, existing, revives));
+  if (note)
+    return { unchanged: [guard], put: [[key, serializeTenantRestore({ ...existing, run, note })]] };
   const { origin, displaced, state } = existing ?? {};
   const transfer = state && 'transfer' in state ? state.transfer : undefined;
   const waiting: TenantRestore = {

@@ -17,6 +17,7 @@ import {
   eligibilityOf,
   isReplaceable,
   isWorthReplacing,
+  purgedUnrestoredNote,
   staleNote,
 } from './eligibility.ts';
 import { isDeletedEntry, isExpired } from './records.ts';
@@ -82,13 +83,10 @@ async function planTenant(
   const unchanged = infoNote('it has already been restored, and will not be changed');
   try {
     const row = await readRow(context, tenantRestoreKey(id));
-    const eligibility = await eligibilityOf(
-      context,
-      source,
-      entry,
-      row ? parseOrFailed(row).origin : undefined,
-      revive,
-    );
+    const earlier = row && parseOrFailed(row);
+    const purged = earlier && (await purgedUnrestoredNote(context, earlier, revive));
+    if (purged) return itemWith('skipped', purged);
+    const eligibility = await eligibilityOf(context, source, entry, earlier?.origin, revive);
     if (eligibility.kind === 'unsupported') return itemWith('failed', eligibility.note);
     let replaces =
       eligibility.kind === 'emptied' || (mayReplace && isReplaceable(entry, eligibility));

@@ -425,7 +425,8 @@ export class TenantRestorer {
     await this.claim.undo(entry);
     await this.claim.registerSurvivor(entry, false);
     const deleted = await readRecord(this.context, deletedKey(entry.id));
-    const state = deleted?.stateBefore === 'creating' && ({ step: 'deleted', entry } as const);
+    const wasDeleted = note === deletedNote || deleted?.stateBefore === 'creating';
+    const state = wasDeleted && ({ step: 'deleted', entry } as const);
     await this.progress.save({ ...ended('skipped', note), ...(state && { state }) });
   }
 
