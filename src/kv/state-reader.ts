@@ -385,6 +385,11 @@ export class StateReader {
     return this.store.stamp.time === null ? null : this.store.fixed.entryTime;
   }
 
+  /** The latest time of any applied entry, or 0. */
+  get latestTime(): number {
+    return this.store.progress.timeMs;
+  }
+
   /** Like `revisionAt`, but revisions without a time count as older, and compacted ones are not found. */
   lastRevisionUntil(timeMs: number): number {
     return firstAfter(this.store, timeMs) - 1;

@@ -1,7 +1,7 @@
 /**
  * Finds the revision that was current at a given time. Times never decrease from one revision to
- * the next, and revisions written by older code, which have no time, come before all others. So a
- * binary search reads only a few rows.
+ * the next, so a binary search reads only a few rows. Revisions have no time if older code wrote them,
+ * or a leader without a majority of clocks. They count as written with the last revision that has one.
  *
  * Physical compaction changes no result, because nothing below the compact revision is read.
  */
@@ -28,6 +28,19 @@ export function timeOf({ versions }: Store, revision: number): number | null {
   return null;
 }
 
+/** Returns the last revision with a time from `from` to `to`. Assumes that at most one run has none. */
+function lastDated(store: Store, from: number, to: number): number | null {
+  if (timeOf(store, to) !== null) return to;
+  if (timeOf(store, from) === null) return null;
+  let [dated, undated] = [from, to];
+  while (undated - dated > 1) {
+    const middle = Math.floor((dated + undated) / 2);
+    if (timeOf(store, middle) === null) undated = middle;
+    else dated = middle;
+  }
+  return dated;
+}
+
 /**
  * Returns the first revision after the oldest one that was written later than `timeMs`. If there is
  * none, returns the next revision to be written.
@@ -39,7 +52,9 @@ export function firstAfter(store: Store, timeMs: number): number {
   if (progress.timeMs > 0 && timeMs >= progress.timeMs) return to;
   while (from < to) {
     const middle = Math.floor((from + to) / 2);
-    if ((timeOf(store, middle) ?? 0) > timeMs) to = middle;
+    const time = timeOf(store, middle);
+    const dated = time === null ? lastDated(store, from, middle) : middle;
+    if (dated !== null && (time ?? timeOf(store, dated) ?? 0) > timeMs) to = dated;
     else from = middle + 1;
   }
   return from;
@@ -50,8 +65,12 @@ export function revisionAt(store: Store, timeMs: number): Outcome<number> {
   const { progress } = store;
   const revision = firstAfter(store, timeMs) - 1;
   const known = { ok: true, response: revision } as const;
-  if (progress.timeMs > 0 && timeMs >= progress.timeMs) return known;
   const oldest = oldestRevision(store);
+  if (progress.timeMs > 0 && timeMs >= progress.timeMs) {
+    // Revisions that lack a time although earlier ones have one may be later than the last entry with a time.
+    const dated = revision > oldest ? lastDated(store, oldest + 1, revision) : null;
+    return dated !== null && dated < revision ? failure('TimeUnknown') : known;
+  }
   // Nothing was written before the second revision.
   if (revision === 1 && oldest === 1) return known;
   const time = timeOf(store, revision);

@@ -35,6 +35,8 @@ export class ClockCheck {
   private last: { at: number; verdict: Verdict } = { at: 0, verdict: 'unchecked' };
   /** When a majority last agreed, and the last jump before that. */
   private agreement: { at: number; setAt: number | null } | null = null;
+  /** How far the voters' clocks were ahead of this one at the last comparison. */
+  private aheadMs: number[] = [];
 
   constructor(platform: Platform, member: LocalMember, peers: Peers) {
     this.platform = platform;
@@ -72,6 +74,18 @@ export class ClockCheck {
     if (this.verdict === 'agreed') return null;
     await member.waitUntil(() => !member.core.isTransferring, deadline);
     return member.core.role === 'leader' ? 'ClocksDisagree' : 'notLeader';
+  }
+
+  /**
+   * The time that deletes least if no majority agrees: that of the earliest clock, unless it is before
+   * the last entry's time, and so is wrong.
+   */
+  cautiousTime(routerTimeMs: number): number {
+    const now = this.platform.wallTime();
+    if (this.verdict === 'agreed') return now;
+    const times = [now, routerTimeMs, ...this.aheadMs.map((ms) => now + ms)];
+    const plausible = times.filter((time) => time >= this.member.machine.latestTime - toleranceMs);
+    return Math.min(...(plausible.length > 0 ? plausible : times));
   }
 
   private async check(): Promise<void> {
@@ -122,6 +136,7 @@ export class ClockCheck {
     };
     // Two calls at a time, so that one hung voter delays nothing.
     await Promise.any([queryOthers(), queryOthers()]).catch(() => {});
+    this.aheadMs = readings.map(({ aheadMs }) => aheadMs);
     if (isAgreed()) return 'agreed';
     const successor = readings.find(hasMajority);
     if (successor && core.role === 'leader') {

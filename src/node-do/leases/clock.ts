@@ -169,7 +169,9 @@ export class LeaseClock {
     const inLog = deadlineInLog(lease, this.machine.grantTime(lease.id));
     const stored = row?.at ?? Math.max(deadline(lease, beganAt), inLog);
     const atMost = deadline(lease, now + lateResponseMs);
-    const atLeast = deadline(lease, this.platform.settings.servingSince);
+    const { servingSince } = this.platform.settings;
+    // A start in the future was dated by a clock that has been corrected since.
+    const atLeast = servingSince > now + lateResponseMs ? 0 : deadline(lease, servingSince);
     const tracked = this.deadlines.set(lease, Math.max(Math.min(stored, atMost), atLeast));
     return { tracked, isLimited: stored > atMost };
   }

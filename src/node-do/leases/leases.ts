@@ -36,6 +36,8 @@ const postponementMs = 2_000;
 const backlogAlarmMs = 5_000;
 /** The delay after an expiry that did not remove its lease, or that found the queue full. */
 const retryMs = 20;
+/** A clock that goes back by less is not treated as set. */
+const setBackMsMin = 1_000;
 
 interface Dependencies {
   readonly peers: Peers;
@@ -58,6 +60,8 @@ export class Leases implements Component {
   private readonly member: LocalMember;
   /** Deadlines up to this wall time have really passed, because the clock has not jumped. */
   private verifiedUntil: number;
+  /** The wall time of the last turn as the leader. */
+  private lastTurnAt = 0;
   /** Whether a check for a clock jump is in progress. */
   private isCheckingClock = false;
   /**
@@ -157,7 +161,7 @@ export class Leases implements Component {
   }
 
   /** Finds out whether a deadline has really passed, or the clock has jumped forward. */
-  private async checkClock(): Promise<void> {
+  private async checkClock(isSetBack = false): Promise<void> {
     if (this.isCheckingClock) return;
     this.isCheckingClock = true;
     const now = this.platform.wallTime();
@@ -166,7 +170,8 @@ export class Leases implements Component {
     this.isCheckingClock = false;
     const beganAt = this.clock.beganAt ?? now;
     // If the term began by a clock that was fast, later jumps seem to precede it.
-    this.wasClockSet = setAt > beganAt || (setAt > 0 && beganAt > this.platform.wallTime());
+    this.wasClockSet =
+      isSetBack || setAt > beganAt || (setAt > 0 && beganAt > this.platform.wallTime());
     if (!this.wasClockSet) this.verifiedUntil = now;
     this.member.runEmptyTurn();
   }
@@ -179,6 +184,7 @@ export class Leases implements Component {
     this.keys.sweep();
     const now = this.platform.wallTime();
     const { deadlines } = this.clock;
+    this.noticeSetBack(now);
     for (const deadline of this.due(now)) {
       if (deadlines.proposedCount >= expiriesInFlightMax) return;
       if (this.isPostponed(deadline, now)) continue;
@@ -186,6 +192,16 @@ export class Leases implements Component {
     }
     // A turn that throws has already aborted the object and logged why.
     if ((deadlines.next ?? now + 1) <= now) this.checkClock().catch(() => {});
+  }
+
+  /** Either earlier deadlines are too late, or new ones would pass unverified when the clock is corrected. */
+  private noticeSetBack(now: number): void {
+    if (!this.platform.clockSetAt || this.isCheckingClock) return;
+    if (now < this.lastTurnAt - setBackMsMin) {
+      this.verifiedUntil = 0;
+      if (this.clock.deadlines.size > 0) this.checkClock(true).catch(() => {});
+    }
+    this.lastTurnAt = now;
   }
 
   private propose(deadline: Deadline): boolean {

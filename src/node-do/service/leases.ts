@@ -63,7 +63,9 @@ export class LeaseService {
 
   /** Returns a response for each ID, which has no TTL if the lease does not exist. */
   keepAlive(ids: readonly bigint[], permitted: Permitted, deadline: number): Promise<LeaseOutcome> {
-    const { keepAlives } = this.leases;
+    const { keepAlives, keys } = this.leases;
+    // A jump is detected only if the clock is examined before it is corrected.
+    keys.clockCheck.consult();
     // The keep-alive arrived in time, so it postpones the expiry from now on, even while it is
     // being checked.
     keepAlives.begin({ ids });

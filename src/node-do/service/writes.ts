@@ -116,13 +116,11 @@ export class WriteService {
   private async redated(data: Uint8Array, deadline: number): Promise<Uint8Array> {
     const { clockCheck } = this.leases.keys;
     if (clockCheck.consult() === 'unchecked') await clockCheck.refusal(deadline);
-    const now = this.platform.wallTime();
     const command = fromBinary(CommandSchema, data);
     if (command.op.case !== 'once') return data;
-    const aheadMs = Number(command.op.value.timeMs) - now;
-    // Without a majority, the earlier time evicts less.
-    const wrongByMs = clockCheck.verdict === 'agreed' ? Math.abs(aheadMs) : aheadMs;
-    if (wrongByMs <= skewAllowanceMs) return data;
+    const routerTimeMs = Number(command.op.value.timeMs);
+    const now = clockCheck.cautiousTime(routerTimeMs);
+    if (Math.abs(routerTimeMs - now) <= skewAllowanceMs) return data;
     command.op.value.timeMs = BigInt(now);
     return toBinary(CommandSchema, command);
   }

@@ -18,5 +18,6 @@ export function newSnapshotId(platform: Platform): string {
 /** Whether an instance that finds this snapshot open may consider it abandoned. */
 export function isExpired(id: string, platform: Platform): boolean {
   const openedAt = Number(id.split('.')[1]);
-  return platform.wallTime() - openedAt > snapshotAgeMaxMs;
+  // A time far in the future came from a wrong clock.
+  return Math.abs(platform.wallTime() - openedAt) > snapshotAgeMaxMs;
 }
