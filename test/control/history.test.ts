@@ -142,3 +142,11 @@ describe('rule 20: only new tenants compact by default', () => {
     await expectPolicy(site, 'fit', 'chosen');
   });
 });
+
+test('setting a duration warns that it frees nothing yet', async () => {
+  const site = await deployed(['acme']);
+  const warningFor = async (history: string) =>
+    (await site.must('PATCH', path('acme'), { history })).warning;
+  expect(await warningFor('30d')).toMatch('in effect for 30d');
+  expect(await warningFor('fit')).toBeUndefined();
+});

@@ -166,3 +166,23 @@ test('an attempt that has timed out cannot change the result afterwards', async 
   });
   expect(await read(next, 'default')).toBe('early');
 });
+
+test.each(['acme', 'implicit'])(
+  "%s's last write is backed up although its leader crashed before it could report",
+  async (name) => {
+    const lost = await deployed(['acme'], { OPEN_TENANTS: 'true' });
+    await put(lost, name, 'first');
+    await lost.backUp();
+    await lost.world.pass(5 * hour);
+    await read(lost, name);
+    lost.group('_system').refuse = () => true;
+    await put(lost, name, 'last');
+    lost.group(name).stopAll();
+    await lost.world.pass(1_000);
+    lost.group('_system').refuse = () => false;
+    await lost.world.pass(2 * hour);
+    const next = after(lost, { OPEN_TENANTS: 'true' });
+    await next.restore();
+    expect(await read(next, name)).toBe('last');
+  },
+);

@@ -67,7 +67,7 @@ export const tenantSchema = v.strictObject({
   implicit: v.optional(v.literal(true)),
   /** Present until the members match `size`, `regions` and `replicas`. */
   move: v.optional(moveSchema),
-  /** A warning about the regions or missing members, or why a request could not turn on local reads. Lists omit it. */
+  /** A warning about the regions, history or missing members, or why a request could not turn on local reads. Lists omit it. */
   warning: v.optional(v.string()),
   /** The members' slots and the storage in use, from the leader's last report. */
   members: v.optional(v.array(wholeNumber)),

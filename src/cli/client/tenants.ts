@@ -166,7 +166,8 @@ export function defineTenants(program: Command): void {
   const change = async (connection: Connection, name: string, patch: object) => {
     const tenant = await requestJson(adminEndpoint(connection), 'PATCH', tenantPath(name), patch);
     print(connection.isJson, tenant, table([tenant], tenantFields));
-    if (typeof tenant.warning === 'string' && 'regions' in patch) warn(tenant.warning);
+    if (typeof tenant.warning === 'string' && ('regions' in patch || 'history' in patch))
+      warn(tenant.warning);
     if (tenant.move && !connection.isJson)
       console.error(`to follow the move, run: quorate tenants get ${name}`);
   };

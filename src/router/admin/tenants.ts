@@ -35,7 +35,12 @@ export async function serveCreate(call: Call, name: string, spec: TenantSpec): P
 }
 
 export async function serveChange(call: Call, name: string, patch: TenantPatch): Promise<Response> {
-  return progressResponse(await changeTenant(call, name, patch, ifMatch(call)));
+  const progress = await changeTenant(call, name, patch, ifMatch(call));
+  const { history } = patch;
+  if (!history || history === 'all' || history === 'fit') return progressResponse(progress);
+  const delay = `History is compacted only once a duration has been in effect for ${history}. To free space now, compact it or use fit.`;
+  const warning = [progress.tenant.warning, delay].filter(Boolean).join(' ');
+  return progressResponse({ ...progress, tenant: { ...progress.tenant, warning } });
 }
 
 export async function serveClone(call: Call, name: string, body: CloneBody): Promise<Response> {
