@@ -51,7 +51,7 @@ test('setting the clock back grants no extra attempts', () => {
   expect(attempts.take('u', 'c', 1_999)).toBe(false);
 });
 
-test('the number of tracked clients is bounded', () => {
+test('the number of tracked clients is bounded', { tags: 'long' }, () => {
   const attempts = new LoginAttempts();
   for (let at = 0; at < 30_000; at += 1) attempts.take('u', `${at}`, 0);
   expect(attempts.size).toBeLessThanOrEqual(10_000);

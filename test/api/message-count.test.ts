@@ -29,7 +29,7 @@ it.each<[string, DescMessage]>([
   ['transaction', TxnRequestSchema],
   ['batch', BatchRequestSchema],
   ['watch', WatchRequestSchema],
-])('a decoded %s has no more messages than were counted', (_, desc) => {
+])('a decoded %s has no more messages than were counted', { tags: 'long' }, (_, desc) => {
   let decodedCount = 0;
   fc.assert(
     fc.property(encoded, (bytes) => {

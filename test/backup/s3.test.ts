@@ -24,7 +24,7 @@ async function* streamOf(some = frames, error?: Error): AsyncGenerator<Uint8Arra
 }
 const name = 'acme/2026-12-22T010000Z.r181.snapshot';
 
-it('a large snapshot is saved in parts, and read as one file', async () => {
+it('a large snapshot is saved in parts, and read as one file', { tags: 'long' }, async () => {
   expect(await saveAll(files, name, streamOf())).toMatchObject({ parts: 3 });
   await saveAll(files, 'acme-2/2026-12-22T010000Z.r2.snapshot', streamOf([]));
   const [whole, ...others] = backupsIn(await files.list('acme'));
@@ -53,7 +53,7 @@ it('an interrupted snapshot leaves no files', async () => {
   expect([...s3.objects.keys()]).toEqual([]);
 });
 
-it('a request to a busy bucket is retried', async () => {
+it('a request to a busy bucket is retried', { tags: 'long' }, async () => {
   s3.faults.push(503, 500);
   await files.write(name, Uint8Array.of(1));
   expect(s3.objects.size).toBe(1);

@@ -58,14 +58,14 @@ describe('a write is reported as never sent', () => {
       ['has an untrusted certificate', () => createTlsServer(pair)],
       ['does not use TLS', () => createServer((socket) => socket.end('HTTP/1.1 400 Bad\r\n\r\n'))],
       ['closes the connection', () => createServer((socket) => socket.destroy())],
-    ])('when the target %s', async (_, serverOf) => {
+    ])('when the target %s', { tags: 'long' }, async (_, serverOf) => {
       const { result, connections } = await put(serverOf(), https);
       expect(result).toMatchObject(neverSent);
       expect(connections).toBeGreaterThan(3);
     });
   });
 
-  it('when the target does not respond, after one attempt', async () => {
+  it('when the target does not respond, after one attempt', { tags: 'long' }, async () => {
     const { result, connections } = await put(createServer(), https);
     expect(result).toMatchObject(neverSent);
     expect(connections).toBe(1);
@@ -123,7 +123,9 @@ it('a cancelled call over a Unix socket closes the socket without an error', {
   expect(noticed).toBe('closed');
 });
 
-it('calls that wait for locks do not block other calls, however many there are', async () => {
+it('calls that wait for locks do not block other calls, however many there are', {
+  tags: 'long',
+}, async () => {
   const stub = await startStubService();
   let waiting = 0;
   stub.handler = (...all) => {

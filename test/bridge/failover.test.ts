@@ -136,7 +136,9 @@ describe('several targets', { timeout: 60_000 }, () => {
     await eventually(async () => expect(await call('kv/range')).toHaveLength(0));
   });
 
-  it('a target with a full disk finishes its calls, and gets new ones only as the last resort', async () => {
+  it('a target with a full disk finishes its calls, and gets new ones only as the last resort', {
+    tags: 'long',
+  }, async () => {
     const { a, b, upstream, call } = await startTwo();
     const held = Promise.withResolvers<() => void>();
     a.call = (...all) => held.resolve(() => emptyMessage(...all));
@@ -248,7 +250,7 @@ describe('a target with TLS', { timeout: 60_000 }, () => {
     ['unknown CA; set --target-cacert', {}, false],
     ['client certificate', { ca }, true],
     ['status 403 (no certificate was presented)', { ca }, false],
-  ])('logs "%s"', async (cause, files, rejectUnauthorized) => {
+  ])('logs "%s"', { tags: 'long' }, async (cause, files, rejectUnauthorized) => {
     const options = { cert, key, requestCert: true, rejectUnauthorized };
     const server = createTlsServer(options, (socket) => {
       socket.on('error', () => {});

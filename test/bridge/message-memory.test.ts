@@ -46,7 +46,7 @@ it('a compressed request counts with its decompressed size', async () => {
   await expect.poll(() => call.mock.calls.length).toBe(3);
 });
 
-it('at most eight requests are decompressed at once', async () => {
+it('at most eight requests are decompressed at once', { tags: 'long' }, async () => {
   let [running, peak] = [0, 0];
   const createGunzip = zlib.createGunzip;
   vi.spyOn(zlib, 'createGunzip').mockImplementation((options) => {
@@ -72,7 +72,9 @@ it('watch requests that wait for the service count toward the shared limit', asy
   await expect.poll(() => streams.filter(({ closed }) => closed).length).toBe(1);
 });
 
-it("a stream's requests stop counting once they have been forwarded", async () => {
+it("a stream's requests stop counting once they have been forwarded", {
+  tags: 'long',
+}, async () => {
   let requests = 0;
   const stream = async function* () {
     requests += 1;

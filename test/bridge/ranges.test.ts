@@ -112,16 +112,20 @@ it.each<[string, Omit<RangeInit, '$typeName'>]>([
   ['in descending order', { sortOrder: Order.DESCEND }],
   ['the last ones', { sortOrder: Order.DESCEND, limit: 33n, minModRevision: 9n }],
   ['any member’s state', { serializable: true }],
-])('%s: all pages are read at one revision, despite concurrent writes', async (_, options) => {
-  const unlimited = populatedMachine({ replyBytes: Number.POSITIVE_INFINITY });
-  const { readRange, pages } = setUp({ between: write });
-  const init = { ...all, ...options };
-  expect(asJson(await readRange(init))).toEqual(asJson(unlimited.range(init)));
-  expect(pages.length).toBeGreaterThan(1);
-  // The result is the same if little is kept in memory, and the rest is read a second time.
-  const again = setUp({ between: write, keptMax: 1_500, mebibytesOfAll: 5 / 1024 });
-  expect(asJson(await again.readRange(init))).toEqual(asJson(unlimited.range(init)));
-});
+])(
+  '%s: all pages are read at one revision, despite concurrent writes',
+  { tags: 'long' },
+  async (_, options) => {
+    const unlimited = populatedMachine({ replyBytes: Number.POSITIVE_INFINITY });
+    const { readRange, pages } = setUp({ between: write });
+    const init = { ...all, ...options };
+    expect(asJson(await readRange(init))).toEqual(asJson(unlimited.range(init)));
+    expect(pages.length).toBeGreaterThan(1);
+    // The result is the same if little is kept in memory, and the rest is read a second time.
+    const again = setUp({ between: write, keptMax: 1_500, mebibytesOfAll: 5 / 1024 });
+    expect(asJson(await again.readRange(init))).toEqual(asJson(unlimited.range(init)));
+  },
+);
 
 it('small records are read in large pages', async () => {
   // The limit is too small for all records, which the service counts as 16,605 bytes, but fits all

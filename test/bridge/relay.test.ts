@@ -152,7 +152,9 @@ describe('raw bytes', () => {
     echo.close();
   });
 
-  it('stop flowing while a client does not read, and then arrive intact', async () => {
+  it('stop flowing while a client does not read, and then arrive intact', {
+    tags: 'long',
+  }, async () => {
     const exchange = async () => {
       const piece = randomBytes(1_000_003);
       const client = connect({ port, host: '127.0.0.1', allowHalfOpen: true });

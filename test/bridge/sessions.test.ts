@@ -87,7 +87,9 @@ it('a connection survives thousands of cancellations at once', {
   session.close();
 });
 
-it('a connection survives new calls that arrive before cancelled ones are cleaned up', async () => {
+it('a connection survives new calls that arrive before cancelled ones are cleaned up', {
+  tags: 'long',
+}, async () => {
   const { address } = await startServer(10_000);
   const call = (id: number) =>
     Buffer.concat([

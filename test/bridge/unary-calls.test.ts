@@ -62,7 +62,9 @@ it.each([
   expect(call).not.toHaveBeenCalled();
 });
 
-it('an oversized request is refused by its frame header, or after decompression', async () => {
+it('an oversized request is refused by its frame header, or after decompression', {
+  tags: 'long',
+}, async () => {
   const { session } = await startBridge();
   const head = Buffer.from(frame(0, new Uint8Array(4)).subarray(0, 5));
   head.writeUInt32BE(9 * mebibyte, 1);

@@ -48,7 +48,9 @@ describe('a call to an unreachable service', () => {
     await stub.stop();
   });
 
-  it('fails with the message that signals to clientv3 that nothing was sent', async () => {
+  it('fails with the message that signals to clientv3 that nothing was sent', {
+    tags: 'long',
+  }, async () => {
     const { upstream } = await stoppedService();
     await expect(upstream.call('kv/put', new Uint8Array(), context)).rejects.toMatchObject({
       code: 14,
@@ -114,6 +116,7 @@ describe('a service that stops responding on an open connection', () => {
 
   it.concurrent.each(Object.entries(stalls))(
     '%s leaves the outcome of calls unknown',
+    { tags: 'long' },
     async (_, reply) => {
       const lost = {
         code: 14,

@@ -114,7 +114,9 @@ create paused: state "suspended"
     expect(service.tenantCalls()).toHaveLength(callCount);
   });
 
-  it('sets and exports replicas and local reads, and keeps them if the file omits them', async () => {
+  it('sets and exports replicas and local reads, and keeps them if the file omits them', {
+    tags: 'long',
+  }, async () => {
     const text = 'tenants: {acme: {replicas: [oc, apac], local_reads: true}}';
     expect(await apply(text)).toMatchObject({ code: 0, err: '' });
     const { learners, localReads } = service.group('acme').status(1);
@@ -136,7 +138,7 @@ create paused: state "suspended"
     expect(service.group('acme').status(1).learners).toEqual([]);
   });
 
-  it('keeps an omitted history, and exports only a chosen one', async () => {
+  it('keeps an omitted history, and exports only a chosen one', { tags: 'long' }, async () => {
     await apply('tenants: {acme: , shop: {history: 30d}}');
     await quorate('tenants', 'update', 'acme', '--history', 'fit');
     const exported = async () => parse((await quorate('tenants', 'export')).out).tenants;
@@ -155,7 +157,9 @@ create paused: state "suspended"
     expect((await tenant('acme')).state).toBe('active');
   });
 
-  it('deletes only with --prune, and changes nothing if that exceeds --max-deletes', async () => {
+  it('deletes only with --prune, and changes nothing if that exceeds --max-deletes', {
+    tags: 'long',
+  }, async () => {
     await apply('tenants: {a: , b: , c: }');
     expect((await apply('tenants: {a: }')).out).toContain('kept without --prune: b, c');
     const refused = await apply('tenants: {a: , new: }', '--prune', '--max-deletes', '1');
@@ -315,7 +319,9 @@ create paused: state "suspended"
 });
 
 describe('quorate tenants export', () => {
-  it('prints a file that recreates the tenants, and that YAML 1.1 reads the same', async () => {
+  it('prints a file that recreates the tenants, and that YAML 1.1 reads the same', {
+    tags: 'long',
+  }, async () => {
     const labels = { on: 'no', '007': '1.10', nothing: 'null', empty: '', lines: 'a\r\n b: #\n' };
     for (const name of ['007', 'no', 'null', '1e3', 'constructor'])
       await admin('PUT', `/admin/tenants/${name}`, { labels, regions: ['weur'] });

@@ -239,7 +239,9 @@ it('the tenant gets the history of etcd, however often the command is killed and
   await fc.assert(property, { numRuns: scaled(60) });
 });
 
-it('large revisions arrive in parts, and keys whose deletion was compacted disappear', async () => {
+it('large revisions arrive in parts, and keys whose deletion was compacted disappear', {
+  tags: 'long',
+}, async () => {
   const keys = Array.from({ length: 110 }, (_, n) => `a${n}`.padEnd(10_000));
   const [etcd, tenant] = await followed(...keys.map((key) => set(key)), set('b'), set('c'));
   etcd.apply(del({ key: bytes('a'), rangeEnd: bytes('b') }), set('large', 'x'.repeat(1_200_000)));
@@ -505,7 +507,7 @@ describe("Quorate's errors", () => {
     await expect(tenant.status()).rejects.toThrow('Quorate (tenant default): permission-denied');
   });
 
-  it('keep an unknown outcome if a later attempt fails', async () => {
+  it('keep an unknown outcome if a later attempt fails', { tags: 'long' }, async () => {
     const tenant = await tenantWith(
       problem(504, 'commit-timeout', 'unknown'),
       problem(503, 'no-leader'),
@@ -520,7 +522,7 @@ describe("Quorate's errors", () => {
     return [200, toBinary(MigrationStateSchema, state)] as const;
   };
 
-  it('never cause --abort to purge a new tenant of the same name', async () => {
+  it('never cause --abort to purge a new tenant of the same name', { tags: 'long' }, async () => {
     const record = [200, { id: 'copy' }] as const;
     const lost = problem(504, 'commit-timeout', 'unknown');
     const gone = problem(404, 'tenant-not-found');
@@ -534,7 +536,7 @@ describe("Quorate's errors", () => {
     expect(requests.join()).not.toContain('DELETE');
   });
 
-  it('are retried if a login fails temporarily', async () => {
+  it('are retried if a login fails temporarily', { tags: 'long' }, async () => {
     const refused = problem(401, 'unauthenticated');
     const tenant = await tenantWith(refused, [503, {}], refused, [200, { token: 't' }], [200, {}]);
     expect(await tenant.status()).toBe('other');

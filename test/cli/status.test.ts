@@ -36,7 +36,9 @@ async function wait(stages: RequestListener[], ...flags: string[]) {
   return { code: process.exitCode, out: out.mock.calls.join(), errors: errors.mock.calls.join() };
 }
 
-test('status --wait waits until the node listens, has a leader and is redundant', async () => {
+test('status --wait waits until the node listens, has a leader and is redundant', {
+  tags: 'long',
+}, async () => {
   const ready = reply(200, { redundant: true, risk: null, nodes: [] });
   const { code, out, errors } = await wait([
     (request) => request.socket.destroy(),
@@ -49,14 +51,14 @@ test('status --wait waits until the node listens, has a leader and is redundant'
   expect([code, out]).toEqual([0, expect.stringContaining('safe to stop')]);
 });
 
-test("the status table uses the manual's terms, not the API's", async () => {
+test("the status table uses the manual's terms, not the API's", { tags: 'long' }, async () => {
   const members = [{ place: 1, role: 'unborn', health: 'unborn' }];
   const notFound = problem(404, 'not-found');
   const { out } = await wait([notFound, reply(200, { members }), notFound]);
   expect(out).toMatch(/member +role +health,1 +none +uninitialized/);
 });
 
-test('status --wait fails immediately if the token is rejected', async () => {
+test('status --wait fails immediately if the token is rejected', { tags: 'long' }, async () => {
   expect(await wait([problem(401, 'unauthenticated')])).toMatchObject({ code: 3 });
 });
 

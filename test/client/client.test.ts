@@ -70,7 +70,7 @@ describe('conditions', () => {
     });
   });
 
-  test('concurrent updates are each applied exactly once', async () => {
+  test('concurrent updates are each applied exactly once', { tags: 'long' }, async () => {
     const { db } = inProcess();
     const add = () => db.update('visits', (n: number = 0) => n + 1);
     await Promise.all(Array.from({ length: 12 }, add));
@@ -94,7 +94,7 @@ describe('conditions', () => {
 });
 
 describe('lists', () => {
-  test('return all keys at one revision, across several pages', async () => {
+  test('return all keys at one revision, across several pages', { tags: 'long' }, async () => {
     const { db, requests } = inProcess();
     const ops = (from: number) =>
       Array.from({ length: 100 }, (_, n) => {

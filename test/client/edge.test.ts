@@ -55,13 +55,17 @@ describe.each([
     await upstream.close();
   });
 
-  test.runIf(type === 'text/html')('makes `quorate put` exit with 5', async () => {
-    const args = ['test/support/quorate.ts', 'put', 'a', '1', '--server', edge.url];
-    const exit = await new Promise((resolve) =>
-      execFile(process.execPath, args, (error, _, stderr) => resolve([error?.code, stderr])),
-    );
-    expect(exit).toEqual([5, expect.stringContaining('the write may have taken effect')]);
-  });
+  test.runIf(type === 'text/html')(
+    'makes `quorate put` exit with 5',
+    { tags: 'long' },
+    async () => {
+      const args = ['test/support/quorate.ts', 'put', 'a', '1', '--server', edge.url];
+      const exit = await new Promise((resolve) =>
+        execFile(process.execPath, args, (error, _, stderr) => resolve([error?.code, stderr])),
+      );
+      expect(exit).toEqual([5, expect.stringContaining('the write may have taken effect')]);
+    },
+  );
 });
 
 /** URL normalization of the type "Cloudflare", which includes that of RFC 3986. */

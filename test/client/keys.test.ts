@@ -116,7 +116,7 @@ test('a schema validates and types get and put', async () => {
   expect((await db.get('zip', { schema: v.string() }))?.value).toBe('12345');
 });
 
-test('for await reads a list page by page, at one revision', async () => {
+test('for await reads a list page by page, at one revision', { tags: 'long' }, async () => {
   const { db, requests } = inProcess();
   for (let from = 1_000; from < 2_100; from += 100) {
     const keys = Array.from({ length: 100 }, (_, i) => `k/${from + i}`);

@@ -77,7 +77,9 @@ test('a replica that has hibernated serves a session without waiting for the lea
   expect(group.traffic.map(({ to }) => to)).toEqual([replica]);
 });
 
-test('a replica that is being read finds a revocation that the leader never sent', async () => {
+test('a replica that is being read finds a revocation that the leader never sent', {
+  tags: 'long',
+}, async () => {
   const { deployment, world, inAsia, text } = await deploy();
   const { id, token } = await deployment.operate('POST', '/t/acme/v1/tokens', { scope: 'read' });
   await world.pass(1_000);
@@ -162,7 +164,9 @@ test('a late response from the former tenant does not take a session back to it'
     expect((await client.list({ prefix: '' })).revision).toBe(2);
 });
 
-test("a session ahead of the tenant's history throws once, and then starts over", async () => {
+test("a session ahead of the tenant's history throws once, and then starts over", {
+  tags: 'long',
+}, async () => {
   const { world, inAsia, europe, text } = await deploy();
   const db = inAsia({ after: 1_000 });
   await expect(world.settle(db.get('key'))).rejects.toMatchObject({ code: 'history-replaced' });

@@ -215,6 +215,6 @@ test('a Secret or a private key is hidden inside any other value', () => {
     expect(yamlOf(json({ spec: { manifest } }).masked)).not.toContain('hunter2');
 });
 
-test('an envelope without readable metadata is shown as bytes', () => {
+test('an envelope without readable metadata is shown as bytes', { tags: 'long' }, () => {
   expect(formatOf(envelope('Gadget', nested(100))).type).toBe('bytes');
 });

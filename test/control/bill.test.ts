@@ -135,7 +135,7 @@ test('Accept or `as` selects CSV, and names are escaped so that they are not for
   expect(asJson.headers.get('content-type')).toBe('application/json');
 });
 
-test('a page never splits a tenant, and 400 days are kept', async () => {
+test('a page never splits a tenant, and 400 days are kept', { tags: 'long' }, async () => {
   const names = Array.from({ length: 27 }, (_, n) => `t-${String(n).padStart(2, '0')}`);
   for (const name of names) {
     await send('PUT', `/admin/tenants/${name}`);

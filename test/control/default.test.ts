@@ -116,7 +116,9 @@ test('`default` serves without the registry after it has moved', async () => {
   expect(await writeWithoutRegistry(site, 'purged')).toBe(replaced_by);
 });
 
-test('deleting `default` empties it, and it serves without the registry after each replacement', async () => {
+test('deleting `default` empties it, and it serves without the registry after each replacement', {
+  tags: 'long',
+}, async () => {
   const site = await withData();
   const keys = await site.keysOf('default');
   const deleted = await site.must('DELETE', admin);
@@ -215,6 +217,7 @@ test('an operator token cannot restore a backup of `default` under another name'
 
 test.for(['changed', 'replaced', 'purged'])(
   '`default` is backed up and restored after it was %s',
+  { tags: 'long' },
   async (how) => {
     const lost = await withData({ BACKUP_EVERY: '1h' });
     await lost.backUp();

@@ -262,7 +262,7 @@ describe('a crash after any request to a member converges to the desired state',
     }
   });
 
-  test('a step that keeps failing is retried with backoff', async () => {
+  test('a step that keeps failing is retried with backoff', { tags: 'long' }, async () => {
     await send('PUT', '/admin/tenants/acme');
     const { onOtherRequest: other } = fleet.fake;
     let attempts = 0;

@@ -48,24 +48,31 @@ test.each([
   ['acme', '/t/acme/v1/tokens', 'read', '/v1/kv/a'],
   ['default', '/v1/tokens', 'read', '/v1/kv/a'],
   ['_system', '/admin/tokens', 'tenants:read', '/admin/tenants'],
-])('%s: each expiring token causes one alert', async (tenant, tokens, scope, path) => {
-  const alerts: [string, string[]][] = [];
-  const fetch = async (_: unknown, init?: RequestInit) => {
-    const { name, expiring_tokens = [] } = JSON.parse(String(init?.body)).data;
-    alerts.push([name, expiring_tokens.map((token: { name: string }) => token.name)]);
-    return new Response();
-  };
-  const fleet = new Fleet(1, { ALERT_URL: 'https://pager.example', ALERTS: { fetch } as Fetcher });
-  fleet.reportsUsage = true;
-  const send = async (...request: Parameters<Fleet['request']>) => {
-    const response = await fleet.world.settle(fleet.request(...request));
-    await fleet.world.pass(60_000);
-    return response?.json;
-  };
-  await send('PUT', '/admin/tenants/acme');
-  const first = await send('POST', tokens, { name: 'first', scope, ttl: '10d' });
-  const second = await send('POST', tokens, { name: 'second', scope, ttl: '11d' });
-  for (const { token } of [first, first, second]) await send('GET', path, undefined, token);
-  for (const { id } of [first, second]) await send('DELETE', `${tokens}/${id}`);
-  expect(alerts).toEqual([['first'], ['first', 'second'], []].map((names) => [tenant, names]));
-});
+])(
+  '%s: each expiring token causes one alert',
+  { tags: 'long' },
+  async (tenant, tokens, scope, path) => {
+    const alerts: [string, string[]][] = [];
+    const fetch = async (_: unknown, init?: RequestInit) => {
+      const { name, expiring_tokens = [] } = JSON.parse(String(init?.body)).data;
+      alerts.push([name, expiring_tokens.map((token: { name: string }) => token.name)]);
+      return new Response();
+    };
+    const fleet = new Fleet(1, {
+      ALERT_URL: 'https://pager.example',
+      ALERTS: { fetch } as Fetcher,
+    });
+    fleet.reportsUsage = true;
+    const send = async (...request: Parameters<Fleet['request']>) => {
+      const response = await fleet.world.settle(fleet.request(...request));
+      await fleet.world.pass(60_000);
+      return response?.json;
+    };
+    await send('PUT', '/admin/tenants/acme');
+    const first = await send('POST', tokens, { name: 'first', scope, ttl: '10d' });
+    const second = await send('POST', tokens, { name: 'second', scope, ttl: '11d' });
+    for (const { token } of [first, first, second]) await send('GET', path, undefined, token);
+    for (const { id } of [first, second]) await send('DELETE', `${tokens}/${id}`);
+    expect(alerts).toEqual([['first'], ['first', 'second'], []].map((names) => [tenant, names]));
+  },
+);

@@ -72,7 +72,9 @@ function store(site: Deployment, rows: Record<string, string>) {
   return site.world.settle(commit(context, { unchanged: [], put: Object.entries(rows), drop: [] }));
 }
 
-test('an invalid record is reported, is not treated as missing, and blocks no other tenant', async () => {
+test('an invalid record is reported, is not treated as missing, and blocks no other tenant', {
+  tags: 'long',
+}, async () => {
   const site = await deployed(['a', 'b', 'c']);
   await site.backUp();
   const job = dueKey(dateMs(), 'b');

@@ -84,7 +84,9 @@ test('an exclusive job is not run twice at once, although its step outlasts the 
   expect([step.mock.calls.length, site.registryKeys('due/'), log]).toEqual([1, [], []]);
 });
 
-test('rebalancing reaches the last of 3,000 tenants, and partial progress is not a failure', async () => {
+test('rebalancing reaches the last of 3,000 tenants, and partial progress is not a failure', {
+  tags: 'long',
+}, async () => {
   const site = await deployed([]);
   const names = Array.from({ length: 3_000 }, (_, at) => `tenant-${at}`);
   const checked = new Set<string>();

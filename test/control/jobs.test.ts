@@ -51,7 +51,9 @@ test.each([
   expect(parseJobKey(`due/1800000000000/${id}`)).toMatchObject({ id, kind, subject });
 });
 
-test('a failing job is listed with its error, backs off to an hour, and leaves nothing behind', async () => {
+test('a failing job is listed with its error, backs off to an hour, and leaves nothing behind', {
+  tags: 'long',
+}, async () => {
   const repair = await startFailingPurge('acme');
   expect(await jobs()).toMatchObject([{ kind: 'tenant', subject: 'acme', state: 'pending' }]);
   expect(await jobs('?failing=1')).toEqual([]);

@@ -79,7 +79,7 @@ describe('rule 19: a name has at most one open group', () => {
     await expectOneHistory(site, router);
   });
 
-  it('a restore of the deployment waits too', async () => {
+  it('a restore of the deployment waits too', { tags: 'long' }, async () => {
     const lost = new Deployment(new Bucket());
     await createOld(lost);
     await lost.backUp();
@@ -96,28 +96,32 @@ describe('rule 19: a name has at most one open group', () => {
     await expectOneHistory(site, router);
   });
 
-  it.each(['', '?purge=1'])('neither time nor tokens bridge the two (DELETE%s)', async (query) => {
-    const site = deploy(open);
-    const old = await createOld(site, { size: 3 });
-    site.group('acme').refuse = () => true;
-    await site.must('DELETE', path + query);
-    await site.world.pass(60 * minute);
-    expect((await create(site)).json).toMatchObject({
-      code: 'not-ready',
-      retryable: true,
-      outcome: 'not-applied',
-      detail: expect.stringContaining('?purge=1&id=acme'),
-    });
-    site.group('acme').refuse = () => false;
-    expect((await create(site)).status).toBe(201);
-    await expectOneHistory(site, old.router);
-    const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'read' });
-    for (const target of [key, '/v1/kv/k']) {
-      beginIsolate();
-      expect(await site.must('GET', target, undefined, token)).toBe('new');
-      expect((await site.call('GET', target, undefined, old.token)).status).toBeOneOf([401, 404]);
-    }
-  });
+  it.each(['', '?purge=1'])(
+    'neither time nor tokens bridge the two (DELETE%s)',
+    { tags: 'long' },
+    async (query) => {
+      const site = deploy(open);
+      const old = await createOld(site, { size: 3 });
+      site.group('acme').refuse = () => true;
+      await site.must('DELETE', path + query);
+      await site.world.pass(60 * minute);
+      expect((await create(site)).json).toMatchObject({
+        code: 'not-ready',
+        retryable: true,
+        outcome: 'not-applied',
+        detail: expect.stringContaining('?purge=1&id=acme'),
+      });
+      site.group('acme').refuse = () => false;
+      expect((await create(site)).status).toBe(201);
+      await expectOneHistory(site, old.router);
+      const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'read' });
+      for (const target of [key, '/v1/kv/k']) {
+        beginIsolate();
+        expect(await site.must('GET', target, undefined, token)).toBe('new');
+        expect((await site.call('GET', target, undefined, old.token)).status).toBeOneOf([401, 404]);
+      }
+    },
+  );
 
   it("an undeleted tenant's token works at a router that has cached a later ID", async () => {
     const site = deploy();
@@ -130,7 +134,7 @@ describe('rule 19: a name has at most one open group', () => {
     expect((await site.call('GET', key, undefined, second.token)).status).toBe(401);
   });
 
-  it('the router crashes at any point of the deletion', async () => {
+  it('the router crashes at any point of the deletion', { tags: 'long' }, async () => {
     for (let calls = 1; ; calls++) {
       const site = deploy(open);
       const { router } = await createOld(site);
@@ -411,35 +415,48 @@ describe('rule 16: a replacement is not a deletion', () => {
     expect(responses.map((single) => single?.status)).toEqual([503, 503, 503]);
   });
 
-  it.each(['token', 'name'])('no route reports a deletion to a client with a %s', async (kind) => {
-    const site = deploy();
-    await createOld(site);
-    const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'admin' });
-    const [base, secret] = kind === 'token' ? ['', token] : ['/t/acme', 'secret'];
-    await interruptAfterFence(site);
-    const k = { key: 'aw==' };
-    const body = JSON.stringify({ ...k, name: 'aw==', ID: 7, leader: k, create_request: k });
-    const samples = [
-      ...routes.map((route) => ({ method: route.method, ...sampleOf(route) })),
-      ...rpcs.map((rpc) => ({ method: 'POST', path: `/v3/${rpc.path}`, body, headers: {} })),
-    ];
-    const wrong = [];
-    for (const { path: target, ...init } of samples) {
-      beginIsolate();
-      const sent = { ...init, headers: { ...init.headers, authorization: `Bearer ${secret}` } };
-      const response = await site.world.settle(site.fetch(base + target, sent));
-      const text = new TextDecoder().decode(response?.body);
-      if (!response || response.status === 500 || /tenant was deleted|tenant-not-found/.test(text))
-        wrong.push(`${init.method} ${target}`);
-    }
-    expect(wrong).toEqual([]);
-    for (const rpc of ['kv/compaction', 'maintenance/alarm', 'auth/status', 'auth/authenticate']) {
-      const request = { revision: 2, action: 'ACTIVATE', alarm: 'NOSPACE', name: 'root' };
-      const { status } = await site.call('POST', `/t/acme/v3/${rpc}`, request);
-      expect([rpc, status]).toEqual([rpc, 503]);
-    }
-    expect((await site.must('GET', path)).id).toBe('acme');
-  });
+  it.each(['token', 'name'])(
+    'no route reports a deletion to a client with a %s',
+    { tags: 'long' },
+    async (kind) => {
+      const site = deploy();
+      await createOld(site);
+      const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'admin' });
+      const [base, secret] = kind === 'token' ? ['', token] : ['/t/acme', 'secret'];
+      await interruptAfterFence(site);
+      const k = { key: 'aw==' };
+      const body = JSON.stringify({ ...k, name: 'aw==', ID: 7, leader: k, create_request: k });
+      const samples = [
+        ...routes.map((route) => ({ method: route.method, ...sampleOf(route) })),
+        ...rpcs.map((rpc) => ({ method: 'POST', path: `/v3/${rpc.path}`, body, headers: {} })),
+      ];
+      const wrong = [];
+      for (const { path: target, ...init } of samples) {
+        beginIsolate();
+        const sent = { ...init, headers: { ...init.headers, authorization: `Bearer ${secret}` } };
+        const response = await site.world.settle(site.fetch(base + target, sent));
+        const text = new TextDecoder().decode(response?.body);
+        if (
+          !response ||
+          response.status === 500 ||
+          /tenant was deleted|tenant-not-found/.test(text)
+        )
+          wrong.push(`${init.method} ${target}`);
+      }
+      expect(wrong).toEqual([]);
+      for (const rpc of [
+        'kv/compaction',
+        'maintenance/alarm',
+        'auth/status',
+        'auth/authenticate',
+      ]) {
+        const request = { revision: 2, action: 'ACTIVATE', alarm: 'NOSPACE', name: 'root' };
+        const { status } = await site.call('POST', `/t/acme/v3/${rpc}`, request);
+        expect([rpc, status]).toEqual([rpc, 503]);
+      }
+      expect((await site.must('GET', path)).id).toBe('acme');
+    },
+  );
 
   it.each([
     ['POST', '/replace', 503],

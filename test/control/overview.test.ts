@@ -99,7 +99,9 @@ test('a step that is not done after a minute needs attention', async () => {
   expect((await list('attention=1')).items).toMatchObject([{ attention: ['unfinished'] }]);
 });
 
-test('lists the largest tenants first, in pages, with totals for the filtered set', async () => {
+test('lists the largest tenants first, in pages, with totals for the filtered set', {
+  tags: 'long',
+}, async () => {
   for (const [name, bytes] of Object.entries({ a: 5, b: 700, c: 5, d: 60, e: 0 }))
     await create(name, bytes, {}, { labels: name === 'e' ? {} : { plan: 'gold' } });
   const pages: string[][] = [];

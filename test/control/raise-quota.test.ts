@@ -34,7 +34,9 @@ describe.each(['1', '3'])('with %s members', (MEMBERS) => {
     expect(await write()).toBe(201);
   });
 
-  test('patching the quota of a full default tenant makes it writable', async () => {
+  test('patching the quota of a full default tenant makes it writable', {
+    tags: 'long',
+  }, async () => {
     const { send, write } = await fullTenant('default');
     const path = '/admin/tenants/default';
     const placeholder = { revision: 1, created_at: new Date(0).toISOString() };

@@ -45,7 +45,9 @@ test('the registry serves throughout a move, and new routers find it even while 
   expect((await acme.record()).state).toBe('active');
 });
 
-test('a stuck move reports its progress, and accepts a new target across restarts', async () => {
+test('a stuck move reports its progress, and accepts a new target across restarts', {
+  tags: 'long',
+}, async () => {
   const acme = await create();
   const registry = acme.fleet.group('_system');
   registry.drop = ({ to, path }) => to === 861 && path === 'peer';

@@ -50,7 +50,9 @@ describe('rule 16: a replaced group commits a fence before its successor serves'
     expect(renewed.result.TTL).toBeUndefined();
   });
 
-  test('a write just before the fence cancels the replacement of an empty tenant', async () => {
+  test('a write just before the fence cancels the replacement of an empty tenant', {
+    tags: 'long',
+  }, async () => {
     const site = await withAcme();
     await site.keysOf('acme');
     const outcomes = new Set<number>();

@@ -88,7 +88,9 @@ describe('the `replicas` setting', () => {
     ]);
   });
 
-  test('applies to a new tenant, to default, to a clone and to a replacement', async () => {
+  test('applies to a new tenant, to default, to a clone and to a replacement', {
+    tags: 'long',
+  }, async () => {
     const acme = await Acme.create({ size: 1, replicas: ['oc'] });
     const expected = { voters: [1], learners: [877] };
     await expectMembers(acme, [1], [877]);
@@ -364,7 +366,7 @@ test('a cold read does not wake the replicas, but a write does', async () => {
   expect(await replicasCalledBy('POST', '/v1/increment/hits', { by: 1 })).toEqual([717, 817]);
 });
 
-test('the registry follows REGISTRY_REPLICAS', async () => {
+test('the registry follows REGISTRY_REPLICAS', { tags: 'long' }, async () => {
   const acme = await Acme.create({ size: 1 });
   const registry = acme.fleet.group('_system');
   const deploy = async (REGISTRY_REPLICAS: string) => {

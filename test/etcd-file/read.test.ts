@@ -66,27 +66,31 @@ describe('a damaged file', () => {
     return random.next() < 0.05 ? bytes.subarray(0, random.integer(0, bytes.length)) : bytes;
   }
 
-  it.each([1, 2, 3, 4])('is read or refused in bounded memory, seed %i', async (seed) => {
-    const random = new Random(seed);
-    const { buckets } = randomHistory(random);
-    const key = (buckets.key ?? []).filter(([, value]) => value.length < 1_000);
-    const original = await databaseOf({ ...buckets, key }, pageBytes);
-    const allocations = vi.spyOn(Buffer, 'allocUnsafe');
-    const outcomes = new Set<string>();
-    for (let round = 0; round < 250; round += 1) {
-      const damaged = mutate(random, original);
-      allocations.mockClear();
-      outcomes.add((await outcomeOf(damaged)).replace(/\d+/g, 'N'));
-      const sizes = allocations.mock.calls.map(([size]) => Number(size));
-      expect(Math.max(0, ...sizes), `round ${round}`).toBeLessThanOrEqual(original.length);
-      expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(20 * original.length);
-      if (round % 10 !== 0 || damaged.equals(original)) continue;
-      const checksum = withChecksum(original).subarray(-32);
-      expect(await outcomeOf(Buffer.concat([damaged, checksum]))).not.toBe('accepted');
-    }
-    // The mutations reach many different checks.
-    expect(outcomes.size).toBeGreaterThan(6);
-  });
+  it.each([1, 2, 3, 4])(
+    'is read or refused in bounded memory, seed %i',
+    { tags: 'long' },
+    async (seed) => {
+      const random = new Random(seed);
+      const { buckets } = randomHistory(random);
+      const key = (buckets.key ?? []).filter(([, value]) => value.length < 1_000);
+      const original = await databaseOf({ ...buckets, key }, pageBytes);
+      const allocations = vi.spyOn(Buffer, 'allocUnsafe');
+      const outcomes = new Set<string>();
+      for (let round = 0; round < 250; round += 1) {
+        const damaged = mutate(random, original);
+        allocations.mockClear();
+        outcomes.add((await outcomeOf(damaged)).replace(/\d+/g, 'N'));
+        const sizes = allocations.mock.calls.map(([size]) => Number(size));
+        expect(Math.max(0, ...sizes), `round ${round}`).toBeLessThanOrEqual(original.length);
+        expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(20 * original.length);
+        if (round % 10 !== 0 || damaged.equals(original)) continue;
+        const checksum = withChecksum(original).subarray(-32);
+        expect(await outcomeOf(Buffer.concat([damaged, checksum]))).not.toBe('accepted');
+      }
+      // The mutations reach many different checks.
+      expect(outcomes.size).toBeGreaterThan(6);
+    },
+  );
 
   it('is reported as truncated wherever it is cut', async () => {
     const file = withChecksum(await databaseOf(randomHistory(new Random(1)).buckets));
@@ -136,7 +140,7 @@ it('refuses the database of another program', async () => {
   expect(await outcomeOf(await databaseOf({ logs: [] }))).toContain('is not an etcd snapshot');
 });
 
-it('reports which limit a file exceeds', async () => {
+it('reports which limit a file exceeds', { tags: 'long' }, async () => {
   const large = (bytes: number) => {
     const put = { value: Buffer.alloc(bytes - 3), created: 2, version: 1, lease: 0n };
     return { key: [rowOf({ revision: 2, sub: 0, key: 'big', put })] };

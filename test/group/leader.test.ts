@@ -141,7 +141,7 @@ describe('a leader that lost its storage', () => {
     await expectFound(fake, 1);
   });
 
-  test('ends the search if the others cannot elect a leader', async () => {
+  test('ends the search if the others cannot elect a leader', { tags: 'long' }, async () => {
     const fake = fakeMembers(({ slot: place }) =>
       place === 1
         ? redirect(Reason.NOT_BORN, 0, { places: [1, 2, 3] })
@@ -216,7 +216,9 @@ describe('a group that has moved', () => {
     await expectFound(fake, 17);
   });
 
-  test('in an apparent circle fails the request after a bounded number of calls', async () => {
+  test('in an apparent circle fails the request after a bounded number of calls', {
+    tags: 'long',
+  }, async () => {
     const fake = fakeMembers(({ slot: place }) =>
       redirect(Reason.NOT_BORN, 0, { places: place === 1 ? [2, 3] : [1] }),
     );
@@ -278,7 +280,7 @@ test('a new tenant is founded by slot 1, whichever slot is called first and howe
   expect(calledSlots(fake).at(-1)).toBe(1);
 });
 
-test('circular redirects end after a bounded number of attempts', async () => {
+test('circular redirects end after a bounded number of attempts', { tags: 'long' }, async () => {
   const fake = fakeMembers((sent) => redirect(Reason.NOT_LEADER, sent.slot === 1 ? 2 : 1));
   const response = await write(fake);
   expect(response.status).toBe(503);
@@ -409,7 +411,7 @@ test('a member that returns an invalid response counts as unreachable', async ()
   expect(await response.json()).toMatchObject({ code: 14 });
 });
 
-test('a busy leader has the whole deadline to serve a read', async () => {
+test('a busy leader has the whole deadline to serve a read', { tags: 'long' }, async () => {
   const fake = fakeMembers(async (sent) => {
     await new Promise((resolve) => setTimeout(resolve, 900));
     return success(sent);

@@ -144,7 +144,9 @@ it('stays with a healthy member and sends no request, idle or busy', async () =>
   expect([requests, sockets.length]).toEqual([0, 2]);
 });
 
-it('shares probes and pings among connections, and replaces the probe of one that ends', async () => {
+it('shares probes and pings among connections, and replaces the probe of one that ends', {
+  tags: 'long',
+}, async () => {
   const [first, second] = Array.from({ length: 500 }, connect);
   await pass(2_000);
   memberAt(1).pings = 0;

@@ -228,7 +228,7 @@ describe('a list of changes', () => {
     }
   });
 
-  it('does bounded work per page, however few changes match', () => {
+  it('does bounded work per page, however few changes match', { tags: 'long' }, () => {
     const machine = new Machine();
     machine.apply(set('a/first'));
     const many = Array.from({ length: 500 }, (_, n) => set(`b/${n}`));
@@ -247,7 +247,7 @@ describe('a list of changes', () => {
     expect(few.changes.map(({ kv }) => text(kv?.key ?? zero))).toEqual(['b/7', 'b/70', 'b/71']);
   });
 
-  test('has each change once, in both orders and with any page size', () => {
+  test('has each change once, in both orders and with any page size', { tags: 'long' }, () => {
     const key = fc.constantFrom('a', 'ab', 'b', 'c');
     const command = fc.oneof(
       key.map((name) => set(name, name)),

@@ -172,6 +172,7 @@ describe('a revoke', () => {
 
   test.each([0, 300])(
     "charges each key once to the entry's visits, with %i stale rows",
+    { tags: 'long' },
     (stale) => {
       const again = 'TooManyRequests';
       // 1,400 keys fit into another entry.
@@ -194,7 +195,7 @@ describe('a revoke', () => {
   });
 });
 
-test('a lease with more keys than a page lists and deletes all of them', () => {
+test('a lease with more keys than a page lists and deletes all of them', { tags: 'long' }, () => {
   const machine = new Machine();
   machine.apply(grant(7n));
   const keys = Array.from({ length: 2500 }, (_, at) => `k${1000 + at}`);
@@ -345,7 +346,7 @@ describe('a lease of more keys than an entry may change', () => {
     expect(machine.contents()).toEqual(['x=']);
   });
 
-  test('reads one page per step, and finds the next one by a seek', () => {
+  test('reads one page per step, and finds the next one by a seek', { tags: 'long' }, () => {
     const machine = new Machine({ changes: 100 });
     machine.apply(grant(7n));
     for (let at = 0; at < 3000; at += 1) machine.apply(attached(`k${1000 + at}`, 7n));

@@ -159,7 +159,9 @@ function wokenWithBacklog(...last: Uint8Array[]) {
   return { machine, rowsRead: () => machine.sql.counters.rowsRead - rowsRead };
 }
 
-test('a restarted member serves single keys without reading the whole backlog', () => {
+test('a restarted member serves single keys without reading the whole backlog', {
+  tags: 'long',
+}, () => {
   const { machine, rowsRead } = wokenWithBacklog(del({ key: bytes('key/8') }));
   const versionOf = (key: string, revision = 0n) =>
     machine.range({ key: bytes(key), revision }).kvs[0]?.version;
@@ -173,7 +175,7 @@ test('a restarted member serves single keys without reading the whole backlog', 
   expect(rowsRead()).toBeGreaterThan(100);
 });
 
-test('keys with the same hash are distinguished in the backlog list', () => {
+test('keys with the same hash are distinguished in the backlog list', { tags: 'long' }, () => {
   const { machine } = wokenWithBacklog(set('costarring', 'one'), set('liquid', 'other'));
   const key = bytes('costarring');
   expect(machine.range({ key }).kvs[0]?.value).toEqual(bytes('one'));

@@ -225,12 +225,16 @@ describe('a sort of values with a common prefix', () => {
     expect(statements.reduce((sum, count) => sum + count)).toBeLessThan(20);
   });
 
-  test.each([0n, 1_900n])('yields while it rereads large values, with limit %i', (limit) => {
-    const { keys, statements } = sortOf(8_000, limit);
-    expect(keys).toEqual(expected.slice(0, Number(limit) || total));
-    expect(statements.reduce((sum, count) => sum + count)).toBeGreaterThan(1_000);
-    expect(Math.max(...statements)).toBeLessThan(300);
-  });
+  test.each([0n, 1_900n])(
+    'yields while it rereads large values, with limit %i',
+    { tags: 'long' },
+    (limit) => {
+      const { keys, statements } = sortOf(8_000, limit);
+      expect(keys).toEqual(expected.slice(0, Number(limit) || total));
+      expect(statements.reduce((sum, count) => sum + count)).toBeGreaterThan(1_000);
+      expect(Math.max(...statements)).toBeLessThan(300);
+    },
+  );
 });
 
 test('a page without a count reads no keys beyond the page', () => {
@@ -289,7 +293,7 @@ test('a cached count equals the count after a restart', {
   );
 });
 
-test('after a few writes a count reads only what they have changed', () => {
+test('after a few writes a count reads only what they have changed', { tags: 'long' }, () => {
   const machine = new Machine();
   machine.apply(...Array.from({ length: 9_000 }, (_, n) => set(`k${n}`)));
   const count = () => {

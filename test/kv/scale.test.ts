@@ -66,7 +66,9 @@ describe('a key of 20,000 versions among others', () => {
   });
 });
 
-test('200 keys of 100 versions each are scanned without reading the versions', () => {
+test('200 keys of 100 versions each are scanned without reading the versions', {
+  tags: 'long',
+}, () => {
   const machine = new Machine();
   const names = Array.from({ length: 200 }, (_, at) => `k${1000 + at}`);
   for (let version = 0; version < 100; version += 1) {
@@ -163,7 +165,7 @@ describe('30,000 keys', () => {
     expect(response.kvs.map(({ key }) => text(key))).toEqual([name(total - 1), name(total - 2)]);
   });
 
-  test('are deleted in one revision', () => {
+  test('are deleted in one revision', { tags: 'long' }, () => {
     const { deleted, header } = machine.ok('deleteRange', del(all));
     expect([deleted, header?.revision]).toEqual([BigInt(total), BigInt(total + 2)]);
     expect(run({ ...all, countOnly: true }).response.count).toBe(0n);

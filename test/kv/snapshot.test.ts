@@ -365,7 +365,7 @@ describe('a snapshot transfer', () => {
     expect(to.hash()).toBe(from.hash());
   });
 
-  test('whose transaction fails has no effect', () => {
+  test('whose transaction fails has no effect', { tags: 'long' }, () => {
     const { from, hash } = opened();
     const to = new Machine();
     const transfer = new Transfer(from, to, 's', chunkBytes);
@@ -492,7 +492,7 @@ describe('installing a snapshot', () => {
   });
 });
 
-test('large values are cleared a few at a time', () => {
+test('large values are cleared a few at a time', { tags: 'long' }, () => {
   const from = new Machine();
   const to = new Machine();
   for (let at = 0; at < 20; at += 1) to.apply(set(`k${at}`, 'x'.repeat(1 << 20)));

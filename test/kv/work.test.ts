@@ -75,7 +75,7 @@ describe('values that a write reads count by their size', () => {
   });
 });
 
-test('an ordinary compare-and-swap of a small key costs almost nothing', () => {
+test('an ordinary compare-and-swap of a small key costs almost nothing', { tags: 'long' }, () => {
   const machine = withLargeValues();
   machine.apply(set('small', 'x'));
   const versionsFor = (key: string) => {
@@ -89,7 +89,9 @@ test('an ordinary compare-and-swap of a small key costs almost nothing', () => {
   expect(versionsFor('k0')).toBeGreaterThan(1_000);
 });
 
-test('a value is read only when it is needed, and counts as work of its entry', () => {
+test('a value is read only when it is needed, and counts as work of its entry', {
+  tags: 'long',
+}, () => {
   const machine = withLargeValues();
   const workOf = (init: Init): number => {
     const applied = machine.machine.apply(
@@ -116,7 +118,9 @@ test.each<[string, Init]>([
   expect(resultUnder(sizeLimitRulesVersion)).toEqual({ ok: false, error: 'TooManyVisits' });
 });
 
-test("a put does not read a previous value that exceeds the entry's response budget", () => {
+test("a put does not read a previous value that exceeds the entry's response budget", {
+  tags: 'long',
+}, () => {
   const machine = withLargeValues();
   const again = put({ key: bytes('k0'), value: bytes('x'.repeat(MiB)), prevKv: true });
   const applied = machine.machine.apply(
@@ -128,7 +132,7 @@ test("a put does not read a previous value that exceeds the entry's response bud
   expect(applied.work).toBeLessThan(34 * 1_024);
 });
 
-test('a read-only transaction yields between its compares', () => {
+test('a read-only transaction yields between its compares', { tags: 'long' }, () => {
   const { machine } = withLargeValues();
   const pagesOf = (init: Init): number =>
     [...machine.readTxn(create(TxnRequestSchema, init))].length;

@@ -123,7 +123,9 @@ describe('auto-compaction by revisions', () => {
 });
 
 describe('periodic auto-compaction', () => {
-  it('keeps recent history across short instances and leader changes', async () => {
+  it('keeps recent history across short instances and leader changes', {
+    tags: 'long',
+  }, async () => {
     const cluster = await withCompaction(hourly);
     await writeFor(cluster, 3);
     const leader = cluster.leader() ?? 1;
@@ -183,7 +185,9 @@ describe('periodic auto-compaction', () => {
     expect(rows(cluster) - from).toBeLessThanOrEqual(rows(plain) - fromPlain + own);
   });
 
-  it('compacts no recent history if the clock runs ahead and is then corrected', async () => {
+  it('compacts no recent history if the clock runs ahead and is then corrected', {
+    tags: 'long',
+  }, async () => {
     const cluster = await withCompaction(hourly);
     for (const slot of [1, 2, 3]) cluster.skew(slot, 1_000 * hourMs);
     await puts(cluster, 5);
@@ -198,7 +202,7 @@ describe('periodic auto-compaction', () => {
   });
 });
 
-it('auto-compaction is off by default', async () => {
+it('auto-compaction is off by default', { tags: 'long' }, async () => {
   const cluster = await withCompaction(null);
   await puts(cluster, 500);
   expect(compacted(cluster)).toBe(-1);

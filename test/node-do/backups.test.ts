@@ -45,7 +45,9 @@ describe('a snapshot for a client', () => {
     expect(hashAt(copy, 1)).toBe(hash);
   });
 
-  it('is read in parts of the requested size, while other requests are served', async () => {
+  it('is read in parts of the requested size, while other requests are served', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startWithData(1);
     const id = await open(cluster);
     const chunks = await readAll(cluster, id);

@@ -117,17 +117,23 @@ describe('a clock that is set forward', () => {
   it.each([
     ['running', false],
     ['evicted', true],
-  ])('expires every lease, but none early, if the leader is %s', async (_, isEvicted) => {
-    const cluster = await setForward(hourMs, isEvicted);
-    await put(cluster, 1, 'a', '2');
-    expect(await timeUntilExpiry(cluster, 1, 7n, hourMs)).toBeGreaterThan(54_000);
-    expect(hasLease(cluster, 1, 8n)).toBe(true);
-    const ended = await timeUntilExpiry(cluster, 1, 8n, hourMs);
-    expect(ended).toBeGreaterThan(235_000);
-    expect(ended).toBeLessThan(600_000);
-  });
+  ])(
+    'expires every lease, but none early, if the leader is %s',
+    { tags: 'long' },
+    async (_, isEvicted) => {
+      const cluster = await setForward(hourMs, isEvicted);
+      await put(cluster, 1, 'a', '2');
+      expect(await timeUntilExpiry(cluster, 1, 7n, hourMs)).toBeGreaterThan(54_000);
+      expect(hasLease(cluster, 1, 8n)).toBe(true);
+      const ended = await timeUntilExpiry(cluster, 1, 8n, hourMs);
+      expect(ended).toBeGreaterThan(235_000);
+      expect(ended).toBeLessThan(600_000);
+    },
+  );
 
-  it('expires no lease early if there is no request until the alarm fires', async () => {
+  it('expires no lease early if there is no request until the alarm fires', {
+    tags: 'long',
+  }, async () => {
     const cluster = await setForward(hourMs, true);
     expect(await timeUntilExpiry(cluster, 1, 7n, hourMs)).toBeGreaterThan(54_000);
     expect(hasLease(cluster, 1, 8n)).toBe(true);

@@ -91,6 +91,7 @@ describe('a conversion that cannot continue', () => {
 
   it.each([0, 3, 40, 150])(
     'for lack of daily rows, after %i statements, still serves reads and reports the cause',
+    { tags: 'long' },
     async (allowed) => {
       const cluster = await upgraded(3);
       expect(await get(cluster, 1, 'a')).toBe('1');

@@ -39,7 +39,7 @@ it('a member is leaderless only while it searches', async () => {
   expect(leaderless()).toEqual([false, false, false]);
 });
 
-it('most requests read no additional rows', async () => {
+it('most requests read no additional rows', { tags: 'long' }, async () => {
   const rowsRead = async (hasGauges: boolean) => {
     const cluster = await startCluster({ tenant: 'cheap', hasGauges });
     const before = cluster.status(1).counters.rowsRead;

@@ -176,7 +176,9 @@ describe('waking', () => {
     expect(outcome.value).toMatchObject({ reason: Redirect_Reason.NOT_LEADER, leaderPlace: 1 });
   });
 
-  it('a cold start reads a fixed number of rows, however long the log', async () => {
+  it('a cold start reads a fixed number of rows, however long the log', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster();
     const rowsAtStart = async () => {
       await cluster.world.pass(1_000);

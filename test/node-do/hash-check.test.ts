@@ -214,7 +214,7 @@ describe('rule 18: a founding member that installs a snapshot', () => {
     expect(alarms(cluster, 1)).toEqual(['CORRUPT 2']);
   });
 
-  it('does not become a witness in a check that misses a voter', async () => {
+  it('does not become a witness in a check that misses a voter', { tags: 'long' }, async () => {
     const cluster = await startCluster({ tuning: snapshotTuning });
     changeValue(cluster, 1);
     await sendSnapshotToThird(cluster);
@@ -225,7 +225,7 @@ describe('rule 18: a founding member that installs a snapshot', () => {
     expect(alarms(cluster, 1)).toEqual(['CORRUPT 2']);
   });
 
-  it('is a witness again after a check that finds all voters equal', async () => {
+  it('is a witness again after a check that finds all voters equal', { tags: 'long' }, async () => {
     const cluster = await startCluster({ tuning: snapshotTuning });
     await sendSnapshotToThird(cluster);
     await passHashCheck(cluster);

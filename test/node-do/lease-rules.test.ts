@@ -196,7 +196,9 @@ describe('rule 7: deadlines belong to a term', () => {
     expect(ended).toBeLessThan(10_000 + allowanceMs + gridMs + 100);
   });
 
-  it('a lease keeps its deadline if its grant is saved while a restarted leader reads the deadlines', async () => {
+  it('a lease keeps its deadline if its grant is saved while a restarted leader reads the deadlines', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster({ size: 1 });
     const others = Array.from({ length: 200 }, (_, n) => grantOp(BigInt(2_000 + n), 7_200));
     await cluster.world.pass(3_600_000);
@@ -401,7 +403,7 @@ describe('rule 14: watchdogs converge', () => {
     expect([1, 2, 3].map((slot) => cluster.hasAlarm(slot))).toEqual([false, false, false]);
   });
 
-  it('without a reply, the interval keeps growing across restarts', async () => {
+  it('without a reply, the interval keeps growing across restarts', { tags: 'long' }, async () => {
     const cluster = await startCluster();
     await grant(cluster, 1, 7n, 60);
     await cluster.world.pass(1_000);

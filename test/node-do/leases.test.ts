@@ -163,7 +163,7 @@ describe('a wrong clock', () => {
 });
 
 describe('many leases', () => {
-  it('need one alarm, and expire in entries of bounded size', async () => {
+  it('need one alarm, and expire in entries of bounded size', { tags: 'long' }, async () => {
     const cluster = await startClusterWithLeases(1_000);
     expect([1, 2, 3].map((slot) => cluster.alarms(slot).set.length)).toEqual([1, 1, 1]);
     expect(leasesAt(cluster, 2)).toBe(1_000);
@@ -202,7 +202,9 @@ describe('many leases', () => {
     expect(leasesAt(cluster, 1)).toBeLessThan(6_000);
   });
 
-  it('report the correct TTL while the leader is still loading their deadlines', async () => {
+  it('report the correct TTL while the leader is still loading their deadlines', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startClusterWithLeases(400, { size: 1 });
     await cluster.world.pass(gridMs);
     cluster.evictIdle();
@@ -210,7 +212,9 @@ describe('many leases', () => {
     expect((await timeToLive(cluster, 1, 99n)).TTL).toBe(58n);
   });
 
-  it('are loaded in pages when their leader wakes, so that no event reads many rows', async () => {
+  it('are loaded in pages when their leader wakes, so that no event reads many rows', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startClusterWithLeases(2_000);
     await keepAlive(cluster, 1, ...Array.from({ length: 100 }, (_, at) => BigInt(at + 1)));
     cluster.stopAll();
@@ -234,6 +238,7 @@ describe('many leases', () => {
 describe('a crash', () => {
   it.each([1, 2])(
     'at any write of slot %i leaves no expired lease and no diverging state',
+    { tags: 'long' },
     async (slot) => {
       for (let n = 1; n <= 14; n += 1) {
         const cluster = await startCluster();

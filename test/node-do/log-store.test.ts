@@ -98,7 +98,7 @@ function plain(value: unknown): string {
 }
 
 describe.each(forms)('the rows of the log', ({ sizes }) => {
-  it('match an in-memory log after any effects and any restart', () => {
+  it('match an in-memory log after any effects and any restart', { tags: 'long' }, () => {
     const random = new Random(1);
     for (let run = 0; run < 40; run += 1) {
       const sql = newSql();

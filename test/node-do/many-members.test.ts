@@ -45,7 +45,7 @@ describe('a group with more dead members than concurrent calls', () => {
     expect(cluster.status(1)).toMatchObject({ role: 'leader', term: 1 });
   });
 
-  it('keeps serving with a bare majority of thirteen voters', async () => {
+  it('keeps serving with a bare majority of thirteen voters', { tags: 'long' }, async () => {
     const { cluster, living } = await bareMajorityOfThirteen();
     await sendUntilServed(cluster, putOp('a', 'at last'), living);
     const { term } = cluster.status(1);
@@ -59,7 +59,9 @@ describe('a group with more dead members than concurrent calls', () => {
     expect(cluster.status(1).term).toBe(term);
   });
 
-  it('keeps its leader after hibernation with a bare majority of thirteen voters', async () => {
+  it('keeps its leader after hibernation with a bare majority of thirteen voters', {
+    tags: 'long',
+  }, async () => {
     const { cluster, living } = await bareMajorityOfThirteen();
     await sendUntilServed(cluster, putOp('a', 'warm'), living);
     const { term } = cluster.status(1);
@@ -72,7 +74,7 @@ describe('a group with more dead members than concurrent calls', () => {
     expect(cluster.status(1).term).toBe(term);
   });
 
-  it('catches up whichever member comes back', async () => {
+  it('catches up whichever member comes back', { tags: 'long' }, async () => {
     const cluster = await startCluster();
     const learners = slotsUpTo(15, 4);
     await change(cluster, [1, 2, 3], learners);

@@ -74,7 +74,9 @@ describe('members of a group', () => {
     expect(ids).toEqual([...ids].sort((a, b) => (a < b ? -1 : 1)));
   });
 
-  it('grow from one to five, are replaced one by one and shrink to one, with identical state', async () => {
+  it('grow from one to five, are replaced one by one and shrink to one, with identical state', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster({ size: 1 });
     for (const slot of [2, 3, 4, 5]) {
       const added = addedIn(await add(cluster, urlOf(slot)));

@@ -73,7 +73,7 @@ describe('a group', () => {
     expect(cluster.world.isQuiet).toBe(true);
   });
 
-  it('replaces all of its members at once, including the leader', async () => {
+  it('replaces all of its members at once, including the leader', { tags: 'long' }, async () => {
     const cluster = await startCluster();
     expect(await change(cluster, 1, [1, 2, 3], [4, 5, 6])).toMatchObject({ case: 'response' });
     expect(await change(cluster, 1, [4, 5, 6])).toMatchObject({ case: 'response' });
@@ -357,7 +357,9 @@ describe('a read at a member that does not lead', () => {
     expect(cluster.responses).toEqual(['1>2 readReply']);
   });
 
-  it('sees every write that was acknowledged before, at learners too', async () => {
+  it('sees every write that was acknowledged before, at learners too', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster();
     await change(cluster, 1, [1, 2, 3], [4]);
     for (let n = 0; n < 20; n += 1) {
@@ -442,7 +444,9 @@ describe('a follower that lacks more than the log holds', () => {
     expect(chunks()).toBeLessThan(50);
   });
 
-  it('discards a partial snapshot when it is recovered as the only survivor', async () => {
+  it('discards a partial snapshot when it is recovered as the only survivor', {
+    tags: 'long',
+  }, async () => {
     const cluster = await groupWithout3();
     await put(cluster, 1, 'b', '1');
     await cluster.world.pass(20);
@@ -544,7 +548,7 @@ describe('recovery from a lost quorum', () => {
     await cluster.world.settle(Promise.allSettled(pending));
   });
 
-  it('is refused if the group has moved on without the member', async () => {
+  it('is refused if the group has moved on without the member', { tags: 'long' }, async () => {
     const cluster = await startCluster();
     const { groupId } = cluster.status(3);
     cluster.drop = ({ from, to }) => from === 3 || to === 3;
@@ -619,7 +623,9 @@ describe('recovery from a lost quorum', () => {
     expect(await recover(8)).toBe(null);
   });
 
-  it('makes a wiped first slot redirect to the new group, even if old members remain', async () => {
+  it('makes a wiped first slot redirect to the new group, even if old members remain', {
+    tags: 'long',
+  }, async () => {
     for (const others of [
       [4, 5],
       [6, 7],
@@ -709,7 +715,7 @@ describe('recovery from a lost quorum', () => {
     expect(cluster.status(2).groupId).toBe(groupId);
   });
 
-  it('is refused at a member that missed two moves of its group', async () => {
+  it('is refused at a member that missed two moves of its group', { tags: 'long' }, async () => {
     const cluster = await startCluster();
     const { groupId } = cluster.status(3);
     cluster.drop = ({ from, to }) => from === 3 || to === 3;
@@ -721,7 +727,9 @@ describe('recovery from a lost quorum', () => {
     expect(await cluster.world.settle(survivor.recover(groupId ?? ''))).toBe(null);
   });
 
-  it('succeeds even if two former members that missed their removal respond', async () => {
+  it('succeeds even if two former members that missed their removal respond', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster();
     const unreachable = new Set([3]);
     cluster.drop = ({ from, to }) => unreachable.has(from) || unreachable.has(to);

@@ -121,6 +121,7 @@ it('a member with counted usage becomes idle without a timer or an alarm', async
 
 it.each([1, 2, 3, 4])(
   'no request is counted twice, whichever instances stop: seed %i',
+  { tags: 'long' },
   async (seed) => {
     const registry = new Registry();
     const reportUse = async (use: CountedUse) => {
@@ -149,7 +150,7 @@ it.each([1, 2, 3, 4])(
   },
 );
 
-it('few requests to a long-running instance write a row', async () => {
+it('few requests to a long-running instance write a row', { tags: 'long' }, async () => {
   const rowsOf = async (cluster: Cluster) => {
     for (let n = 0; n < 20; n += 1) await put(cluster, 1, 'a', String(n));
     const before = cluster.sql(1).counters.rowsWritten;

@@ -191,7 +191,9 @@ describe('a tenant that is full', () => {
 });
 
 describe('a tenant that is not full', () => {
-  it('raises no alarm while its versions are copied into packed rows', async () => {
+  it('raises no alarm while its versions are copied into packed rows', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster({ settings: { quotaBytes } });
     for (let n = 0; n < 40; n += 1)
       expect(await outcomeOf(cluster, putOp(`f${n}`, value))).toBe('response');

@@ -68,7 +68,9 @@ describe('large reads', () => {
     expect([pending, replies]).toEqual([['response'], []]);
   });
 
-  it('are refused with TooManyRequests if they get no memory by their deadline', async () => {
+  it('are refused with TooManyRequests if they get no memory by their deadline', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startWithLargeValues();
     const replies = sendAll(cluster, 5, rangeOp, 30);
     await cluster.world.pass(200);
@@ -79,7 +81,7 @@ describe('large reads', () => {
     expect(later).toEqual(['response', 'response']);
   });
 
-  it('that had to wait include the writes made in the meantime', async () => {
+  it('that had to wait include the writes made in the meantime', { tags: 'long' }, async () => {
     const cluster = await startWithLargeValues();
     void sendAll(cluster, 2, rangeOp);
     const pending = cluster.request(1, rangeOp);

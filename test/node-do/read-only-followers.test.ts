@@ -35,21 +35,25 @@ async function callsInAnHour(cluster: Cluster): Promise<number> {
 }
 
 describe('a leader whose change of members waits for a read-only follower', () => {
-  it.each([1, 150, 300])('keeps its term and serves reads at a distance of %i ms', async (ms) => {
-    const { cluster } = await blockedChange(ms);
-    const { term } = cluster.status(1);
-    // The reads overlap at first, and then each one finds the leader idle.
-    for (const pauseMs of [100, 20_000]) {
-      const reads = [];
-      for (let n = 0; n < 40; n += 1) {
-        reads.push(cluster.request(1, getOp('a')));
-        await cluster.world.pass(pauseMs);
+  it.each([1, 150, 300])(
+    'keeps its term and serves reads at a distance of %i ms',
+    { tags: 'long' },
+    async (ms) => {
+      const { cluster } = await blockedChange(ms);
+      const { term } = cluster.status(1);
+      // The reads overlap at first, and then each one finds the leader idle.
+      for (const pauseMs of [100, 20_000]) {
+        const reads = [];
+        for (let n = 0; n < 40; n += 1) {
+          reads.push(cluster.request(1, getOp('a')));
+          await cluster.world.pass(pauseMs);
+        }
+        const replies = await cluster.world.settle(Promise.all(reads));
+        expect(replies.filter(({ outcome }) => outcome.case !== 'response')).toEqual([]);
       }
-      const replies = await cluster.world.settle(Promise.all(reads));
-      expect(replies.filter(({ outcome }) => outcome.case !== 'response')).toEqual([]);
-    }
-    expect(cluster.status(1)).toMatchObject({ role: 'leader', term });
-  });
+      expect(cluster.status(1)).toMatchObject({ role: 'leader', term });
+    },
+  );
 
   // The other follower repeats its checks of a leader whose quorum is far away.
   it.each([
@@ -57,6 +61,7 @@ describe('a leader whose change of members waits for a read-only follower', () =
     { ms: 300, callsMax: 600 },
   ])(
     'is quiet at a distance of $ms ms, and completes the change later',
+    { tags: 'long' },
     async ({ ms, callsMax }) => {
       const { cluster, allow } = await blockedChange(ms);
       expect(await callsInAnHour(cluster)).toBeLessThan(callsMax);

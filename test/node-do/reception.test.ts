@@ -23,7 +23,9 @@ function followedByAnother(envelope: Envelope): Envelope {
   return create(EnvelopeSchema, { ...envelope, messages: [message, another] });
 }
 
-it('a member abandons one snapshot before it accepts another, even within one envelope', async () => {
+it('a member abandons one snapshot before it accepts another, even within one envelope', {
+  tags: 'long',
+}, async () => {
   const cluster = await startCluster();
   cluster.drop = ({ from, to }) => from === 3 || to === 3;
   const value = 'x'.repeat(1_000_000);

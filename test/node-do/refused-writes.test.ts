@@ -110,6 +110,7 @@ describe('a member whose storage refuses writes', () => {
 
   it.each([[[1, 2, 3]], [[1]], [[2, 3]], [[2]]])(
     'keeps serving reads wherever its rows run out, at slots %j',
+    { tags: 'long' },
     async (slots) => {
       for (let rows = 0; rows <= 16; rows += 1) {
         const cluster = await startCluster();

@@ -52,7 +52,9 @@ describe('a member that is removed while it is unreachable', () => {
     },
   );
 
-  it('costs each other member forty calls if it never comes back, and nothing after 30 days', async () => {
+  it('costs each other member forty calls if it never comes back, and nothing after 30 days', {
+    tags: 'long',
+  }, async () => {
     const cluster = await removeUnreachable(3);
     cluster.traffic.length = 0;
     await pass(cluster, 32 * dayMs);

@@ -125,7 +125,7 @@ describe('a member that becomes idle', () => {
     expect(rows).toEqual([2, 2, 2, 2, 1, 1, 2, 1]);
   });
 
-  it('saves if it has many unsaved changes', async () => {
+  it('saves if it has many unsaved changes', { tags: 'long' }, async () => {
     const cluster = await startWithWrites(10);
     const puts = Array.from({ length: 1_100 }, (_, n) => put(cluster, 1, `k${n}`, 'x'));
     await Promise.all(puts);

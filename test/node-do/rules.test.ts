@@ -446,7 +446,9 @@ describe('rule 14: alarms converge', () => {
     return [...alarmDelays.values()];
   }
 
-  it('an unreachable member is retried at growing intervals, across restarts', async () => {
+  it('an unreachable member is retried at growing intervals, across restarts', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster();
     cluster.drop = ({ to }) => to === 3;
     await put(cluster, 1, 'a', '2');

@@ -57,7 +57,7 @@ describe('a follower behind a slow link', () => {
     expect(tookMs).toBeLessThan((1.2 * link.bytes) / rate + 3_000);
   });
 
-  it('receives an entry that takes longer than the first timeouts', async () => {
+  it('receives an entry that takes longer than the first timeouts', { tags: 'long' }, async () => {
     const link = new NarrowLink(16);
     const cluster = await startBehindLink(link);
     await leaveBehind(cluster, 1, 300_000);
@@ -92,18 +92,22 @@ describe('a follower behind a slow link', () => {
     expect(link.bytes).toBeLessThan(4 * 7_800);
   });
 
-  it.each([slowRate, 32])('receives a snapshot at %i bytes per millisecond', async (rate) => {
-    const link = new NarrowLink(rate);
-    const tuning = { storage: { keptEntries: 4 }, core: { repairAfterMs: 2_000 } };
-    const cluster = await startBehindLink(link, { tuning });
-    await leaveBehind(cluster, 1, 10);
-    await cluster.world.pass(5_000);
-    await leaveBehind(cluster, 60, 10_000);
-    expect(cluster.status(1).firstIndex).toBeGreaterThan(cluster.status(3).lastIndex + 1);
-    const tookMs = await catchUp(cluster);
-    expect(link.bytes).toBeLessThan(1_000_000);
-    expect(tookMs).toBeLessThan((1.2 * link.bytes) / rate + 4_000);
-  });
+  it.each([slowRate, 32])(
+    'receives a snapshot at %i bytes per millisecond',
+    { tags: 'long' },
+    async (rate) => {
+      const link = new NarrowLink(rate);
+      const tuning = { storage: { keptEntries: 4 }, core: { repairAfterMs: 2_000 } };
+      const cluster = await startBehindLink(link, { tuning });
+      await leaveBehind(cluster, 1, 10);
+      await cluster.world.pass(5_000);
+      await leaveBehind(cluster, 60, 10_000);
+      expect(cluster.status(1).firstIndex).toBeGreaterThan(cluster.status(3).lastIndex + 1);
+      const tookMs = await catchUp(cluster);
+      expect(link.bytes).toBeLessThan(1_000_000);
+      expect(tookMs).toBeLessThan((1.2 * link.bytes) / rate + 4_000);
+    },
+  );
 
   it('catches up after a fast link has become slow', async () => {
     const link = new NarrowLink(100_000);
@@ -125,7 +129,9 @@ describe('a follower behind a slow link', () => {
     expect(cluster.status(1)).toMatchObject({ role: 'leader', term });
   });
 
-  it('becomes the leader only after it has caught up, and writes continue until then', async () => {
+  it('becomes the leader only after it has caught up, and writes continue until then', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startBehindLink(new NarrowLink(slowRate));
     await leaveBehind(cluster, 20, 100_000);
     await cluster.world.pass(20_000);
@@ -172,7 +178,7 @@ describe('a follower behind a slow link', () => {
   });
 });
 
-it('promotes a learner only when it has nearly all bytes', async () => {
+it('promotes a learner only when it has nearly all bytes', { tags: 'long' }, async () => {
   const cluster = await startBehindLink(new NarrowLink(slowRate), { size: 1 });
   await leaveBehind(cluster, 20, 100_000);
   cluster.refuse = () => false;
@@ -188,7 +194,7 @@ it('promotes a learner only when it has nearly all bytes', async () => {
   expect(cluster.status(1).voters).toEqual([1, 3]);
 });
 
-it('tenants that share a slow link take turns', async () => {
+it('tenants that share a slow link take turns', { tags: 'long' }, async () => {
   const world = new World(1);
   const link = new NarrowLink(slowRate);
   const shared = [1, 2, 3].map(() => new Link(() => world.now));

@@ -55,25 +55,29 @@ describe('a turn', () => {
     },
   );
 
-  it.each([1, 2])('of a membership change is atomic too, at slot %i', async (slot) => {
-    const newest = (cluster: Cluster, at: number) =>
-      cluster.sql(at).first('SELECT data FROM raft_configuration ORDER BY idx DESC LIMIT 1');
-    for (let n = 1; n <= 16; n += 1) {
-      const cluster = await startCluster();
-      crashAtWrite(cluster, slot, n);
-      await change(cluster, [1, 2, 3], [4]).catch(() => null);
-      await sendUntilServed(cluster, putOp('b', '1'));
-      await cluster.world.pass(60_000);
-      // Whether or not the change happened, all members have the same configuration, also after a
-      // restart.
-      cluster.stopAll();
-      await sendUntilServed(cluster, putOp('c', '1'));
-      await cluster.world.pass(10_000);
-      expect(newest(cluster, 2)).toEqual(newest(cluster, 1));
-      expect(newest(cluster, 3)).toEqual(newest(cluster, 1));
-      expect(cluster.aborts.length).toBeLessThanOrEqual(1);
-    }
-  });
+  it.each([1, 2])(
+    'of a membership change is atomic too, at slot %i',
+    { tags: 'long' },
+    async (slot) => {
+      const newest = (cluster: Cluster, at: number) =>
+        cluster.sql(at).first('SELECT data FROM raft_configuration ORDER BY idx DESC LIMIT 1');
+      for (let n = 1; n <= 16; n += 1) {
+        const cluster = await startCluster();
+        crashAtWrite(cluster, slot, n);
+        await change(cluster, [1, 2, 3], [4]).catch(() => null);
+        await sendUntilServed(cluster, putOp('b', '1'));
+        await cluster.world.pass(60_000);
+        // Whether or not the change happened, all members have the same configuration, also after a
+        // restart.
+        cluster.stopAll();
+        await sendUntilServed(cluster, putOp('c', '1'));
+        await cluster.world.pass(10_000);
+        expect(newest(cluster, 2)).toEqual(newest(cluster, 1));
+        expect(newest(cluster, 3)).toEqual(newest(cluster, 1));
+        expect(cluster.aborts.length).toBeLessThanOrEqual(1);
+      }
+    },
+  );
 
   it('that throws stops the instance, because the core may be ahead of the disk', async () => {
     const cluster = await startCluster();
@@ -217,7 +221,7 @@ describe('a slot', () => {
 });
 
 describe('a busy member', () => {
-  it('sets a periodic keep-alive alarm, and none once it is idle', async () => {
+  it('sets a periodic keep-alive alarm, and none once it is idle', { tags: 'long' }, async () => {
     const cluster = await startCluster({
       latencyMs: (from, to) => (from === 0 || to === 0 ? 1 : 200),
     });

@@ -195,7 +195,7 @@ describe('a member that has just voted for another', () => {
 });
 
 describe('role transitions', () => {
-  it('never skip an election, and a leader never campaigns', () => {
+  it('never skip an election, and a leader never campaigns', { tags: 'long' }, () => {
     const seen = new Set<string>();
     for (let seed = 1; seed <= 60; seed += 1) {
       const chaos = new Chaos(seed);

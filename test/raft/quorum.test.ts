@@ -57,7 +57,7 @@ describe('the value of a quorum', () => {
     );
   });
 
-  it('matches a naive count, also if a half is empty, equal or swapped', () => {
+  it('matches a naive count, also if a half is empty, equal or swapped', { tags: 'long' }, () => {
     const random = new Random(1);
     const half = () => members('ABCDEFG').filter(() => random.next() < 0.5);
     for (let time = 0; time < 5_000; time += 1) {

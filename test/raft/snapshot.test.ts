@@ -387,7 +387,7 @@ describe('a follower whose snapshot the log has outgrown', () => {
     return group;
   }
 
-  it('gets the next one after a pause, which doubles up to its maximum', () => {
+  it('gets the next one after a pause, which doubles up to its maximum', { tags: 'long' }, () => {
     const group = groupOutgrown();
     group.loses = ({ type }) => type === 'snapshot';
     for (let pauseMs = snapshotPauseMs; pauseMs < 3 * snapshotPauseMaxMs; pauseMs *= 2) {

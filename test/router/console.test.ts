@@ -53,7 +53,9 @@ describe('the console', () => {
     }
   });
 
-  it('and the docs stay within their size budgets, and support conditional requests', async () => {
+  it('and the docs stay within their size budgets, and support conditional requests', {
+    tags: 'long',
+  }, async () => {
     const sizeOf = async (path: string) => {
       const response = await get(`http://kv/${path}`, { 'accept-encoding': 'gzip' });
       const etag = response.headers.get('etag') ?? '';

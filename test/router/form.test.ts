@@ -39,7 +39,9 @@ describe('size limits are checked before decoding', () => {
   const inProtobuf = (count: number) =>
     new ProtobufPayload(toBinary(TxnRequestSchema, operations(count)));
 
-  it('the largest transaction is accepted, even with every field set explicitly', () => {
+  it('the largest transaction is accepted, even with every field set explicitly', {
+    tags: 'long',
+  }, () => {
     const largest = operations(maxTxnOpsInAll);
     const json = toJsonString(TxnRequestSchema, largest, { alwaysEmitImplicit: true });
     for (const sent of [inProtobuf(maxTxnOpsInAll), new JsonPayload(json)])

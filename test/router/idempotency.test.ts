@@ -277,7 +277,7 @@ describe('an unknown outcome', () => {
     expect((await keyed('PUT', '/v1/kv/a', 'x')).status).toBe(422);
   });
 
-  test('is not reported if no attempt can have been accepted', async () => {
+  test('is not reported if no attempt can have been accepted', { tags: 'long' }, async () => {
     fake.script = () => redirect(Redirect_Reason.NO_LEADER);
     const result = await keyed('PUT', '/v1/kv/a?timeout=1s', 'x');
     expect([result.status, result.json.outcome]).toEqual([504, 'not-applied']);

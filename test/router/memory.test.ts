@@ -164,7 +164,7 @@ describe('a large reply without memory', () => {
   it.each([
     ['at the member', () => fill('responses')],
     ['at the router', fillOnReply],
-  ])('%s fails a read as retryable', async (_, useUp) => {
+  ])('%s fails a read as retryable', { tags: 'long' }, async (_, useUp) => {
     useUp();
     for (const path of ['/v1/kv/k', '/v1/kv?prefix=k']) {
       const { status, text } = await settle(fetchText('GET', path));
@@ -182,7 +182,9 @@ describe('a large reply without memory', () => {
   });
 });
 
-it('many large writes and reads at once all succeed, within the budget', async () => {
+it('many large writes and reads at once all succeed, within the budget', {
+  tags: 'long',
+}, async () => {
   await put(cluster, 1, 'list/1', value);
   await put(cluster, 1, 'list/2', value);
   const budget = memoryBudget();
@@ -213,7 +215,9 @@ describe('a client that stops halfway', () => {
     return fetchText('PUT', '/v1/kv/slow?timeout=30s', init);
   };
 
-  it('through an upload blocks no reads or modest writes, and blocks large writes only until its deadline', async () => {
+  it('through an upload blocks no reads or modest writes, and blocks large writes only until its deadline', {
+    tags: 'long',
+  }, async () => {
     const slow = stalledPut();
     await cluster.world.pass(10);
     const large = fetchText('PUT', '/v1/kv/large?timeout=60s', { body: value.repeat(4) });

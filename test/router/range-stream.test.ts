@@ -95,7 +95,7 @@ describe('a stream equals a Range despite concurrent writes:', () => {
     ['no key', { key: bytes('x'), rangeEnd: bytes('y') }],
     ['serializable', { ...all, serializable: true }],
     ['in ascending order', { ...all, sortOrder: Order.ASCEND }],
-  ])('%s', async (_, init) => {
+  ])('%s', { tags: 'long' }, async (_, init) => {
     const expected = encoded(rangeNow(init));
     betweenPages = () => {
       for (let n = 0; n < keysCount; n += 7) machine.apply(set(keyAt(n), 'later'));
@@ -130,7 +130,7 @@ test('in JSON each message is a line', async () => {
   ]);
 });
 
-test('requests that cannot be paged are rejected, as in etcd', async () => {
+test('requests that cannot be paged are rejected, as in etcd', { tags: 'long' }, async () => {
   const inits: RangeInit[] = [
     { ...all, sortOrder: Order.DESCEND },
     { ...all, sortTarget: Target.MOD, sortOrder: Order.ASCEND },

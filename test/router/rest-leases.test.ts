@@ -172,7 +172,9 @@ describe('a key with a lease', () => {
     expect(renewed).toEqual([json.lease]);
   });
 
-  test('gets a new lease if the old one is revoked during a repeated write', async () => {
+  test('gets a new lease if the old one is revoked during a repeated write', {
+    tags: 'long',
+  }, async () => {
     useOldLeader('NotCapable');
     const again = () => put('ttl=30', { 'idempotency-key': '"a"' });
     const { json } = await again();

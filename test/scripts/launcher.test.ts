@@ -131,16 +131,20 @@ describe('in a checkout whose path has a space', { tags: 'posix' }, () => {
     ['SIGTERM', '', 7, 'SIGTERM'],
     ['SIGINT', '--require=./no-execve.cjs', 7, 'SIGINT'],
     ['SIGKILL', '--require=./no-execve.cjs', null, 'SIGTERM'],
-  ] as const)('%s to npm stops the program (%s)', async (signal, NODE_OPTIONS, code, received) => {
-    const { child, done } = start('npm', ['run', '--silent', 'serve', '--', 'a b', '$c'], {
-      NODE_OPTIONS,
-    });
-    await Promise.race([once(child.stdout, 'data'), done]);
-    child.kill(signal);
-    expect(await done).toEqual({ code, output: `a b|$c\n${received}\n` });
-    expect(realpathSync(join(cwd, 'node_modules/.bin/node'))).toBe(process.execPath);
-    expect(existsSync(join(cwd, '.node'))).toBe(false);
-  });
+  ] as const)(
+    '%s to npm stops the program (%s)',
+    { tags: 'long' },
+    async (signal, NODE_OPTIONS, code, received) => {
+      const { child, done } = start('npm', ['run', '--silent', 'serve', '--', 'a b', '$c'], {
+        NODE_OPTIONS,
+      });
+      await Promise.race([once(child.stdout, 'data'), done]);
+      child.kill(signal);
+      expect(await done).toEqual({ code, output: `a b|$c\n${received}\n` });
+      expect(realpathSync(join(cwd, 'node_modules/.bin/node'))).toBe(process.execPath);
+      expect(existsSync(join(cwd, '.node'))).toBe(false);
+    },
+  );
 
   /** Runs the launcher with a package missing, and with an npm whose installation fails. */
   function launchWithout(entry: object, program: string) {
@@ -151,12 +155,16 @@ describe('in a checkout whose path has a space', { tags: 'posix' }, () => {
       .done;
   }
 
-  it('discards what older dependencies have built, even if the installation is interrupted', async () => {
+  it('discards what older dependencies have built, even if the installation is interrupted', {
+    tags: 'long',
+  }, async () => {
     expect(await launchWithout({}, 'scripts/serve.ts')).toMatchObject({ code: 9 });
     expect(['dist', 'src/api/gen'].filter((name) => existsSync(join(cwd, name)))).toEqual([]);
   });
 
-  it('installs the native code that Node 20.18 has skipped for the tests, but not for a server', async () => {
+  it('installs the native code that Node 20.18 has skipped for the tests, but not for a server', {
+    tags: 'long',
+  }, async () => {
     const native = { optional: true, dev: true, os: [process.platform], cpu: [process.arch] };
     expect(await launchWithout(native, 'scripts/serve.ts')).toEqual({ code: 0, output: '' });
     expect(await launchWithout(native, 'vitest')).toMatchObject({ code: 9 });

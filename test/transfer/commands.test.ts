@@ -132,7 +132,9 @@ it('writes each key once, despite an interruption and a lost response', async ()
   );
 });
 
-it('corrects a deadline that a slow write has postponed, unless the key has changed', async () => {
+it('corrects a deadline that a slow write has postponed, unless the key has changed', {
+  tags: 'long',
+}, async () => {
   const run = async (send: Send) => {
     await new Promise((resolve) => setTimeout(resolve, 600));
     return send().finally(() => db.put('k1001', 'theirs', { ttl: '2h' }));
@@ -143,7 +145,9 @@ it('corrects a deadline that a slow write has postponed, unless the key has chan
   expect(await save({ format: 'workers-kv' })).toMatchObject([items[0], { value: 'theirs' }]);
 });
 
-it('exports one revision, although keys and their TTLs change between pages', async () => {
+it('exports one revision, although keys and their TTLs change between pages', {
+  tags: 'long',
+}, async () => {
   // The first key puts a page boundary between another key and its metadata.
   const items = [{ key: 'a', value: '' }, ...numbered(501, { metadata: { a: 1 } })];
   await load(items);

@@ -153,7 +153,9 @@ describe('a migration', () => {
   });
 });
 
-it('a large revision survives restarts and snapshots, and becomes visible at once', () => {
+it('a large revision survives restarts and snapshots, and becomes visible at once', {
+  tags: 'long',
+}, () => {
   const keys = Array.from({ length: 3_000 }, (_, n) => `key/${String(n).padStart(5, '0')}`);
   const limits = { packed: { ...defaultPackedLimits, freshVersionsMax: 500 } };
   const leader = following(

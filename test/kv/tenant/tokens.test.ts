@@ -124,7 +124,9 @@ test('a malformed token is refused and not stored', () => {
   expect(machine.machine.tokens.list()).toEqual([]);
 });
 
-test('a tenant has a bounded number of tokens, and expired ones make room', () => {
+test('a tenant has a bounded number of tokens, and expired ones make room', {
+  tags: 'long',
+}, () => {
   const machine = new Machine();
   const command = (at: number, createdMs: bigint) =>
     createToken(1, READ, [], { id: at.toString(16).padStart(16, '0'), createdMs });

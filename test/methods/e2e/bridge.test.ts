@@ -181,7 +181,7 @@ describe('a unary call', () => {
     reader.close();
   });
 
-  it('for a range returns the same result as RangeStream', async () => {
+  it('for a range returns the same result as RangeStream', { tags: 'long' }, async () => {
     for (let n = 0; n < 5; n += 1)
       await put(client, `pages/${n}`, randomBytes(350_000).toString('hex'));
     const range = [
@@ -212,7 +212,9 @@ describe('a unary call', () => {
     await expect(call).rejects.toMatchObject({ code: 12 });
   });
 
-  it('that waits for a lock fails at its deadline, and leaves no key behind', async () => {
+  it('that waits for a lock fails at its deadline, and leaves no key behind', {
+    tags: 'long',
+  }, async () => {
     const lock = (lease: bigint, deadlineMs?: number) =>
       client.call(
         'v3lockpb.Lock/Lock',
@@ -386,7 +388,7 @@ describe('an observer of an election', () => {
 });
 
 describe('the bridge', () => {
-  it('reports in its health check whether the service is reachable', async () => {
+  it('reports in its health check whether the service is reachable', { tags: 'long' }, async () => {
     const check = (grpcClient: GrpcClient, service = '') =>
       grpcClient.call(
         'grpc.health.v1.Health/Check',
@@ -407,7 +409,7 @@ describe('the bridge', () => {
     await lost.stop();
   });
 
-  it('serves call metrics and health over HTTP', async () => {
+  it('serves call metrics and health over HTTP', { tags: 'long' }, async () => {
     const own = await startBridge(server.url, ['--metrics', '127.0.0.1:0']);
     const other = new GrpcClient(own.address);
     await put(other, 'a', '1');
@@ -424,7 +426,7 @@ describe('the bridge', () => {
     await own.stop();
   });
 
-  it('exits with 0 on SIGTERM while a watch is open', async () => {
+  it('exits with 0 on SIGTERM while a watch is open', { tags: 'long' }, async () => {
     const own = await startBridge(server.url);
     const watcher = new GrpcClient(own.address);
     const { send, next } = openWatchStream(watcher);
@@ -436,7 +438,7 @@ describe('the bridge', () => {
     watcher.close();
   });
 
-  it('reports an invalid option and does not start', async () => {
+  it('reports an invalid option and does not start', { tags: 'long' }, async () => {
     await expect(startBridge(server.url, ['--colour'])).rejects.toThrow(
       /unknown option '--colour'.*--target URL/s,
     );
@@ -454,7 +456,7 @@ function withCertificate({ address }: Bridge, name: string | null): GrpcClient {
 }
 
 describe('over TLS', () => {
-  it('serves a client that trusts the CA', async () => {
+  it('serves a client that trusts the CA', { tags: 'long' }, async () => {
     const own = await startBridge(server.url, tls);
     const secure = new GrpcClient(own.address, {
       security: credentials.createSsl(certs('authority.pem')),
@@ -467,65 +469,69 @@ describe('over TLS', () => {
 });
 
 describe('in front of a deployment with a secret', () => {
-  it('a client is the user of its token or certificate, or anonymous, and never the operator', () =>
-    withServer({ members: 1, env: { API_TOKEN: 's3cret' } }, async ({ url }) => {
-      const own = await startBridge(url, ['--token', 's3cret']);
-      const anonymous = new GrpcClient(own.address);
-      await put(anonymous, 'a', '1');
-      const add = { name: 'root', password: 'pw' };
-      await anonymous.call(
-        'etcdserverpb.Auth/UserAdd',
-        [AuthUserAddRequestSchema, add],
-        AuthUserAddResponseSchema,
-      );
-      await anonymous.call(
-        'etcdserverpb.Auth/UserGrantRole',
-        [AuthUserGrantRoleRequestSchema, { user: 'root', role: 'root' }],
-        AuthUserGrantRoleResponseSchema,
-      );
-      await anonymous.call(
-        'etcdserverpb.Auth/AuthEnable',
-        [AuthEnableRequestSchema, {}],
-        AuthEnableResponseSchema,
-      );
-      await expect(get(anonymous, 'a')).rejects.toMatchObject({
-        code: 3,
-        details: 'etcdserver: user name is empty',
-      });
-      const { token } = await anonymous.call(
-        'etcdserverpb.Auth/Authenticate',
-        [AuthenticateRequestSchema, add],
-        AuthenticateResponseSchema,
-      );
-      const root = new GrpcClient(own.address, { token });
-      expect((await get(root, 'a')).count).toBe(1n);
-      const without = await startBridge(url);
-      const closed = new GrpcClient(without.address, { token });
-      await expect(get(closed, 'a')).rejects.toMatchObject({ code: 16 });
-      const certified = await startBridge(url, [...mutual, '--token', 's3cret']);
-      for (const [name, code] of [
-        ['alice', 7],
-        ['server', 7],
-      ] as const)
-        await expect(get(withCertificate(certified, name), 'a')).rejects.toMatchObject({ code });
-      await root.call(
-        'etcdserverpb.Auth/UserAdd',
-        [AuthUserAddRequestSchema, { name: 'alice', options: { noPassword: true } }],
-        AuthUserAddResponseSchema,
-      );
-      await root.call(
-        'etcdserverpb.Auth/UserGrantRole',
-        [AuthUserGrantRoleRequestSchema, { user: 'alice', role: 'root' }],
-        AuthUserGrantRoleResponseSchema,
-      );
-      const alice = withCertificate(certified, 'alice');
-      expect((await get(alice, 'a')).count).toBe(1n);
-      expect((await put(alice, 'a', '2')).header?.revision).toBeGreaterThan(2n);
-      const { send, next, end } = openWatchStream(alice);
-      send({ case: 'createRequest', value: { key: bytes('a') } as never });
-      expect(await next()).toMatchObject({ created: true, canceled: false });
-      end();
-      for (const item of [anonymous, root, closed, alice]) item.close();
-      for (const item of [own, without, certified]) await item.stop();
-    }));
+  it(
+    'a client is the user of its token or certificate, or anonymous, and never the operator',
+    { tags: 'long' },
+    () =>
+      withServer({ members: 1, env: { API_TOKEN: 's3cret' } }, async ({ url }) => {
+        const own = await startBridge(url, ['--token', 's3cret']);
+        const anonymous = new GrpcClient(own.address);
+        await put(anonymous, 'a', '1');
+        const add = { name: 'root', password: 'pw' };
+        await anonymous.call(
+          'etcdserverpb.Auth/UserAdd',
+          [AuthUserAddRequestSchema, add],
+          AuthUserAddResponseSchema,
+        );
+        await anonymous.call(
+          'etcdserverpb.Auth/UserGrantRole',
+          [AuthUserGrantRoleRequestSchema, { user: 'root', role: 'root' }],
+          AuthUserGrantRoleResponseSchema,
+        );
+        await anonymous.call(
+          'etcdserverpb.Auth/AuthEnable',
+          [AuthEnableRequestSchema, {}],
+          AuthEnableResponseSchema,
+        );
+        await expect(get(anonymous, 'a')).rejects.toMatchObject({
+          code: 3,
+          details: 'etcdserver: user name is empty',
+        });
+        const { token } = await anonymous.call(
+          'etcdserverpb.Auth/Authenticate',
+          [AuthenticateRequestSchema, add],
+          AuthenticateResponseSchema,
+        );
+        const root = new GrpcClient(own.address, { token });
+        expect((await get(root, 'a')).count).toBe(1n);
+        const without = await startBridge(url);
+        const closed = new GrpcClient(without.address, { token });
+        await expect(get(closed, 'a')).rejects.toMatchObject({ code: 16 });
+        const certified = await startBridge(url, [...mutual, '--token', 's3cret']);
+        for (const [name, code] of [
+          ['alice', 7],
+          ['server', 7],
+        ] as const)
+          await expect(get(withCertificate(certified, name), 'a')).rejects.toMatchObject({ code });
+        await root.call(
+          'etcdserverpb.Auth/UserAdd',
+          [AuthUserAddRequestSchema, { name: 'alice', options: { noPassword: true } }],
+          AuthUserAddResponseSchema,
+        );
+        await root.call(
+          'etcdserverpb.Auth/UserGrantRole',
+          [AuthUserGrantRoleRequestSchema, { user: 'alice', role: 'root' }],
+          AuthUserGrantRoleResponseSchema,
+        );
+        const alice = withCertificate(certified, 'alice');
+        expect((await get(alice, 'a')).count).toBe(1n);
+        expect((await put(alice, 'a', '2')).header?.revision).toBeGreaterThan(2n);
+        const { send, next, end } = openWatchStream(alice);
+        send({ case: 'createRequest', value: { key: bytes('a') } as never });
+        expect(await next()).toMatchObject({ created: true, canceled: false });
+        end();
+        for (const item of [anonymous, root, closed, alice]) item.close();
+        for (const item of [own, without, certified]) await item.stop();
+      }),
+  );
 });

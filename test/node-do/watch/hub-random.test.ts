@@ -217,7 +217,9 @@ describe('a watch at a member', { tags: 'scaled' }, () => {
     runToEnd(new Run(seed, false)),
   );
 
-  it.each(runs)("misses nothing even if its socket's attachment overflows (seed %i)", (seed) =>
-    runToEnd(new Run(seed, true)),
+  it.each(runs)(
+    "misses nothing even if its socket's attachment overflows (seed %i)",
+    { tags: 'long' },
+    (seed) => runToEnd(new Run(seed, true)),
   );
 });

@@ -78,6 +78,7 @@ describe('a watch from the current revision', () => {
     ['in one entry of 1,000 kB', 5, large('x')],
   ])(
     'receives a whole revision in one message, however many pages it has: %s',
+    { tags: 'long' },
     (_, count, value) => {
       const fixture = start();
       const socket = watching(fixture, 'k', { end: 'l' });
@@ -289,7 +290,7 @@ describe('previous values', () => {
   }
   const deleteAll = del({ key: bytes('k'), rangeEnd: bytes('l') });
 
-  it('count toward the size of a history page', async () => {
+  it('count toward the size of a history page', { tags: 'long' }, async () => {
     const fixture = large100();
     fixture.apply(deleteAll);
     const socket = fixture.open();
@@ -302,7 +303,9 @@ describe('previous values', () => {
     expect(delivered.get(0)).toHaveLength(count);
   });
 
-  it('beyond 16 MiB in one turn are read as history, and no socket is closed', async () => {
+  it('beyond 16 MiB in one turn are read as history, and no socket is closed', {
+    tags: 'long',
+  }, async () => {
     const fixture = large100();
     const greedy = watching(fixture, 'k', { end: 'l', prevKv: true });
     const plain = watching(fixture, 'k', { end: 'l' });
@@ -317,7 +320,9 @@ describe('previous values', () => {
     expect([greedy, plain, late].map(({ closed }) => closed)).toEqual([null, null, null]);
   });
 
-  it("that are deferred to history start at the watch's own revision", async () => {
+  it("that are deferred to history start at the watch's own revision", {
+    tags: 'long',
+  }, async () => {
     const fixture = large100();
     const from = BigInt(fixture.machine.machine.revision + 2);
     const socket = watching(fixture, 'a', { end: 'l', from, prevKv: true });
@@ -387,7 +392,9 @@ describe('progress', () => {
     expect(received(socket).at(-1)).toBe('progress 7');
   });
 
-  it('is sent unrequested every thousand revisions, which bounds what a moved idle watch rereads', () => {
+  it('is sent unrequested every thousand revisions, which bounds what a moved idle watch rereads', {
+    tags: 'long',
+  }, () => {
     const fixture = start();
     const socket = watching(fixture, 'z');
     for (let revision = 4; revision <= 2_500; revision += 1) fixture.apply(set('a', `${revision}`));
@@ -542,7 +549,9 @@ describe('one socket', () => {
     expect(fixture.hub.sizes).toEqual({ sockets: 0, watches: 0 });
   });
 
-  it('is never sent more than 16 MiB in one turn: it reads the rest as history', async () => {
+  it('is never sent more than 16 MiB in one turn: it reads the rest as history', {
+    tags: 'long',
+  }, async () => {
     const fixture = start();
     const greedy = fixture.open();
     for (let slot = 0; slot < 100; slot += 1) fixture.watch(greedy, slot, 'a');
@@ -564,6 +573,7 @@ describe('one socket', () => {
     [2, 1_000_000, 60],
   ])(
     'among many shares a push limit of %s MiB with messages of %s bytes, and the rest read on request',
+    { tags: 'long' },
     async (MiB, bytes, clients) => {
       const fixture = start();
       const sockets = Array.from({ length: clients }, () => watching(fixture, 'a'));
@@ -600,7 +610,9 @@ describe('one socket', () => {
     expect([recipients(), fixture.hub.behind]).toEqual([[1, 1], 48]);
   });
 
-  it('cannot fill the member with long keys: excess watches are refused until room is freed', () => {
+  it('cannot fill the member with long keys: excess watches are refused until room is freed', {
+    tags: 'long',
+  }, () => {
     const fixture = start();
     const [greedy, modest] = [fixture.open(), watching(fixture, 'a')];
     const long = 'x'.repeat(2 ** 20);
@@ -615,7 +627,7 @@ describe('one socket', () => {
     expect(fixture.hub.sizes).toEqual({ sockets: 1, watches: 2 });
   });
 
-  it("cannot use up the room for another tenant's watches", () => {
+  it("cannot use up the room for another tenant's watches", { tags: 'long' }, () => {
     const [full, other] = [start(), start()];
     const [greedy, modest] = [full.open(), other.open()];
     const long = 'x'.repeat(2 ** 20);

@@ -145,7 +145,7 @@ describe('a snapshot of a tenant', () => {
     }
   });
 
-  it('is etcd’s stream of blobs on /v3, with the same bytes in it', async () => {
+  it('is etcd’s stream of blobs on /v3, with the same bytes in it', { tags: 'long' }, async () => {
     const file = await fillAndSnapshot('blobs', 8);
     const init = { method: 'POST', body: '{}' };
     const response = await SELF.fetch(url('blobs', 'v3/maintenance/snapshot'), init);
@@ -161,7 +161,7 @@ describe('a snapshot of a tenant', () => {
     expect(new Uint8Array(await joined(blobs).arrayBuffer())).toEqual(file);
   });
 
-  it('needs root while auth is enabled, and includes the users', async () => {
+  it('needs root while auth is enabled, and includes the users', { tags: 'long' }, async () => {
     const call = async (tenant: string, path: string, body: object, token = '') => {
       const headers = token === '' ? {} : { authorization: token };
       const init = { method: 'POST', body: JSON.stringify(body), headers: headers as HeadersInit };
@@ -208,7 +208,7 @@ describe('a snapshot of a tenant', () => {
 });
 
 describe('restoring', () => {
-  it('gives the tenant new members, and reuses none of the old IDs', async () => {
+  it('gives the tenant new members, and reuses none of the old IDs', { tags: 'long' }, async () => {
     const call = async (tenant: string, path: string, body: object) => {
       const init = { method: 'POST', body: JSON.stringify(body) };
       const response = await SELF.fetch(url(tenant, `v3/cluster/member/${path}`), init);
@@ -279,7 +279,9 @@ describe('restoring', () => {
     expect(await get('again-copy', 'k23')).toBe(`23 ${value}`);
   });
 
-  it('raises the revision with bump_revision, so that old revisions are not reused', async () => {
+  it('raises the revision with bump_revision, so that old revisions are not reused', {
+    tags: 'long',
+  }, async () => {
     const file = await fillAndSnapshot('bumped', 2);
     const copy = await restore('bumped-copy', file, '?bump_revision=1000');
     expect(copy).toMatchObject({ status: 201, revision: 1_003 });

@@ -58,7 +58,7 @@ describe('in a page', () => {
   });
   const streams = () => fetchedUrls.filter((url) => url.includes('/v1/watch')).length;
 
-  it('each call works, and all watches share one connection', async () => {
+  it('each call works, and all watches share one connection', { tags: 'long' }, async () => {
     openPage();
     expect(await useAll(connect('http://quorate/t/page'))).toEqual(expected);
     expect([PageSocket.opened.length, streams()]).toEqual([1, 0]);
@@ -93,7 +93,7 @@ describe('in a page', () => {
     expect(PageSocket.opened.length).toBe(1);
   });
 
-  it('each watch has its own connection if WebSockets are blocked', async () => {
+  it('each watch has its own connection if WebSockets are blocked', { tags: 'long' }, async () => {
     openPage(
       class {
         onclose: (() => void) | null = null;

@@ -77,7 +77,9 @@ describe('a group in workerd', () => {
     expect([await get('left', 'a'), await get('right', 'a')]).toEqual(['l', 'r']);
   });
 
-  it('a leader that was evicted leads its term again, after one round to the quorum', async () => {
+  it('a leader that was evicted leads its term again, after one round to the quorum', {
+    tags: 'long',
+  }, async () => {
     await put('cold', 'a', '1');
     await waitUntilIdle('cold');
     const before = await statusOf('cold');
@@ -91,6 +93,7 @@ describe('a group in workerd', () => {
   });
 
   it('a crash of all objects loses nothing that was acknowledged', {
+    tags: 'long',
     meta: { uncaught: ['crash'] },
   }, async () => {
     for (let n = 0; n < 20; n += 1) expect((await put('crash', `k${n}`, 'x')).status).toBe(200);
@@ -122,6 +125,7 @@ describe('a group in workerd', () => {
   });
 
   it('a follower whose turn throws halfway catches up after a restart', {
+    tags: 'long',
     meta: { uncaught: ['halfway'] },
   }, async () => {
     await put('halfway', 'a', '1');
@@ -180,7 +184,7 @@ describe('a large reply', () => {
     for (let n = 0; n < 7; n += 1) expect((await put(tenant, `p${n}`, value)).status).toBe(200);
   }
 
-  it('frees its memory budget once it is sent', async () => {
+  it('frees its memory budget once it is sent', { tags: 'long' }, async () => {
     await fill('large');
     for (let n = 0; n < 6; n += 1) {
       const { status, body } = await call('large', 'range', range);
@@ -203,14 +207,16 @@ describe('a large reply', () => {
     return (await reply.arrayBuffer()).byteLength;
   }
 
-  it('frees its memory budget if its body is never read', async () => {
+  it('frees its memory budget if its body is never read', { tags: 'long' }, async () => {
     await fill('untaken');
     expect(await bytesFrom('untaken')).toBeGreaterThan(7_000_000);
     for (let n = 0; n < 6; n += 1) await (await sendRange(stubOf('untaken', 1))).body?.cancel();
     expect(await bytesFrom('untaken')).toBeGreaterThan(7_000_000);
   });
 
-  it('takes no memory budget if its reader aborts before it is built', async () => {
+  it('takes no memory budget if its reader aborts before it is built', {
+    tags: 'long',
+  }, async () => {
     await fill('gone');
     const stub = stubOf('gone', 1);
     const reader = new AbortController();

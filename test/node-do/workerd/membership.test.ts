@@ -93,7 +93,7 @@ describe('a group in workerd', () => {
     expect(await setMembers('newcomer', [1, 2, 4])).toBe(200);
   });
 
-  it('has no alarm set while idle', async () => {
+  it('has no alarm set while idle', { tags: 'long' }, async () => {
     await put('alarms', 'a', '1');
     for (const slot of [1, 2, 3]) {
       await eventually(async () => (await statusOf('alarms', slot)).atRest);

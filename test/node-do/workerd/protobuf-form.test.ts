@@ -213,7 +213,9 @@ describe('a watch with the subprotocol protobuf', () => {
     socket.close(1000, 'done');
   });
 
-  it('is paced by receipts: at most 8 MiB are in flight, and nothing is lost', async () => {
+  it('is paced by receipts: at most 8 MiB are in flight, and nothing is lost', {
+    tags: 'long',
+  }, async () => {
     const { socket, received, next, sendRequest } = await open('paced', [
       'protobuf-receipts',
       'protobuf',
@@ -247,6 +249,7 @@ describe('a watch with the subprotocol protobuf', () => {
   });
 
   it('may send 20,000 requests without reading, and is closed at the next one', {
+    tags: 'long',
     timeout: 60_000,
   }, async () => {
     const offered = ['protobuf-receipts'];

@@ -87,7 +87,9 @@ async function send(method: string, path: string, body?: string): Promise<Respon
   return service.fetch(new Request(`http://quorate${path}`, init), closed);
 }
 
-it('finds the tenant that HTTP finds, also one with the name of a deleted one', async () => {
+it('finds the tenant that HTTP finds, also one with the name of a deleted one', {
+  tags: 'long',
+}, async () => {
   const acme = openStore(closed, 'acme');
   for (const value of ['first', 'second']) {
     expect((await send('PUT', '/admin/tenants/acme')).status).toBe(201);
@@ -102,7 +104,7 @@ it('finds the tenant that HTTP finds, also one with the name of a deleted one', 
   }
 });
 
-it('creates a tenant for a new name, which HTTP finds too', async () => {
+it('creates a tenant for a new name, which HTTP finds too', { tags: 'long' }, async () => {
   const puts = ['a', 'b', 'c'].map((key) =>
     openStore(closed, 'made-here', { create: true }).put(key, key),
   );
@@ -123,7 +125,9 @@ it('needs no token, even if external requests do', async () => {
   expect(() => openStore(env, 'No Name')).toThrow('invalid tenant name');
 });
 
-it('is a binding for the client library, with its locks, leases and watches', async () => {
+it('is a binding for the client library, with its locks, leases and watches', {
+  tags: 'long',
+}, async () => {
   const db = connect(openStore(closed, 'bound', { create: true }));
   const written = await db.withLock('job', async (lock) => lock.put('report', 'done'));
   for await (const { events } of db.watch({ prefix: 'report', from: written.revision })) {
@@ -152,7 +156,7 @@ it.each(['true', 'false'])(
   },
 );
 
-it('manages tenants and issues tokens without API_TOKEN', async () => {
+it('manages tenants and issues tokens without API_TOKEN', { tags: 'long' }, async () => {
   const { API_TOKEN: _, ...bare } = closed;
   const { tenants, tokens } = connectAdmin(openStore(bare));
   const { revision } = await tenants.create('managed', { size: 1, labels: { plan: 'free' } });

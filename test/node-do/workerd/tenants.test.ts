@@ -96,7 +96,7 @@ describe('a tenant with real members', () => {
     return [response.status, response.status === 204 ? null : await response.json()];
   };
 
-  it('grows, shrinks, is deleted, and is undeleted with its data', async () => {
+  it('grows, shrinks, is deleted, and is undeleted with its data', { tags: 'long' }, async () => {
     expect(await send('PUT', at, { size: 1, quota_bytes: 2 ** 21 })).toMatchObject([201, {}]);
     expect((await adminRequest('PUT', '/t/grown/v1/kv/a', '1')).status).toBe(201);
     const reported = { members: [1], usage: { revision: 2 } };
@@ -171,7 +171,9 @@ describe('a clone', () => {
     return app.request('/admin/tenants/source/clone', sent, env);
   };
 
-  it('has the keys that its source had, wherever the router crashes', async () => {
+  it('has the keys that its source had, wherever the router crashes', {
+    tags: 'long',
+  }, async () => {
     expect(
       (await adminRequest('PUT', '/admin/tenants/source', '{"quota_bytes":2000000}')).status,
     ).toBe(201);
@@ -197,7 +199,7 @@ describe('a clone', () => {
     expect(crashes).toBeGreaterThan(2);
   });
 
-  it('that is deleted halfway leaves nothing, and its name is free', async () => {
+  it('that is deleted halfway leaves nothing, and its name is free', { tags: 'long' }, async () => {
     // All keys are copied, but the last step is lost.
     let steps = 0;
     const get = (id: DurableObjectId) => ({
@@ -226,12 +228,12 @@ describe('a clone', () => {
 });
 
 describe('a step that its router has left unfinished', () => {
-  it('is finished by a member of the registry when its alarm fires', async () => {
+  it('is finished by a member of the registry when its alarm fires', { tags: 'long' }, async () => {
     await leaveUnfinished('left', 3);
     await vi.waitFor(async () => expect(await stateOf('left')).toBe('active'), 60_000);
   });
 
-  it('is also finished if it copies a tenant', async () => {
+  it('is also finished if it copies a tenant', { tags: 'long' }, async () => {
     await adminRequest('PUT', '/admin/tenants/original', '{"size":1}');
     await adminRequest('PUT', '/t/original/v1/kv/a', '1');
     const copy = { from: firstIdOf('original'), revision: 0, stream: null };

@@ -141,7 +141,7 @@ describe('a socket of /v1/watch', () => {
     socket.close();
   });
 
-  it('accepts 4 MiB of keys, and returns errors beyond that', async () => {
+  it('accepts 4 MiB of keys, and returns errors beyond that', { tags: 'long' }, async () => {
     const socket = await Socket.open('/t/long/v1/watch');
     // Both ends of a prefix count.
     for (let id = 0; id <= 35; id += 1)

@@ -118,7 +118,9 @@ describe('a socket for watches', () => {
     expect(socket.cases).toEqual(['hello', 'created', 'events']);
   });
 
-  it('survives the eviction of its object, and keeps receiving events', async () => {
+  it('survives the eviction of its object, and keeps receiving events', {
+    tags: 'long',
+  }, async () => {
     const tenant = 'evicted';
     const socket = await watching(tenant);
     for (let round = 1; round <= 3; round += 1) {
@@ -132,7 +134,9 @@ describe('a socket for watches', () => {
     expect((await statusOf(tenant, 1)).watches).toEqual({ sockets: 1, watches: 1 });
   });
 
-  it('with more watches than its object can keep gets their progress, and is closed', async () => {
+  it('with more watches than its object can keep gets their progress, and is closed', {
+    tags: 'long',
+  }, async () => {
     const tenant = 'crowded';
     const socket = await watching(tenant);
     for (let slot = 1; slot <= 250; slot += 1) socket.watch(slot, 'z');

@@ -94,7 +94,7 @@ describe('a login without API_TOKEN', () => {
     expect(fleet.tenantCalls()).toEqual([]);
   });
 
-  test('costs the same work whether or not the user exists', async () => {
+  test('costs the same work whether or not the user exists', { tags: 'long' }, async () => {
     await logInAsAlice();
     const derive = vi.spyOn(crypto.subtle, 'deriveBits');
     const costs: unknown[] = [];
@@ -111,7 +111,7 @@ describe('a login without API_TOKEN', () => {
     expect(costs).toEqual([costs[0], costs[0], costs[0]]);
   });
 
-  test('is rate-limited before a member is called', async () => {
+  test('is rate-limited before a member is called', { tags: 'long' }, async () => {
     const statuses: number[] = [];
     for (let at = 0; at < 9; at += 1)
       statuses.push((await logIn('/t/acme', 'alice', `wrong ${at}`)).status);
@@ -159,7 +159,7 @@ describe('registry reads', () => {
     expect([fleet.fake.sent, fleet.fake.otherRequests]).toEqual([[], []]);
   });
 
-  test('are limited for tokens with an unknown key ID', async () => {
+  test('are limited for tokens with an unknown key ID', { tags: 'long' }, async () => {
     // The requests wait for the next read. This clock advances, but not while the process stalls.
     vi.useFakeTimers({ toFake: ['Date'], shouldAdvanceTime: true });
     await logInAsAlice();

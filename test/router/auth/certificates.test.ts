@@ -249,7 +249,7 @@ describe('when a name is reused', () => {
     ]);
   });
 
-  test('a replaced tenant keeps its certificates', async () => {
+  test('a replaced tenant keeps its certificates', { tags: 'long' }, async () => {
     const { admin, read, write } = await deployment();
     await admin('DELETE', '/admin/tenants/acme');
     const { id } = await admin('PUT', '/admin/tenants/acme');

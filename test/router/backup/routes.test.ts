@@ -126,7 +126,7 @@ describe('taking a snapshot', () => {
     expect(await framesIn(await bytesOf(await requestSnapshot(fake)))).toEqual([first, second]);
   });
 
-  it('requests a part again if its reply is lost', async () => {
+  it('requests a part again if its reply is lost', { tags: 'long' }, async () => {
     let reads = 0;
     const large = Array.from({ length: 3 }, (_, n) => new Uint8Array(callBytes).fill(n + 1));
     const fake = snapshotSource(({ request }) => {
@@ -140,7 +140,7 @@ describe('taking a snapshot', () => {
     expect(reads).toBe(6);
   });
 
-  it('uses no more calls than the size requires', async () => {
+  it('uses no more calls than the size requires', { tags: 'long' }, async () => {
     const fake = snapshotSource(() => {}, manyChunks);
     expect(summarize(await framesIn(await bytesOf(await requestSnapshot(fake))))).toEqual(
       summarize(manyChunks),

@@ -130,7 +130,9 @@ describe('GET /v1/watch as server-sent events', () => {
     await reader.close();
   });
 
-  it('sends `overflow` with the last sent revision to a client that does not read, and ends', async () => {
+  it('sends `overflow` with the last sent revision to a client that does not read, and ends', {
+    tags: 'long',
+  }, async () => {
     const group = new Group();
     const reader = new Reader(await get(group, '/v1/watch?key=a', sse));
     await reader.read(2);
@@ -147,7 +149,9 @@ describe('GET /v1/watch as server-sent events', () => {
     expect(pieces.length).toBeLessThan(40);
   });
 
-  it('sends the ID of a revision that is too large, so that the client resumes after it', async () => {
+  it('sends the ID of a revision that is too large, so that the client resumes after it', {
+    tags: 'long',
+  }, async () => {
     const group = new Group();
     const keys = Array.from({ length: 17 }, (_, n) => `a${n}`);
     for (const key of keys) await group.apply(set(key, 'x'.repeat(1_000_000)));
@@ -286,7 +290,7 @@ describe('a long poll', () => {
     expect((await pending).status).toBe(200);
   });
 
-  it('returns 304 when the wait expires', async () => {
+  it('returns 304 when the wait expires', { tags: 'long' }, async () => {
     const group = new Group();
     await group.apply(set('a', '1'));
     const response = await longPoll(group, '1');
@@ -343,7 +347,9 @@ describe('a long poll', () => {
     expect(await (await pending).text()).toBe('2');
   });
 
-  it('returns 404 when the wait for a missing key expires, also for HEAD', async () => {
+  it('returns 404 when the wait for a missing key expires, also for HEAD', {
+    tags: 'long',
+  }, async () => {
     for (const method of ['GET', 'HEAD']) {
       const start = Date.now();
       const request = new Request('http://quorate/v1/kv/a', {
@@ -365,6 +371,7 @@ describe('a long poll', () => {
 
   it.each(['wait="1"', 'wait = 1', 'respond-async; x=1, WAIT=1'])(
     'understands %s',
+    { tags: 'long' },
     async (prefer) => {
       const response = await get(new Group(), '/v1/kv/a', { prefer });
       expect(response.headers.get('preference-applied')).toBe('wait=1');

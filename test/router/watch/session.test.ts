@@ -122,7 +122,9 @@ describe('a session', () => {
     expect(await read(alone, 2)).toEqual(['created 0', joined]);
   });
 
-  it('never delivers part of a revision, however many pages it takes', async () => {
+  it('never delivers part of a revision, however many pages it takes', {
+    tags: 'long',
+  }, async () => {
     const group = new Group();
     await group.apply(...Array.from({ length: 2_500 }, (_, n) => set(`k${n}`)));
     await group.apply(del({ key: bytes('k'), rangeEnd: bytes('l') }));
@@ -226,7 +228,9 @@ describe('a session', () => {
     },
   );
 
-  it('with hundreds of idle watches is not canceled when a compaction wakes the member', async () => {
+  it('with hundreds of idle watches is not canceled when a compaction wakes the member', {
+    tags: 'long',
+  }, async () => {
     const group = new Group();
     const session = sessionOn(group);
     const count = 300;
@@ -473,6 +477,7 @@ describe('an unresponsive socket', () => {
 describe('sessions with randomly cut sockets', () => {
   it.each(Array.from({ length: 12 }, (_, n) => n + 1))(
     'give each watch the history from its start (seed %i)',
+    { tags: 'long' },
     async (seed) => {
       const random = new Random(seed);
       const group = new Group();

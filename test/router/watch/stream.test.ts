@@ -123,7 +123,7 @@ describe('an etcd watch stream', () => {
     await client.close();
   });
 
-  it('splits a large revision only if `fragment` is set', async () => {
+  it('splits a large revision only if `fragment` is set', { tags: 'long' }, async () => {
     const group = new Group();
     for (const name of 'abc') await group.apply(set(name, name.repeat(900_000)));
     const requests = { range_end: key('z'), prev_kv: true };
