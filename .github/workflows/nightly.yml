@@ -26,6 +26,8 @@ jobs:
             run: npm run sim -- --random --harsh --seeds 5000
           - name: Simulation of whole deployments
             run: npm run sim:deployment -- --minutes 60
+          - name: Simulation of a year
+            run: YEAR_ROUNDS=24 YEAR_SEED=$RANDOM LONG_TESTS=true npm test -- test/sim/year
           - name: Mutants
             run: npm run mutants
           - name: Real programs

@@ -7,6 +7,7 @@ import { historyMutants } from './history.ts';
 import type { Mutant } from './mutant.ts';
 import { nameMutants } from './names.ts';
 import { readLeaseMutants } from './read-leases.ts';
+import { yearMutants } from './year.ts';
 
 export const mutants: readonly Mutant[] = [
   {
@@ -413,4 +414,5 @@ export const mutants: readonly Mutant[] = [
   },
   ...featureMutants,
   ...deploymentMutants,
+  ...yearMutants,
 ];

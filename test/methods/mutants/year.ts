@@ -1,0 +1,53 @@
+/** Bugs that let a tenant fill up, or let one wrong clock do harm. The simulated year finds each of them. */
+import type { Mutant } from './mutant.ts';
+
+const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
+  {
+    bug: 'NOSPACE outlasts the keys',
+    within: 'Reclaimer.mayClearAlarm',
+    find: 'this.mayReclaim &&',
+    replace: 'false &&',
+  },
+  {
+    bug: 'stored responses are not evicted for space',
+    within: 'Reclaimer.hasResponsesOlderThan',
+    find: 'return',
+    replace: 'return false &&',
+  },
+  {
+    bug: 'space that is held briefly counts as full',
+    within: 'Reclaimer.makeRoom',
+    find: 'heldBytes > 0',
+    replace: 'false',
+  },
+  {
+    bug: 'deleted keys keep their leases',
+    within: 'Reclaimer.endLeases',
+    find: "command === 'none'",
+    replace: 'true',
+  },
+  {
+    bug: 'the last revisions stay although a write needs their space',
+    within: 'Reclaimer.nextCompaction',
+    find: 'all > 0',
+    replace: 'all > recent.revisions',
+  },
+  {
+    bug: 'a leader acts on a clock that no majority agrees with',
+    within: 'ClockCheck.compare',
+    find: 'hasMajority({ aheadMs: 0 })',
+    replace: 'true',
+  },
+  {
+    bug: 'a write is dated by an unchecked clock',
+    within: 'flushProposals',
+    find: 'keys.clockCheck.consult()',
+    replace: "'agreed' as string",
+  },
+];
+
+export const yearMutants: readonly Mutant[] = bugs.map((mutant) => ({
+  ...mutant,
+  bug: `simulated year: ${mutant.bug}`,
+  foundBy: 'runs for a year unattended',
+}));
