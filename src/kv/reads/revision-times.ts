@@ -67,9 +67,10 @@ export function revisionAt(store: Store, timeMs: number): Outcome<number> {
   const known = { ok: true, response: revision } as const;
   const oldest = oldestRevision(store);
   if (progress.timeMs > 0 && timeMs >= progress.timeMs) {
-    // Revisions that lack a time although earlier ones have one may be later than the last entry with a time.
-    const dated = revision > oldest ? lastDated(store, oldest + 1, revision) : null;
-    return dated !== null && dated < revision ? failure('TimeUnknown') : known;
+    // A write without a time may be later than the last entry with one. A migration may skip to an empty revision.
+    const [last] = store.versions.between(startOf(revision), endOf(revision));
+    const isUndated = last?.time === null && revision > oldest;
+    return isUndated && timeOf(store, oldest + 1) !== null ? failure('TimeUnknown') : known;
   }
   // Nothing was written before the second revision.
   if (revision === 1 && oldest === 1) return known;

@@ -64,6 +64,22 @@ describe('a migration', () => {
     expect(machine.leaseKeys(5n)).toEqual(['a']);
   });
 
+  it('finds its last revision by time, even if that has no events', () => {
+    const { machine } = new Machine();
+    const commands = [
+      begin,
+      step({ case: 'events', value: encoded([event('a', 91)]) }, { copyId: 'c' }),
+      step({ case: 'copied', value: { revision: 100n, compactRevision: 90n } }, { copyId: 'c' }),
+    ];
+    const origin = { timeMs: 500, isByOperator: () => true };
+    for (const command of commands)
+      machine.apply(
+        machine.appliedIndex + 1,
+        encodeBatch([command], migrationRulesVersion, origin),
+      );
+    expect(machine.revisionAt(600)).toEqual({ ok: true, response: 100 });
+  });
+
   it('counts keys whose first version was compacted', () => {
     const rows = Array.from({ length: 3_000 }, (_, n) => event(`k${n}`, 50, n, 9, 20));
     const { count } = following(rows).range({ key: zero, rangeEnd: zero, countOnly: true });
