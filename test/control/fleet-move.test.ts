@@ -3,6 +3,7 @@
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { dateMs } from '../../src/api/clock.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
+import { usageEveryMs } from '../../src/api/usage.ts';
 import { replaceMembers } from '../../src/control/members/loop.ts';
 import { commit, readRow } from '../../src/control/registry.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
@@ -240,7 +241,7 @@ describe('a move', () => {
     expect([acme.holders, acme.fleet.registryKeys('due/')]).toEqual([[], []]);
   });
 
-  test('resumes with the next write after an older version has dropped its job', async () => {
+  test('resumes with the next report after an older version has dropped its job', async () => {
     const acme = await stuckMove();
     const context = acme.context;
     const row = await acme.fleet.world.settle(readRow(context, 'tenants/acme'));
@@ -248,7 +249,7 @@ describe('a move', () => {
     const put = [['tenants/acme', JSON.stringify({ ...stored, due: null })]] as const;
     await acme.fleet.world.settle(commit(context, { unchanged: [], put, drop: [stored.due] }));
     acme.group.drop = () => false;
-    await acme.pass(10 * minuteMs);
+    await acme.pass(usageEveryMs);
     expect((await acme.record()).attention).toContain('unfinished');
     acme.group.stopAll();
     await acme.write();

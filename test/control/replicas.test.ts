@@ -1,6 +1,7 @@
 /** Read replicas in the tenant's record and for the registry, in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { isReplicaSlot } from '../../src/api/location-hints.ts';
+import { usageEveryMs } from '../../src/api/usage.ts';
 import { followRegistryReplicas } from '../../src/control/members/registry-move.ts';
 import { membersOfRecord } from '../../src/control/rows/record.ts';
 import { readRecord } from '../../src/control/rows/records.ts';
@@ -182,6 +183,8 @@ describe('replicas', { tags: 'long' }, () => {
   test('are added after version 0.2.0 has finished the job without them', async () => {
     const acme = await Acme.create({ size: 1 });
     await acme.rewrite('tenants/acme', (stored) => ({ ...stored, replicas: ['oc'] }));
+    // The leader's next routine report starts the job again.
+    await acme.pass(usageEveryMs);
     acme.group.stop(1, 'crash');
     await acme.write();
     await acme.pass(minuteMs);
@@ -314,6 +317,8 @@ describe('local reads', { tags: 'long' }, () => {
   test('are turned on after version 0.2.0 has finished the job without them', async () => {
     const acme = await Acme.create({ size: 1 });
     await acme.rewrite('tenants/acme', (stored) => ({ ...stored, local_reads: true }));
+    // The leader's next routine report starts the job again.
+    await acme.pass(usageEveryMs);
     acme.group.stopAll();
     await acme.write();
     await acme.pass(minuteMs);
