@@ -136,9 +136,14 @@ describe('a restored tenant without a record', () => {
       },
     ],
     [
-      'while the registry is down',
-      ({ fleet }) => {
-        fleet.group('_system').refuse = () => true;
+      'although the registry goes down after its group is founded',
+      (acme) => {
+        const { fleet } = acme;
+        starve(acme, [3]);
+        fleet.world.schedule(minuteMs, () => {
+          fleet.group('_system').refuse = () => true;
+        });
+        fleet.world.schedule(2 * minuteMs, () => starve(acme, []));
       },
     ],
   ])('gets its members %s, and the response is 201', async (_, prepare) => {
@@ -146,6 +151,16 @@ describe('a restored tenant without a record', () => {
     expect([status, voters]).toEqual([201, [1, 2, 3]]);
     await acme.pass(minuteMs);
     expectMembers(acme, [1, 2, 3]);
+  });
+
+  test('is not founded while the registry is down, and the response is 503', async () => {
+    const { acme, status } = await restore(({ fleet }) => {
+      fleet.group('_system').refuse = () => true;
+    });
+    expect(status).toBe(503);
+    acme.fleet.group('_system').refuse = () => false;
+    await acme.pass(minuteMs);
+    expect((await acme.request('GET', '/t/acme/v1/kv/a'))?.status).toBe(404);
   });
 
   test('serves with one member if the others cannot join, and adds them later', {
