@@ -27,7 +27,7 @@ import type { Deadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
 import { perIsolate } from '../group/isolate.ts';
-import { type PreparedRequest, prepareRange, prepareWrite } from '../group/prepare.ts';
+import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
 import { type Refused, refused } from '../group/result.ts';
 import { sendPrepared } from '../group/send-prepared.ts';
 import { findInRegions, groupStatus, isInitialized, memberStatus } from '../group/status.ts';
@@ -142,22 +142,35 @@ export async function readRow(context: ControlContext, key: string): Promise<Row
 }
 
 /**
- * Like `readRow`, but caches misses, so a key that another isolate has just written may appear
- * missing for another 2 s. Clients that keep requesting a name that does not exist therefore cost
- * few reads.
+ * Returns the row of the first of these keys that has one. It caches misses, so a key that another
+ * isolate has just written may appear missing for another 2 s. Clients that keep requesting a name
+ * that does not exist therefore cost few reads.
  */
 export async function readRowWithMissCache(
   context: ControlContext,
-  key: string,
+  ...keys: readonly [string, ...string[]]
 ): Promise<Row | null> {
-  if (steadyMs() < (cache().missing.get(key) ?? 0)) return null;
-  const before = cache().changes;
-  const row = await readRow(context, key);
-  cache().missing.delete(key);
-  // This isolate may have written that key during the read.
-  if (row !== null || cache().changes !== before) return row;
-  cache().missing.set(key, steadyMs() + missingMs);
+  const { missing, changes } = cache();
+  if (keys.every((key) => steadyMs() < (missing.get(key) ?? 0))) return null;
+  const row = await (keys.length > 1 ? readFirstOf(context, keys) : readRow(context, keys[0]));
+  for (const key of keys) missing.delete(key);
+  // This isolate may have written one of the keys during the read.
+  if (row !== null || cache().changes !== changes) return row;
+  for (const key of keys) missing.set(key, steadyMs() + missingMs);
   return null;
+}
+
+/** Reads all keys in one request, so a row that moves between them is found. */
+async function readFirstOf(context: ControlContext, keys: readonly string[]): Promise<Row | null> {
+  if (!(await registryExists(context))) return null;
+  const success = keys.map((key) => ({
+    request: { case: 'requestRange' as const, value: { key: encoder.encode(key) } },
+  }));
+  const reply = await sendToRegistry(context, prepareTxn(create(TxnRequestSchema, { success })));
+  const [found] = fromBinary(TxnResponseSchema, reply).responses.flatMap(({ response }) =>
+    response.case === 'responseRange' ? response.value.kvs : [],
+  );
+  return found ? rowOf(found) : null;
 }
 
 /**

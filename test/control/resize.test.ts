@@ -138,12 +138,7 @@ describe('a restored tenant without a record', () => {
     [
       'although the registry goes down after its group is founded',
       (acme) => {
-        const { fleet } = acme;
-        starve(acme, [3]);
-        fleet.world.schedule(minuteMs, () => {
-          fleet.group('_system').refuse = () => true;
-        });
-        fleet.world.schedule(2 * minuteMs, () => starve(acme, []));
+        acme.fleet.group('_system').refuse = () => acme.group.status(1).born;
       },
     ],
   ])('gets its members %s, and the response is 201', async (_, prepare) => {

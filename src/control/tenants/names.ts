@@ -263,21 +263,22 @@ function tooManyNames(): RegistryError {
 }
 
 /** Like `lookUp`, but an implicit tenant keeps its name when OPEN_TENANTS is turned off. */
-async function lookUpAny(env: ControlEnv, name: string): Promise<TenantId | null> {
-  const id = await lookUp(env, name);
-  if (id !== null || env.OPEN_TENANTS === 'true') return id;
-  const context = { env, deadline: startDeadline(null, steadyMs()) };
-  if ((await readRowWithMissCache(context, implicitKey(name))) === null) return null;
-  cache().implicit.set(name, true);
-  return firstIdOf(name);
+function lookUpAny(env: ControlEnv, name: string): Promise<TenantId | null> {
+  return lookUp(env, name, env.OPEN_TENANTS === 'true' ? [] : [implicitKey(name)]);
 }
 
-async function lookUp(env: ControlEnv, name: string): Promise<TenantId | null> {
+async function lookUp(
+  env: ControlEnv,
+  name: string,
+  otherKeys: readonly string[] = [],
+): Promise<TenantId | null> {
   const context = { env, deadline: startDeadline(null, steadyMs()) };
-  const row = await readRowWithMissCache(context, tenantKey(name));
-  if (row === null) {
+  const row = await readRowWithMissCache(context, tenantKey(name), ...otherKeys);
+  if (row?.key !== tenantKey(name)) {
     cache().ids.delete(name);
-    return null;
+    if (row === null) return null;
+    cache().implicit.set(name, true);
+    return firstIdOf(name);
   }
   const record = parseRecord(row);
   // A request now would create the group with the deployment's default regions and size.
