@@ -1,6 +1,12 @@
 /** The registry knows every tenant that holds data, and learns of every write that needs a backup. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
+import type { TenantId } from '../../src/api/member.ts';
+import { discoverImplicit } from '../../src/control/nodes/discovery.ts';
+import { selectTenant } from '../../src/control/tenants/certified.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -57,6 +63,77 @@ test('an implicit tenant keeps its name when OPEN_TENANTS is turned off, until i
   beginIsolate();
   expect(await site.keysOf('acme')).toBe(404);
   expect(await listed(site, 'include=all')).toEqual(['default']);
+});
+
+describe('after OPEN_TENANTS is turned off', { tags: 'long', timeout: 60_000 }, () => {
+  const key = '/t/acme/v1/kv/order';
+
+  async function close(site: Deployment): Promise<void> {
+    await write(site, 'acme');
+    Object.assign(site.vars, { OPEN_TENANTS: 'false' });
+    beginIsolate();
+  }
+
+  test('an implicit tenant accepts its certificates, and can be restored from its backup', async () => {
+    const site = openSite({ BACKUP_EVERY: '1h' });
+    await close(site);
+    const instance = site.group('_system').instance(1);
+    instance.begin(0);
+    const selection = selectTenant(site.envOf(instance), { name: 'acme', originalId: null });
+    expect(await site.world.settle(Promise.resolve(selection))).toMatchObject({ id: 'acme' });
+    await site.backUp();
+    await site.must('PUT', key, 'lost');
+    const backup = site.bucket.names('acme/').at(-1);
+    await site.must('POST', '/admin/tenants/acme/restore', { backup, replace: true });
+    expect(await site.must('GET', key)).toBe('paid');
+  });
+
+  test.for([
+    [false, 'paid'],
+    [true, 'saved'],
+  ] as const)(
+    'a restore leaves its name with one group (replace: %s)',
+    async ([replace, value]) => {
+      const lost = new Deployment(new Bucket());
+      await lost.must('PUT', '/admin/tenants/acme', {});
+      await lost.must('DELETE', '/admin/tenants/acme?purge=1');
+      await lost.must('PUT', '/admin/tenants/acme', {});
+      await lost.must('PUT', key, 'saved');
+      await lost.backUp();
+      const site = new Deployment(lost.bucket, { BACKUP_EVERY: '', OPEN_TENANTS: 'true' }, lost);
+      await close(site);
+      const stale = new Isolate();
+      enterIsolate(stale);
+      await site.must('GET', key);
+      beginIsolate();
+      expect((await site.restore({ replace })).incomplete).toBe(!replace);
+      expect(await site.must('GET', key)).toBe(value);
+      enterIsolate(stale);
+      await site.call('GET', key);
+      expect(await site.must('GET', key)).toBe(value);
+    },
+  );
+});
+
+test('a deleted tenant does not become an implicit one when the registry is lost', async () => {
+  const site = openSite();
+  await site.must('PUT', '/admin/tenants/gone', {});
+  await write(site, 'acme', 'gone');
+  await site.must('DELETE', '/admin/tenants/gone');
+  await site.world.pass(5_000);
+  const registry = site.group('_system');
+  for (const slot of registry.slots) {
+    registry.setAlarm(slot, null);
+    registry.wipe(slot);
+  }
+  beginIsolate();
+  await site.must('PUT', '/admin/tenants/new', {});
+  const instance = registry.instance(1);
+  instance.begin(0);
+  const context = { env: site.envOf(instance), deadline: startDeadline(minute, steadyMs()) };
+  for (const id of ['acme', 'gone'])
+    await site.world.settle(discoverImplicit(context, id as TenantId));
+  expect(site.registryKeys('implicit/')).toEqual(['implicit/acme']);
 });
 
 test('a tenant gets its record after an outage of the registry, without another request', async () => {

@@ -139,6 +139,20 @@ describe('rule 2: a creation during an outage', () => {
     expect(nodes.members(acme)).toMatchObject([{ place: 1, revision: 2 }]);
   });
 
+  it('an implicit tenant on the node that is down keeps its name while OPEN_TENANTS is off', async () => {
+    const nodes = await new Nodes().start();
+    nodes.reportsUsage = true;
+    const node = await createOlderGroup(nodes);
+    await nodes.world.pass(5_000);
+    await nodes.expectValue('old');
+    nodes.setDown(node);
+    expect((await nodes.call('PUT', path))?.json.detail).toContain(
+      'an implicit tenant has that name',
+    );
+    nodes.setDown();
+    await nodes.expectValue('old');
+  });
+
   it.each([
     ['has left a trace on the other nodes', listOf(3), true],
     ['has left one in a cluster that has grown', listOf(3, 1), true],

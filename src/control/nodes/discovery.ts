@@ -54,7 +54,9 @@ export async function discoverImplicit(context: ControlContext, id: TenantId): P
   for (const key of keys) if ((await readRow(context, key)) !== null) return;
   const atMs = dateMs();
   const member = newestOf(await groupStatus(context.env, id));
-  if (member === undefined || (member.revision <= 1 && !member.authEnabled)) return;
+  // A deleted tenant has no record if the registry was lost.
+  if (member === undefined || member.isDeleted) return;
+  if (member.revision <= 1 && !member.authEnabled) return;
   const { voters: members, databaseBytes: bytes, revision } = member;
   const report = { id, name: id, atMs, members, bytes, revision };
   await commit(context, {

@@ -6,6 +6,7 @@ import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { followSuccessors } from '../../group/successor.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
+import { isReachedByName } from '../rows/implicit.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import type { RestoreSource } from '../rows/restore.ts';
@@ -203,8 +204,7 @@ export const isHiddenByFirstId = async (context: ControlContext, { name, id }: B
 
 export async function isFirstIdInUse(context: ControlContext, name: string): Promise<boolean> {
   const first = firstIdOf(name);
-  const isDirect = context.env.OPEN_TENANTS === 'true' || name === defaultTenant;
-  if (!isDirect || !(await hasData(context, first))) return false;
+  if (!(await isReachedByName(context, name)) || !(await hasData(context, first))) return false;
   // The data may be that of the name's former owner, which is being restored as a deleted tenant.
   const row = await readRow(context, tenantRestoreKey(first));
   const state = row && parseOrFailed(row).state;

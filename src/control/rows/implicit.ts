@@ -30,6 +30,12 @@ export const implicitReportKey = (name: string) =>
 export const mayBeImplicit = ({ id, name }: Pick<TenantUsage, 'id' | 'name'>) =>
   id === name && tenantPattern.test(id) && !isScratchName(id);
 
+/** Whether routers may take the name for an ID. An implicit tenant stays reachable when OPEN_TENANTS is turned off. */
+export async function isReachedByName(context: ControlContext, name: string): Promise<boolean> {
+  if (name === defaultTenant || context.env.OPEN_TENANTS === 'true') return true;
+  return (await readRow(context, implicitKey(name))) !== null;
+}
+
 export function implicitRecordOf(usage: TenantUsage): TenantRecord {
   const size = votersOf(usage).length;
   const tenant = {

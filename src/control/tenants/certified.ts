@@ -13,7 +13,7 @@ import { isDeleted } from '../../group/group.ts';
 import { perIsolate } from '../../group/isolate.ts';
 import { refused } from '../../group/result.ts';
 import type { ControlEnv } from '../env.ts';
-import { RegistryError, readRowWithMissCache, tenantKey } from '../registry.ts';
+import { implicitKey, RegistryError, readRowWithMissCache, tenantKey } from '../registry.ts';
 import { type Origin, originOf, parseRecord, type Tenant } from '../rows/record.ts';
 import { replaceableRecord } from './current.ts';
 import { TenantError } from './errors.ts';
@@ -70,7 +70,9 @@ async function lookUp(env: ControlEnv, selector: CertificateSelector): Promise<S
 async function tenantNamed(env: ControlEnv, name: string): Promise<Tenant | null> {
   const context = { env, deadline: startDeadline(null, steadyMs()) };
   const row = await readRowWithMissCache(context, tenantKey(name));
-  if (row === null && name !== defaultTenant && env.OPEN_TENANTS !== 'true') return null;
+  const isClosed = name !== defaultTenant && env.OPEN_TENANTS !== 'true';
+  if (row === null && isClosed && !(await readRowWithMissCache(context, implicitKey(name))))
+    return null;
   // `default` and implicit tenants exist without a record.
   const record = row ? parseRecord(row) : await replaceableRecord(context, name).catch(unavailable);
   if (record?.tenant.state === 'creating') throw await notCreatedError(context, record);

@@ -9,6 +9,7 @@ import { groupSize } from '../../group/env.ts';
 import { groupStatus } from '../../group/status.ts';
 import { fullSize } from '../nodes/sizes.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
+import { isReachedByName } from '../rows/implicit.ts';
 import { retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { votersIn } from './create.ts';
@@ -24,8 +25,8 @@ export function currentRecord(context: ControlContext, name: string) {
 /**
  * Like `currentRecord`, but an implicit tenant has a record too, so that replacing it adopts it.
  */
-export function replaceableRecord(context: ControlContext, name: string) {
-  return recordOf(context, name, name === defaultTenant || context.env.OPEN_TENANTS === 'true');
+export async function replaceableRecord(context: ControlContext, name: string) {
+  return recordOf(context, name, await isReachedByName(context, name));
 }
 
 async function recordOf(

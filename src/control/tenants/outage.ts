@@ -6,7 +6,7 @@ import { isInherited } from '../../api/cluster/node-list.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../api/gen/peer_pb.js';
 import { Unfinished } from '../jobs/job.ts';
 import { isSpread } from '../nodes/spread.ts';
-import type { ControlContext } from '../registry.ts';
+import { type ControlContext, implicitKey, readRow } from '../registry.ts';
 import type { Tenant, TenantRecord } from '../rows/record.ts';
 import { hasDataError, TenantError } from './errors.ts';
 import { chooseFounders, namesOf, type Outage, querySlots, reachableSlots } from './founders.ts';
@@ -26,6 +26,8 @@ async function checkUnused(context: ControlContext, name: string, outage: Outage
   const slots = reachableSlots(env, firstIdOf(name), outage);
   const replies = await querySlots(env, firstIdOf(name), slots, { isLook: true });
   if (replies.some(knowsGroup)) throw hasDataError(name);
+  if ((await readRow(context, implicitKey(name))) !== null)
+    throw new Unfinished('an implicit tenant has that name');
   // An inherited slot 1 knows of an older group only after the tenants have been rebalanced.
   const mayBeUninformed = env.OPEN_TENANTS === 'true' && isInherited(env, firstIdOf(name), 1);
   if (mayBeUninformed && !(await isSpread(context))) throw new Unfinished(mayBeImplicit);
