@@ -7,12 +7,28 @@ import { dateMs, steadyMs } from '../api/clock.ts';
 import { nodeList } from '../api/cluster/node-list.ts';
 import { PingSchema, WallTimeSchema } from '../api/gen/member_pb.js';
 import { startDeadline } from '../group/deadline.ts';
+import { perIsolate } from '../group/isolate.ts';
 import type { ControlEnv } from './env.ts';
 import { type ControlContext, registryExists, sendToRegistry } from './registry.ts';
 
 /** Twice the difference that members tolerate between their clocks. */
 const toleranceMs = 2_000;
 const queryMs = 4_000;
+const correctionKeptMs = 3_600_000;
+
+/** The last comparison's result, and this node's time then. */
+const last = perIsolate(() => ({ atMs: 0, correctionMs: 0 }));
+
+/** The time for a job's key: this node's, corrected by a recent comparison. Setting the clock far back ends that. */
+export function jobTimeMs(): number {
+  const ageMs = dateMs() - last().atMs;
+  return dateMs() + (ageMs >= 0 && ageMs < correctionKeptMs ? last().correctionMs : 0);
+}
+
+/** Prepares `jobTimeMs` for a request. The wait is short, because the request may be to repair the registry. */
+export async function compareClock(env: ControlEnv): Promise<void> {
+  await correctionOf({ env, deadline: startDeadline(queryMs / 2, steadyMs()) }).catch(() => {});
+}
 
 /** Returns this node's time, unless that is wrong. Throws RegistryError if no majority of clocks agrees. */
 export async function agreedTime(context: ControlContext): Promise<number> {
@@ -33,5 +49,7 @@ async function correctionOf(context: ControlContext): Promise<number | null> {
   const op = { case: 'askTime', value: create(PingSchema) } as const;
   const response = await sendToRegistry(context, { kind: 'read', op });
   const timeMs = Number(fromBinary(WallTimeSchema, response).timeMs);
-  return timeMs < sentAt - toleranceMs || timeMs > dateMs() + toleranceMs ? timeMs : null;
+  const isWrong = timeMs < sentAt - toleranceMs || timeMs > dateMs() + toleranceMs;
+  Object.assign(last(), { atMs: dateMs(), correctionMs: isWrong ? timeMs - dateMs() : 0 });
+  return isWrong ? timeMs : null;
 }

@@ -117,7 +117,8 @@ async function writeBuckets(
       keys.add(rowOf(version));
       lastRevision = version.rev;
     }
-    leases.push(...chunk.leases.map(leaseEntry));
+    const nowMs = Number(header?.openedMs) || dateMs();
+    leases.push(...chunk.leases.map((lease) => leaseEntry(lease, nowMs)));
     records.push(...chunk.records);
   }
   if (header === undefined) throw new BadSnapshot('the snapshot is corrupt: its header is missing');
@@ -165,9 +166,9 @@ function revisionKey(revision: bigint): Buffer {
  * etcd has no deadlines, so a fixed lease gets the time that it has left. An expired lease may still have keys,
  * which etcd deletes within seconds.
  */
-function leaseEntry({ id, ttl: granted, fixedTtlMs }: SnapshotLease): Entry {
+function leaseEntry({ id, ttl: granted, fixedTtlMs }: SnapshotLease, nowMs: number): Entry {
   const ttl =
-    fixedTtlMs > 0n ? BigInt(Math.ceil((deadlineOf(String(id)) - dateMs()) / 1_000)) : granted;
+    fixedTtlMs > 0n ? BigInt(Math.ceil((deadlineOf(String(id)) - nowMs) / 1_000)) : granted;
   return [int64(id), encode(EtcdLeaseSchema, { id, ttl: ttl < 1n ? 1n : ttl })];
 }
 

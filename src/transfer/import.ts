@@ -2,10 +2,12 @@
  * Imports a file in two passes: `check` compares it with the tenant, and `write` stores what differs.
  * Keys that already match are left alone, so an interrupted import can be repeated.
  */
-import { steadyMs } from '../api/clock.ts';
+import { dateMs, steadyMs } from '../api/clock.ts';
 import { maxBatchBytes, maxTxnOps } from '../api/limits.ts';
+import { metadataKeyOf } from '../client/adapters/metadata.ts';
+import { serviceTime } from '../client/adapters/service-clock.ts';
 import { type Client, QuorateError } from '../client/index.ts';
-import { type Entry, quoted } from './entry.ts';
+import { type Entry, quoted, textOf } from './entry.ts';
 import type { KeyFile } from './read-file.ts';
 import {
   forWire,
@@ -46,6 +48,7 @@ export class Import {
   written = 0;
   /** The number of written keys whose deadlines could not be corrected. */
   late = 0;
+  private correctionMs = 0;
   private readonly db: Client;
   private readonly file: KeyFile;
   private readonly ifDifferent: IfDifferent;
@@ -55,6 +58,17 @@ export class Import {
     this.file = file;
     this.ifDifferent = ifDifferent;
     this.actions = new Array(file.count);
+  }
+
+  /** Makes deadlines count by the service's clock. Writes a key for a second, beside the first that expires. */
+  async useServiceTime(): Promise<void> {
+    if (!this.file.expiringKey) return;
+    const probe = metadataKeyOf(`${textOf(this.file.expiringKey) ?? ''}\0clock`);
+    this.correctionMs = (await serviceTime(this.db, probe, {})) - dateMs();
+  }
+
+  private get nowMs(): number {
+    return dateMs() + this.correctionMs;
   }
 
   /** Writes nothing. `onChecked` is called for each entry, in no particular order. */
@@ -85,10 +99,10 @@ export class Import {
   }
 
   private actionFor(entry: Entry, stored: Stored | null): Action {
-    if (hasExpired(entry)) return 'expired';
+    if (hasExpired(entry, this.nowMs)) return 'expired';
     if (stored === null) return 'create';
     const mode = this.ifDifferent === 'overwrite' ? 'exact' : 'resumed';
-    return matches(entry, stored, mode) ? 'unchanged' : this.ifDifferent;
+    return matches(entry, stored, mode, this.nowMs) ? 'unchanged' : this.ifDifferent;
   }
 
   private async writeBatch(batch: readonly Step[]): Promise<void> {
@@ -99,8 +113,8 @@ export class Import {
       const [created, overwritten] = [stepsTo('create'), stepsTo('overwrite')];
       const sentMs = steadyMs();
       const then = [
-        ...created.flatMap(({ entry }) => operationsOf(entry, true)),
-        ...overwritten.flatMap(({ entry }) => operationsOf(entry)),
+        ...created.flatMap(({ entry }) => operationsOf(entry, true, this.nowMs)),
+        ...overwritten.flatMap(({ entry }) => operationsOf(entry, false, this.nowMs)),
       ];
       if (then.length === 0) return;
       const compare = created.map(({ entry }) => hasRevision(entry, 0));
@@ -134,7 +148,7 @@ export class Import {
     }
     const sentMs = steadyMs();
     const compare = entries.map((entry) => hasRevision(entry, written.revision));
-    const then = entries.flatMap((entry) => operationsOf(entry));
+    const then = entries.flatMap((entry) => operationsOf(entry, false, this.nowMs));
     const { succeeded, revision } = await this.db.txn({ compare, then });
     return this.correctDeadlines(succeeded ? { entries, revision, sentMs } : written, attempt + 1);
   }

@@ -21,6 +21,8 @@ export interface ReadOptions {
 export interface KeyFile {
   readonly count: number;
   readonly warnings: readonly string[];
+  /** The first key that has a deadline. */
+  readonly expiringKey: Uint8Array | undefined;
   /** Parses the entries again on each call, so that they need not all be in memory. */
   readonly entries: () => Iterable<Entry>;
 }
@@ -37,6 +39,7 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
   const { records, prefix = new Uint8Array() } = contentsOf(source, options.format);
   const keys = new Set<string>();
   const mistakes: string[] = [];
+  let expiringKey: Uint8Array | undefined;
   for (const { parse, locate } of records()) {
     try {
       const entry = withPrefix(parse(), prefix, options.prefix);
@@ -46,6 +49,7 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
       if (keys.has(id))
         throw new EntryError(`${quoted(entry.key)} appears twice; remove one of them`);
       keys.add(id);
+      if (entry.expiresAtMs !== undefined) expiringKey ??= entry.key;
     } catch (error) {
       if (!(error instanceof EntryError)) throw error;
       mistakes.push(mistakes.length < mistakesMax ? locate(error.message) : 'and more');
@@ -55,6 +59,7 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
   if (mistakes.length > 0) throw new Error(mistakes.join('\n'));
   return {
     count: keys.size,
+    expiringKey,
     warnings: [...warnings],
     *entries() {
       for (const { parse } of records()) yield withPrefix(parse(), prefix, options.prefix);

@@ -48,16 +48,22 @@ export async function readStored(
   );
 }
 
-export const hasExpired = ({ expiresAtMs = Infinity }: Entry): boolean => expiresAtMs <= dateMs();
+export const hasExpired = ({ expiresAtMs = Infinity }: Entry, nowMs: number): boolean =>
+  expiresAtMs <= nowMs;
 
 /**
  * With `exact`, returns whether writing the entry would change nothing. With `resumed`, returns
  * whether an earlier import of the entry could have produced the stored key.
  */
-export function matches(entry: Entry, stored: Stored, mode: keyof typeof toleranceMs): boolean {
+export function matches(
+  entry: Entry,
+  stored: Stored,
+  mode: keyof typeof toleranceMs,
+  nowMs: number,
+): boolean {
   if (!bytesEqual(entry.value, stored.value)) return false;
   if (JSON.stringify(entry.metadata) !== JSON.stringify(stored.metadata)) return false;
-  const wantedMs = entry.ttlMs === undefined ? entry.expiresAtMs : dateMs() + entry.ttlMs;
+  const wantedMs = entry.ttlMs === undefined ? entry.expiresAtMs : nowMs + entry.ttlMs;
   if (wantedMs === undefined) return stored.item.lease === null;
   const lateMs = (stored.expiresAtMs ?? Infinity) - wantedMs;
   const mayBeEarly = mode === 'resumed' && entry.ttlMs !== undefined;
@@ -68,9 +74,9 @@ export function matches(entry: Entry, stored: Stored, mode: keyof typeof toleran
  * Returns one or two operations for one transaction. Send them at once, because the TTL counts from now.
  * If the entry has expired in the meantime, they delete its key.
  */
-export function operationsOf(entry: Entry, isNew = false): Operation[] {
+export function operationsOf(entry: Entry, isNew = false, nowMs = dateMs()): Operation[] {
   const { key, value, metadata, expiresAtMs, ttlMs } = entry;
-  const expiresInMs = expiresAtMs === undefined ? ttlMs : expiresAtMs - dateMs();
+  const expiresInMs = expiresAtMs === undefined ? ttlMs : expiresAtMs - nowMs;
   if (expiresInMs !== undefined && expiresInMs <= 0) return deletionOf(key);
   const [put, companion] = writesOf({ key: textOf(key) ?? '', value, metadata, expiresInMs });
   const needsCompanion = metadata !== undefined || (!isNew && companionOf(key) !== null);

@@ -1,8 +1,12 @@
 /** The control plane on a node whose clock is wrong (consensus rule 21). The members' clocks are right. */
 import { expect, test } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
 import { systemTenant } from '../../src/api/member.ts';
 import { dayMs } from '../../src/api/usage.ts';
+import { duePrefix, parseJobKey } from '../../src/control/jobs/job.ts';
+import { prefixEnd, readPage } from '../../src/control/registry.ts';
 import { runDueJobs } from '../../src/control/runner.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
 import { listOf, Nodes, path } from './cluster.ts';
 
 const yearMs = 365 * dayMs;
@@ -55,4 +59,18 @@ test('a token from a fast router has the right dates', async () => {
   const nodes = await start();
   const created = await withClock(yearMs, () => nodes.call('POST', tokens, { scope: 'read' }));
   expect(Math.abs(Date.parse(created?.json.created_at) - Date.now())).toBeLessThan(2_000);
+});
+
+test('a job from a fast router is due on time', async () => {
+  const nodes = await start();
+  const registry = nodes.group(systemTenant);
+  // The request finishes the job itself, so the test reads the revision that requested it.
+  const revision = Number(registry.status(1).revision) + 1;
+  await withClock(yearMs, () => nodes.call('PATCH', path, { state: 'suspended' }));
+  const env = nodes.envOf(registry.instance(1));
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  const page = readPage(context, duePrefix, prefixEnd(duePrefix), 100, { revision });
+  const jobs = (await nodes.world.settle(page)).rows.map(({ key }) => parseJobKey(key));
+  const { dueMs = 0 } = jobs.find(({ kind }) => kind === 'tenant') ?? {};
+  expect(Math.round((dueMs - Date.now()) / 60_000)).toBe(1);
 });

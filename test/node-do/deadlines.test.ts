@@ -1,8 +1,12 @@
 /** Keys with deadlines in real members, in virtual time. */
 
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
 import { deadlineOf, expiryOf } from '../../src/api/fixed-leases.ts';
+import { BackupOpenedSchema, BackupPartSchema } from '../../src/api/gen/backup_pb.js';
+import { EtcdLeaseSchema } from '../../src/api/gen/etcd_file_pb.js';
 import { TtlPutResponseSchema } from '../../src/api/gen/expiry_pb.js';
 import {
   type MemberReply,
@@ -13,9 +17,12 @@ import { RangeRequestSchema, RangeResponseSchema } from '../../src/api/gen/rpc_p
 import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
 import { protocolVersion } from '../../src/api/limits.ts';
 import { joinRequest, joinRequests, splitReplies } from '../../src/api/wire/member-messages.ts';
+import { fileOf } from '../../src/backup/chain.ts';
+import { etcdFileOf } from '../../src/etcd-file/from-quorate.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { onAlarmGrid } from '../../src/node-do/leases/clock.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
+import { bucketsOf } from '../etcd-file/support.ts';
 import { bytes } from '../kv/support.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
@@ -199,6 +206,56 @@ describe('rule 21: a key is deleted through the log before anyone sees it overdu
       cluster.skew(1, ms);
       const { lease } = fromBinary(TtlPutResponseSchema, responseOf(await serve(cluster, session)));
       expect(Math.abs(deadlineOf(String(lease)) - 60_000 - cluster.now(2))).toBeLessThan(1_000);
+    });
+
+    // Virtual time begins in 1970, so a clock cannot be a year behind for long.
+    it.each([-600_000, yearMs])(
+      'a preferred leader that is off by %i ms stays a follower',
+      { tags: 'long' },
+      async (ms) => {
+        const cluster = await startCluster({ tellsClockSet: true, preferredPlaces: [1, 2, 3] });
+        cluster.skew(1, ms);
+        // Ends a loop of alarms, in which virtual time would stand still.
+        const alarms: number[] = [];
+        cluster.dropAlarm = () => alarms.push(cluster.world.now) > 200;
+        const termAfter = async (writes: number) => {
+          for (let count = 0; count < writes; count += 1) {
+            await serve(cluster, session);
+            await cluster.world.pass(5_000);
+          }
+          return cluster.status(2).term;
+        };
+        const settled = await termAfter(8);
+        expect([await termAfter(20), cluster.leader() === 1]).toEqual([settled, false]);
+        // New instances try the preferred leader again, but an idle group comes to rest.
+        cluster.stopAll();
+        await termAfter(1);
+        await cluster.world.pass(600_000);
+        const { term } = cluster.status(2);
+        await cluster.world.pass(3_600_000);
+        expect(alarms.slice(200)).toEqual([]);
+        expect([cluster.status(2).term, isStored(cluster, 2)]).toEqual([term, false]);
+      },
+    );
+
+    it.each([
+      ['a majority of clocks', 0, 30],
+      ['the last entry, if clocks disagree', yearMs, 60],
+    ])("a snapshot in etcd's format counts TTLs by %s", async (_, aheadMs, ttl) => {
+      const cluster = await startWithSession();
+      await cluster.world.pass(28_000);
+      cluster.refuse = ({ from, to }) => from === 3 || to === 3;
+      cluster.skew(1, aheadMs);
+      const opened = responseOf(await send(cluster, { case: 'backupOpen', value: {} }));
+      const { id } = fromBinary(BackupOpenedSchema, opened);
+      const read = await send(cluster, { case: 'backupRead', value: { id, bytes: 1e6 } });
+      const { chunks } = fromBinary(BackupPartSchema, responseOf(read));
+      const clock = vi.spyOn(Date, 'now').mockReturnValue(cluster.now(2) + yearMs);
+      const frames = Readable.from(chunks.filter(({ length }) => length > 0));
+      const file = await etcdFileOf(fileOf(frames)).finally(() => clock.mockRestore());
+      const content = await buffer(file.content()).finally(() => file.close());
+      const { lease = [] } = await bucketsOf(content, ['lease']);
+      expect(lease.map(([, data]) => Number(fromBinary(EtcdLeaseSchema, data).ttl))).toEqual([ttl]);
     });
 
     it('a slow leader does not serve an overdue key', async () => {

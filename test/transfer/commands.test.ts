@@ -139,11 +139,40 @@ it('corrects a deadline that a slow write has postponed, unless the key has chan
     await new Promise((resolve) => setTimeout(resolve, 600));
     return send().finally(() => db.put('k1001', 'theirs', { ttl: '2h' }));
   };
-  interception = { text: '"put"', run };
+  interception = { text: '"mod_revision"', run };
   const items = numbered(2, { expiration: inAnHour(), metadata: { a: 1 } });
   await load(items);
   expect(await save({ format: 'workers-kv' })).toMatchObject([items[0], { value: 'theirs' }]);
 });
+
+it.each([-7_200_000, 7_200_000])(
+  'keeps deadlines on a machine that is off by %i ms',
+  async (ms) => {
+    const expiration = inAnHour();
+    const file = [
+      { key: 'live', value: '', expiration },
+      { key: 'old', value: '', expiration: expiration - 7_200 },
+    ];
+    // The service shares this process, so the clock is right while it serves a request.
+    const { now } = Date;
+    let serving = 0;
+    const run = (send: Send) => {
+      interception = { text: '', run };
+      serving += 1;
+      return send().finally(() => {
+        serving -= 1;
+      });
+    };
+    await db.put('warm', '');
+    interception = { text: '', run };
+    vi.spyOn(Date, 'now').mockImplementation(() => now() + (serving > 0 ? 0 : ms));
+    expect(await load(file)).toEqual([0, '1 created, 1 expired']);
+    expect(await load(file)).toEqual([0, '0 created, 1 unchanged, 1 expired']);
+    expect(Math.abs(Number((await db.get('live'))?.expiresAt) - 1_000 * expiration)).toBeLessThan(
+      5_000,
+    );
+  },
+);
 
 it('exports one revision, although keys and their TTLs change between pages', {
   tags: 'long',

@@ -16,6 +16,7 @@ import { isUpToDate } from '../../backup/rule.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { perIsolate } from '../../group/isolate.ts';
 import { groupStatus } from '../../group/status.ts';
+import { compareClock, jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { reserveMs, withOwnDeadline } from '../jobs/budget.ts';
 import {
@@ -114,9 +115,10 @@ export async function scheduleBackups(env: ControlEnv): Promise<void> {
   const schedule = scheduleOf(env);
   if (schedule === 'off') return;
   try {
+    await compareClock(env);
     const context = { env, deadline: startDeadline(commitMs, steadyMs()) };
     const row = await readRow(context, roundKey);
-    const now = dateMs();
+    const now = jobTimeMs();
     const current = row && parseRound(row);
     // A release without scheduled backups deletes the job, which it does not know.
     if (current === null || (await readRow(context, current.due)) === null)
@@ -152,14 +154,14 @@ export function advanceRound(context: ControlContext): Promise<'started' | 'runn
     const row = await readRow(context, roundKey);
     const current = row && parseRound(row);
     if (current && !isWaiting(current)) return 'running';
-    await commit(context, roundReplacement(row, { ...current, ...newRound(dateMs()) }));
+    await commit(context, roundReplacement(row, { ...current, ...newRound(jobTimeMs()) }));
     return 'started';
   });
 }
 
 /** Claiming or retrying a job changes its key. */
 const isWaiting = ({ due, startedMs }: Round) =>
-  startedMs > dateMs() && parseJobKey(due).dueMs === startedMs;
+  startedMs > jobTimeMs() && parseJobKey(due).dueMs === startedMs;
 
 const roundSchema = v.object({
   due: v.string(),

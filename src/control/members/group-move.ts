@@ -5,11 +5,11 @@
  */
 
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { systemTenant, type TenantId } from '../../api/member.ts';
 import type { Move } from '../../api/responses/tenant.ts';
 import { remainingMs } from '../../group/deadline.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import { type ControlEnv, registryReplicas } from '../env.ts';
 import { dueKey, failureKey, jobIds, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { NoGroup } from '../membership.ts';
@@ -88,7 +88,7 @@ export function requestMove(
   context: ControlContext,
   id: TenantId,
   request: MoveRequest,
-  atMs = dateMs(),
+  atMs = jobTimeMs(),
 ): Promise<GroupMove> {
   return retryOnConflict(async () => {
     const earlier = await readGroupMove(context, id);
@@ -155,7 +155,7 @@ export function moveGroup(
   request: MoveRequest,
   revision?: number,
 ): Promise<boolean> {
-  const jobAtMs = dateMs() + remainingMs(context.deadline);
+  const jobAtMs = jobTimeMs() + remainingMs(context.deadline);
   // The job or another caller may work on the same move.
   return retryOnConflict(async () => {
     const stored = await requestMove(context, id, request, jobAtMs);

@@ -14,6 +14,7 @@ import type { MemberStatus, TenantId } from '../../api/member.ts';
 import type { Move } from '../../api/responses/tenant.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { memberStatus } from '../../group/status.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import { reserveMs } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type GroupView, leaderStatus, NoLeader, submit } from '../membership.ts';
@@ -82,7 +83,7 @@ export function startMove(
 /** Returns when a job should continue this move. A long move is polled less often. */
 export function nextPollMs({ started_at }: Pick<Move, 'started_at'>): number {
   const elapsedMs = dateMs() - Date.parse(started_at);
-  return dateMs() + Math.min(pollMaxMs, Math.max(pollMinMs, Math.round(elapsedMs / 20)));
+  return jobTimeMs() + Math.min(pollMaxMs, Math.max(pollMinMs, Math.round(elapsedMs / 20)));
 }
 
 /** Returns the group's status once it has its target. Throws Unfinished and RegistryError. */

@@ -1,9 +1,9 @@
 /** A move whose state is in the tenant's record, where the admin API shows it. The tenant's job drives it. */
 
-import { dateMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { isReplicaSlot } from '../../api/location-hints.ts';
 import type { Move } from '../../api/responses/tenant.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
 import type { GroupView } from '../membership.ts';
@@ -65,7 +65,7 @@ export function withMove(
     placement: { ...placement, ...borrowing, ...replacement },
     // Version 0.1.0 does not support moves, but finishes a resize.
     isResizing: move.reason === 'size',
-    due: dueKey(dateMs(), after.tenant.id),
+    due: dueKey(jobTimeMs(), after.tenant.id),
   };
 }
 

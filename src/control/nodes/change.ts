@@ -19,6 +19,7 @@ import { pingAllNodes, publishList } from '../../api/cluster/nodes.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { perIsolate } from '../../group/isolate.ts';
 import { refused } from '../../group/result.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import { parseRow } from '../parse-row.ts';
@@ -101,7 +102,7 @@ async function writeNodes(
 ): Promise<void> {
   const put = [
     [nodesKey, JSON.stringify(list)],
-    [dueKey(Math.ceil(dateMs() + jobAfterMs), jobIds.rebalance), ''],
+    [dueKey(Math.ceil(jobTimeMs() + jobAfterMs), jobIds.rebalance), ''],
   ] as const;
   await commit(context, { unchanged: [[nodesKey, modRevision]], put, drop: [] });
 }

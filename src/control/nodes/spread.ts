@@ -6,12 +6,13 @@
  * New groups always store state on other nodes (`witnessSlots`), so the result holds until the
  * nodes change.
  */
-import { dateMs, steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../api/clock.ts';
 import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
 import { pingAllNodes, tenantsOnNode } from '../../api/cluster/nodes.ts';
 import { defaultTenant, tenantPattern } from '../../api/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import { type ControlContext, commit, RegistryError, readRow } from '../registry.ts';
@@ -52,7 +53,7 @@ export async function checkSpread(context: ControlContext, needsJob: boolean): P
   if (!listed.flat().some((id) => id !== defaultTenant && tenantPattern.test(id)))
     await write(context, spreadKey, String(list.version));
   else if (needsJob && groupSize(env) > 1)
-    await write(context, dueKey(dateMs(), jobIds.rebalance), '');
+    await write(context, dueKey(jobTimeMs(), jobIds.rebalance), '');
 }
 
 function isRelevant(env: ControlEnv): boolean {

@@ -3,6 +3,7 @@
  */
 import { dateMs } from '../../api/clock.ts';
 import { randomId } from '../../group/snapshot/write.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import {
   type Deployment,
   deploymentKey,
@@ -86,7 +87,7 @@ export async function startRestore(
       if (isSameRequest(before, requested)) return before;
       throw stillRunning();
     }
-    const due = dueKey(dateMs(), jobIds.restore);
+    const due = dueKey(jobTimeMs(), jobIds.restore);
     const restore: Restore = {
       run: randomId(),
       due,
@@ -191,7 +192,11 @@ async function release(context: ControlContext, row: Row): Promise<void> {
     const { tenant, ...flags } = restoredRecord(context.env, entry.record);
     // The group may have the settings of a deletion that was undone.
     const revision = present.tenant.revision + Number(present.tenant.revision > tenant.revision);
-    const record = { ...flags, tenant: { ...tenant, revision }, due: dueKey(dateMs(), entry.id) };
+    const record = {
+      ...flags,
+      tenant: { ...tenant, revision },
+      due: dueKey(jobTimeMs(), entry.id),
+    };
     await takeName(context, present, record, { ...released, holder: present });
   }
 }

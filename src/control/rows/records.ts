@@ -1,5 +1,5 @@
 /** Reads and writes the records of tenants, each together with its job (record.ts). */
-import { dateMs } from '../../api/clock.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey, failureKey } from '../jobs/job.ts';
 import {
   type ControlContext,
@@ -31,7 +31,7 @@ export async function readRecord(
 
 /** The key of the job for a step that a request begins now. */
 export function firstDue({ id }: Tenant): string {
-  return dueKey(dateMs() + firstRunDelayMs, id);
+  return dueKey(jobTimeMs() + firstRunDelayMs, id);
 }
 
 /** Whether a deleted tenant's group is known to serve no more writes or linearizable reads. */

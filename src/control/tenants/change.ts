@@ -1,6 +1,5 @@
 /** Changes a tenant: writes the desired state into its record, and then applies it to the group. */
 
-import { dateMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { defaultTenant } from '../../api/member.ts';
 import {
@@ -13,6 +12,7 @@ import {
   settingList,
 } from '../../api/tenant-settings.ts';
 import { votersOf } from '../../api/usage.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';
 import { voterMoveOf, withMove } from '../members/move.ts';
 import { applySettings, disableLocalReads } from '../members/settings.ts';
@@ -191,7 +191,7 @@ async function save(
   }
   const next = withReplicas(after);
   if (isAwaited(next, patch)) return write({ ...next, due: firstDue(tenant) });
-  if (next.tenant.move) return write({ ...next, due: dueKey(dateMs(), tenant.id) });
+  if (next.tenant.move) return write({ ...next, due: dueKey(jobTimeMs(), tenant.id) });
   const isResizing = before.isResizing || isOtherSize;
   // A group reports to the registry only once it has settings.
   const isNew = before.modRevision === 0n;

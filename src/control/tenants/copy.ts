@@ -6,13 +6,13 @@
  * again, because a snapshot always yields the same chunks. If the snapshot is lost, another one
  * begins at the same revision.
  */
-import { dateMs } from '../../api/clock.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import type { TenantId } from '../../api/member.ts';
 import { operator } from '../../group/credentials.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { randomId, type SendResult, sendSnapshot } from '../../group/snapshot/write.ts';
 import { groupStatus } from '../../group/status.ts';
+import { jobTimeMs } from '../agreed-time.ts';
 import { hasTime, reserveMs, withOwnDeadline } from '../jobs/budget.ts';
 import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
 import type { ControlContext } from '../registry.ts';
@@ -83,11 +83,11 @@ async function continueCopy(
       await dropRecord(own, record);
       throw new TenantError('exists', `${tenant.name} was used before the copy was complete`);
     case 'paused':
-      await save(result.progress, dueKey(dateMs(), tenant.id));
+      await save(result.progress, dueKey(jobTimeMs(), tenant.id));
       throw new Paused(`the copy of ${copy.from} is in progress`);
     case 'unavailable': {
       const isProgress = result.progress.sent > before.sent;
-      if (isProgress) await save(result.progress, dueKey(dateMs() + reserveMs, tenant.id));
+      if (isProgress) await save(result.progress, dueKey(jobTimeMs() + reserveMs, tenant.id));
       throw new Unfinished(`the copy of ${copy.from} was interrupted: ${result.detail}`);
     }
     default: {

@@ -6,7 +6,7 @@
 
 import { dateMs } from '../../api/clock.ts';
 import { furtherSlots, nodeList } from '../../api/cluster/node-list.ts';
-import { agreedTime } from '../agreed-time.ts';
+import { agreedTime, jobTimeMs } from '../agreed-time.ts';
 import { markPurged } from '../backups/deleted.ts';
 import { finalBackupKey } from '../backups/status.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
@@ -74,7 +74,7 @@ export async function finishCreation(
   if (!record.isResizing && !hasReadSettings(tenant)) return settle(context, record, active);
   // The tenant serves while its replicas join, and so does a copy, which begins with one member.
   const lacksNodes = record.founders !== undefined && record.isResizing;
-  const due = lacksNodes ? dueKey(dateMs(), tenant.id) : firstDue(active);
+  const due = lacksNodes ? dueKey(jobTimeMs(), tenant.id) : firstDue(active);
   const growing = { ...record, tenant: active, due, copy: undefined };
   const written = await writeRecord(context, record, growing);
   if (!lacksNodes) await tryStep(context, written, finishChange);
@@ -138,7 +138,7 @@ export async function finishDeletion(
     const hasNoGroup = error instanceof Refused && error.reason === 'TenantDeleted';
     if (!(hasNoGroup && isClosed(record))) throw error;
   });
-  const due = dueKey(lacksMembers(record) ? dateMs() : purgeAt, tenant.id);
+  const due = dueKey(lacksMembers(record) ? jobTimeMs() : purgeAt, tenant.id);
   await writeRecord(context, record, { ...record, due, closedRevision: tenant.revision });
   return tenant;
 }

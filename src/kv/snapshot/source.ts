@@ -100,11 +100,12 @@ export class SnapshotSource {
    * Opens a view of the applied state, with the keys at `revision`, or at the current revision if
    * it is 0. A slot holds one snapshot, so the caller must close the previous one first.
    */
-  begin(id: string, revision = 0): SnapshotMeta {
+  begin(id: string, revision = 0, nowMs: number | null = 0): SnapshotMeta {
     if (this.meta) throw new Error(`kv: snapshot ${this.meta.id} is still open`);
     // Saving first ensures that no restart can roll back versions that the snapshot contains.
     this.saveProgress();
     const header = headerOf(this.store.progress, revision);
+    header.openedMs = nowMs === null ? header.timeMs : BigInt(nowMs);
     this.store.sql.common.run(insertSnapshot, this.slot, id, encodeHeader(header));
     return this.markOpen(id, header);
   }

@@ -62,6 +62,12 @@ export class KeyExpiry {
     return Math.max(this.platform.wallTime(), routerTimeMs) + skewAllowanceMs;
   }
 
+  /** The time from which a snapshot's TTLs count. 0 if it needs none, and null if clocks disagree. */
+  async snapshotTime(isPast: boolean, deadline: number): Promise<number | null> {
+    if (this.member.machine.nextDeadline === null && !isPast) return 0;
+    return (await this.clockCheck.refusal(deadline)) ? null : this.platform.wallTime();
+  }
+
   /** Whether any key may be overdue. If none is, a read needs no further check. */
   isAnyNear(routerTimeMs: number): boolean {
     const next = this.nextDeadline;

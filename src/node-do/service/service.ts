@@ -243,13 +243,12 @@ export class ClientService {
         return this.atReadPoint(deadline, () => this.auth.whoIs(credentials));
       case 'maintenance':
         return this.serveGroupMaintenance(request, op.value, checkGroupAdmin, deadline);
-      case 'backupOpen':
-        return this.atReadPoint(deadline, () =>
-          this.openBackup(
-            op.value.allowsDeleted ? checkBackup : checkRoot,
-            Number(op.value.revision),
-          ),
-        );
+      case 'backupOpen': {
+        const revision = Number(op.value.revision);
+        const nowMs = await this.member.leases.keys.snapshotTime(revision > 0, deadline);
+        const check = op.value.allowsDeleted ? checkBackup : checkRoot;
+        return this.atReadPoint(deadline, () => this.openBackup(check, revision, nowMs));
+      }
       case 'tenant': {
         const { query } = op.value;
         const check =
@@ -295,13 +294,17 @@ export class ClientService {
   }
 
   /** `revision` is the revision of the snapshot's keys, or 0 for the current one. */
-  private openBackup(checkRoot: () => EtcdErrorName | null, revision: number): MemberReply {
+  private openBackup(
+    checkRoot: () => EtcdErrorName | null,
+    revision: number,
+    nowMs: number | null,
+  ): MemberReply {
     const { machine, backups } = this.member;
     const incomplete = machine.settings.refusal === 'TenantCopying' ? 'TenantCopying' : null;
     const refused =
       checkRoot() ?? incomplete ?? (revision > 0 ? machine.revisionError(revision) : null);
     if (refused) return failure(refused);
-    const opened = backups.open(revision);
+    const opened = backups.open(revision, nowMs);
     return opened ? reply(opened) : failure('TooManyRequests');
   }
 

@@ -86,12 +86,12 @@ export class Backups implements Component {
    * Opens a snapshot of the applied state, with the keys at `pastRevision`, or the current ones if
    * that is 0. Returns null if too many are open.
    */
-  open(pastRevision = 0): Uint8Array | null {
+  open(pastRevision = 0, nowMs: number | null = 0): Uint8Array | null {
     this.afterTurn();
     const source = this.sources.find(({ open }) => open === null);
     if (!source) return null;
     const id = newSnapshotId(this.platform);
-    this.write(() => source.begin(id, pastRevision));
+    this.write(() => source.begin(id, pastRevision, nowMs));
     this.use(id);
     const { slot } = this.platform;
     const revision = BigInt(source.open?.revision ?? 0);

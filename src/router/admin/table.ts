@@ -7,6 +7,7 @@ import { adminSchemas } from '../../api/responses/admin.ts';
 import { tenantSchema } from '../../api/responses/tenant.ts';
 import { responseSchemas } from '../../api/responses/v1.ts';
 import { tenantPatch } from '../../api/tenant-settings.ts';
+import { compareClock } from '../../control/agreed-time.ts';
 import { type RequestRuntime, type RouterEnv, trustedEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';
 import { auditQuery } from '../rest/access/audit.ts';
@@ -313,5 +314,6 @@ export async function serveAdmin(
       `this requires ${needed}; your token has the scope ${rights}`,
     );
   }
+  if (found.kind === 'route' && request.method !== 'GET') await compareClock(env);
   return serveTable(find, request, trustedEnv(env, request), systemTenant, site, runtime);
 }

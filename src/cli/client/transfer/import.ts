@@ -32,6 +32,11 @@ export async function importKeys(
     file,
     flags.overwrite ? 'overwrite' : flags.skipExisting ? 'skip' : 'conflict',
   );
+  if (!flags.dryRun)
+    await job.useServiceTime().catch((error) => {
+      if (error?.code !== 'permission-denied') throw error;
+      warn("no permission to compare clocks, so deadlines depend on this machine's clock");
+    });
   const progress = new ProgressLine();
   let checked = 0;
   await job
