@@ -1,5 +1,5 @@
 /** Checks that a deployment recovers by itself once the faults have ended. */
-import { votersMax } from '../../../src/api/cluster/node-list.ts';
+import { haveNodesChanged, votersMax } from '../../../src/api/cluster/node-list.ts';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
@@ -174,10 +174,13 @@ function checkMembers(run: Run, name: string): void {
   if (holder === null || record === null || needsOperator(run, holder)) return;
   const { voters = [], learners = [], localReads } = membersOf(run.fleet.group(holder))[0] ?? {};
   const { size, replicas = [], local_reads = false } = record.tenant;
+  const { vars } = run.fleet;
+  // With MEMBERS=1, `default` gets its other members only from a rebalance.
+  const isAlone = vars.MEMBERS === '1' && size === 1 && !haveNodesChanged(vars);
   const wanted =
-    run.hasNodes && isDefaultId(holder)
+    run.hasNodes && isDefaultId(holder) && !isAlone
       ? run.fleet.sites.length
-      : Math.min(size, votersMax(run.fleet.vars));
+      : Math.min(size, votersMax(vars));
   if (
     voters.length === wanted &&
     learners.length === replicas.length &&
