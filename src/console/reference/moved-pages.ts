@@ -4,6 +4,11 @@
  * side may name a section: `'self-hosting#backups'`.
  */
 export const movedPages: Readonly<Record<string, string>> = {
+  'architecture#a-turn': 'architecture#the-write-path',
+  'architecture#background-jobs': 'architecture#the-control-plane',
+  'architecture#member-placement': 'architecture#the-control-plane',
+  'architecture#registry-rows': 'architecture#the-control-plane',
+  'architecture#the-fast-path': 'architecture#the-write-path',
   'backups#restoring-an-etcd-snapshot': 'migrating-from-etcd#restoring-an-etcd-snapshot',
   'backups#writing-an-etcd-snapshot': 'migrating-from-etcd#writing-an-etcd-snapshot',
   clients: 'etcd-clients',

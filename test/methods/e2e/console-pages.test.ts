@@ -254,7 +254,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
     let link = '';
     await callApi('PUT', '/admin/tenants/packed', { quota_bytes: 1_048_576 });
     for (const key of [1, 2, 3, 4])
-      await callApi('PUT', `/t/packed/v1/kv/${key}`, 'x'.repeat(232_000));
+      await callApi('PUT', `/t/packed/v1/kv/${key}`, 'x'.repeat(226_000));
     // The tenant's leader reports when it becomes idle.
     const reported = () => callApi<{ items: object[] }>('GET', '/admin/tenants?attention=1');
     await expect.poll(async () => (await reported()).items.length, slow).toBe(1);
