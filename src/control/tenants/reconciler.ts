@@ -1,12 +1,20 @@
 /** A tenant's job: finishes the creation, change, move or deletion that a request has left unfinished. */
 import { dateMs } from '../../api/clock.ts';
+import { missingFinalBackup } from '../backups/deleted.ts';
+import { advanceRound } from '../backups/round.ts';
+import { scheduleOf } from '../backups/storage.ts';
 import { Paused, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { nextPollMs } from '../members/loop.ts';
 import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
 import { deletedKey, parseRecord, type TenantRecord } from '../rows/record.ts';
+import { isClosed } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
 import { finishReplacement } from './replace.ts';
 import { finishChange, finishCreation, finishPurge, maintainDeleted } from './steps.ts';
+
+/** The longest that a purge waits for the final backup, so that the destination cannot prevent an erasure. */
+const finalBackupWaitMs = 6 * 3_600_000;
+const finalBackupPollMs = 300_000;
 
 export const tenantReconciler: Reconciler = {
   ownerKeys: ({ subject: id }, name) => [tenantKey(name), deletedKey(id)],
@@ -14,6 +22,10 @@ export const tenantReconciler: Reconciler = {
   async reconcile(context, { state }) {
     const record = parseRecord(state);
     try {
+      if (await awaitsFinalBackup(context, record)) {
+        await advanceRound(context);
+        return { status: 'continue', atMs: dateMs() + finalBackupPollMs };
+      }
       await runStep(context, record);
       return { status: 'done' };
     } catch (error) {
@@ -31,6 +43,17 @@ export const tenantReconciler: Reconciler = {
     }
   },
 };
+
+/** Whether the purge is due, but rounds are so rare that none has saved the deleted tenant. */
+async function awaitsFinalBackup(context: ControlContext, record: TenantRecord): Promise<boolean> {
+  const schedule = scheduleOf(context.env);
+  const { purge_at, deleted_at } = record.tenant;
+  if (schedule === 'off' || !purge_at || !deleted_at || record.replacement) return false;
+  const lateMs = dateMs() - Date.parse(purge_at);
+  const isRare = 2 * schedule.everyMs > Date.parse(purge_at) - Date.parse(deleted_at);
+  if (!isRare || lateMs < 0 || lateMs >= finalBackupWaitMs || !isClosed(record)) return false;
+  return (await missingFinalBackup(context, record)) !== null;
+}
 
 const awaitsNodes = ({ founders, tenant }: TenantRecord) =>
   founders !== undefined && tenant.state !== 'purging';
