@@ -126,6 +126,8 @@ export interface Platform {
    * that failed. Absent without a registry.
    */
   reportUsage?(usage: TenantUsage): Promise<boolean>;
+  /** Whether scheduled backups are configured. They depend on the reports. */
+  readonly isBackedUp?: boolean;
   /** Like `reportUsage`, for the metered use (upkeep/meter.ts). */
   reportUse?(use: CountedUse): Promise<boolean>;
   /**

@@ -360,6 +360,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         this.runJobs().catch((error) => console.error('background jobs failed:', error));
       },
       reportUsage: (usage) => this.reportUsage(usage).catch(() => false),
+      isBackedUp: Boolean(this.env.BACKUP_EVERY),
       reportUse: (use) => this.reportUse(use).catch(() => false),
       reportUnresponsiveVoter: (known, isDamaged = false) => {
         // A member that a drill has cut off needs no replacement.

@@ -136,6 +136,56 @@ test('a deleted tenant does not become an implicit one when the registry is lost
   expect(site.registryKeys('implicit/')).toEqual(['implicit/acme']);
 });
 
+test.for([
+  ['1h', ['implicit/acme']],
+  ['', []],
+] as const)(
+  'an implicit tenant that wakes reports to a new registry only for backups (every: %s)',
+  async ([BACKUP_EVERY, expected]) => {
+    const site = openSite({ BACKUP_EVERY });
+    await write(site, 'acme');
+    const registry = site.group('_system');
+    for (const slot of registry.slots) {
+      registry.setAlarm(slot, null);
+      registry.wipe(slot);
+    }
+    beginIsolate();
+    await site.must('PUT', '/admin/tenants/new', {});
+    site.group('acme').evictIdle();
+    await site.keysOf('acme');
+    await site.world.pass(5_000);
+    expect(site.registryKeys('implicit/')).toEqual(expected);
+  },
+);
+
+test('backups that wake an implicit tenant come to an end', { tags: 'long' }, async () => {
+  const site = openSite({ BACKUP_EVERY: '1h' });
+  await write(site, 'acme');
+  await site.backUp();
+  for (let hours = 0; hours < 6; hours += 1) {
+    site.group('acme').evictIdle();
+    await site.world.pass(hour);
+  }
+  expect(site.group('acme').running).toEqual([]);
+});
+
+test.for([true, false])(
+  'a purge that is due before the next round waits a while for the final backup (bucket works: %s)',
+  { tags: 'long', timeout: 60_000 },
+  async (works) => {
+    const site = openSite({ BACKUP_EVERY: '30d', KEEP_DELETED_DAYS: '1' });
+    await site.must('PUT', '/admin/tenants/acme', {});
+    await write(site, 'acme');
+    await site.backUp();
+    const { revision } = await site.must('PUT', '/t/acme/v1/kv/order', 'shipped');
+    await site.must('DELETE', '/admin/tenants/acme');
+    if (!works) site.bucket.before = () => Promise.reject(new Error('down'));
+    await site.world.pass((works ? 25 : 31) * hour);
+    expect(site.bucket.names('acme/').join().includes(`.r${revision}.`)).toBe(works);
+    expect(site.registryKeys('deleted/')).toEqual([]);
+  },
+);
+
 test('a tenant gets its record after an outage of the registry, without another request', async () => {
   const site = openSite({ MEMBERS: '3' });
   await site.must('PUT', '/admin/tenants/bolt', {});

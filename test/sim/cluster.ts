@@ -212,6 +212,7 @@ export class Cluster {
   nodes: Pick<Platform, 'founderSlots' | 'furtherSlots' | 'witnessSlots' | 'nodeNameOf'> = {};
   /** Replaces parts of the platform of each instance that starts from now on. */
   overrides: (instance: Instance) => Partial<Platform> = () => ({});
+  isBackedUp = false;
   /** Objects record their location hints, as on Cloudflare. */
   hasRegions = false;
   /** With `hasRegions`, the hint of the first call to each slot. */
@@ -647,6 +648,7 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
     ...(reportUse && { reportUse }),
     ...(checkFounding && { checkFounding: () => checkFounding(instance) }),
     ...cluster.nodes,
+    isBackedUp: cluster.isBackedUp,
     hasRegions: cluster.hasRegions,
     ...(reportUsage && { reportUsage: (usage) => reportUsage(instance, usage) }),
     reportUnresponsiveVoter: (name, isDamaged = false) =>

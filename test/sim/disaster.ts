@@ -2,7 +2,7 @@
 
 import { scheduleBackups } from '../../src/control/backups/round.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import type { Instance } from './cluster.ts';
+import type { Cluster, Instance } from './cluster.ts';
 import { Fleet, type JsonResponse } from './fleet.ts';
 
 export const minute = 60_000;
@@ -72,6 +72,12 @@ export class Deployment extends Fleet {
     this.world.now = startMs;
     this.bucket = bucket;
     this.reportsUsage = true;
+  }
+
+  override group(tenant: string): Cluster {
+    const group = super.group(tenant);
+    group.isBackedUp = Boolean(this.vars.BACKUP_EVERY);
+    return group;
   }
 
   override envOf(instance: Instance, tenant = '_system'): RouterEnv {

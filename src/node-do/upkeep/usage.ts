@@ -52,6 +52,7 @@ export class UsageReports implements Component {
   /** Whether this instance has considered a report. */
   private hasConsidered = false;
   private hasHealthChanged = false;
+  private hasAnnounced = false;
 
   constructor(platform: Platform, member: ObservedMember) {
     this.platform = platform;
@@ -81,7 +82,21 @@ export class UsageReports implements Component {
   afterTurn(): void {
     if (!this.platform.reportUsage) return;
     this.reportIfDue();
+    if (this.platform.isBackedUp && !this.hasAnnounced) this.announce();
     this.outbox.save();
+  }
+
+  /**
+   * A registry that was lost may not know an implicit tenant, so each instance that leads repeats the last
+   * report. It keeps its time: otherwise a backup that wakes the tenant would make the next one necessary.
+   */
+  private announce(): void {
+    const { core, machine } = this.member;
+    if (core.role !== 'leader') return;
+    this.hasAnnounced = true;
+    const { last, retryAt } = this.outbox;
+    const isImplicit = this.platform.tenant !== systemTenant && !machine.settings.current;
+    if (isImplicit && last?.term === core.term && retryAt === null) this.outbox.send(last);
   }
 
   private reportIfDue(): void {
