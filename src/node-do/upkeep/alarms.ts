@@ -96,12 +96,14 @@ export class Alarms {
   private loadRetryAt: number | null = null;
   /** Whether nothing is left to do at the time for which the alarm is set. */
   private isObsolete = false;
+  private nextCheckAt: number | null;
 
   /** `nextCheckAt` must be derived from stored state. */
   constructor(platform: Platform, plan: AlarmPlan, nextCheckAt: number | null) {
     this.platform = platform;
     this.plan = plan;
     this.saved = plan;
+    this.nextCheckAt = nextCheckAt;
     // The plan and the alarm became durable together, so a new instance need not set a future alarm
     // again. There are two exceptions. If the time has passed, the platform may have dropped the
     // alarm. And a repair is always set again, because no other member takes care of it, and after
@@ -217,6 +219,9 @@ export class Alarms {
     this.planKeepAlive(isIdle, now);
     this.planRepair(needs, now);
     this.planReading(readsLeases, now);
+    // For example, the registry has accepted a report, so its retry must not wake the member.
+    if (nextCheckAt !== this.nextCheckAt) this.markObsolete(this.nextCheckAt);
+    this.nextCheckAt = nextCheckAt;
     if (this.plan !== this.saved) this.platform.transaction(() => this.save());
     const watchAt = this.queryRetryAt ?? (this.plan.watchAt || null);
     const leaseAt = leaseEndsAt === undefined ? watchAt : leaseEndsAt;

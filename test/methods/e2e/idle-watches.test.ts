@@ -87,10 +87,15 @@ describe('1,000 watchers and 1,000 leases', () => {
 
   it('cost one row at the leader for each keep-alive, and none at the followers', async () => {
     const before = await idleCounters(gateway);
+    const startMs = performance.now();
     for (let n = 0; n < puts; n += 1) await post('/v3/lease/keepalive', { ID: leases[n] });
     const costs = usageBetween(before, await idleCounters(gateway));
     const rows = costs.map((cost) => cost.rows).sort((a, b) => a - b);
-    expect(rows).toEqual([0, 0, puts]);
+    // The leader also saves the tenant's usage, at most once a minute.
+    const usageRowsMax = Math.ceil((performance.now() - startMs) / 60_000);
+    expect(rows.slice(0, 2)).toEqual([0, 0]);
+    expect(rows[2]).toBeGreaterThanOrEqual(puts);
+    expect(rows[2]).toBeLessThanOrEqual(puts + usageRowsMax);
     expect(costs.map(({ alarms, watchMessages }) => alarms + watchMessages)).toEqual([0, 0, 0]);
   });
 
