@@ -99,7 +99,10 @@ describe('a snapshot of a tenant', () => {
     );
   });
 
-  it('can be read completely although all members crash repeatedly', { tags: 'long' }, async () => {
+  it('can be read completely although all members crash repeatedly', {
+    tags: 'long',
+    meta: { uncaught: ['crash'] },
+  }, async () => {
     const expected = await fillAndSnapshot('mortal', severalCalls);
     const response = await snapshotOf('mortal');
     const pieces: Uint8Array[] = [];
@@ -114,6 +117,7 @@ describe('a snapshot of a tenant', () => {
   });
 
   it('that is lost during the download fails instead of looking complete', {
+    meta: { uncaught: ['crash', 'the member has discarded the snapshot'] },
     tags: 'long',
   }, async () => {
     const file = await fillAndSnapshot('lost', severalCalls);
@@ -258,7 +262,10 @@ describe('restoring', () => {
     expect(await get('mended', 'k23')).toBe(`23 ${value}`);
   });
 
-  it('completes although all members crash repeatedly', { tags: 'long' }, async () => {
+  it('completes although all members crash repeatedly', {
+    tags: 'long',
+    meta: { uncaught: ['crash'] },
+  }, async () => {
     const file = await fillAndSnapshot('through', severalCalls);
     const body = stream(file, (at) =>
       at % 300_000 === 0 ? crash('through-copy') : evict('through-copy'),
@@ -268,7 +275,10 @@ describe('restoring', () => {
       expect(await get('through-copy', `k${n}`)).toBe(`${n} ${value}`);
   });
 
-  it('can be repeated after its client disconnects', { tags: 'long' }, async () => {
+  it('can be repeated after its client disconnects', {
+    tags: 'long',
+    meta: { uncaught: ['gone'] },
+  }, async () => {
     const file = await fillAndSnapshot('again');
     const half = stream(file, (at) => {
       if (at > file.length / 2) throw new Error('gone');
