@@ -159,7 +159,8 @@ it('a runtime without jurisdictions refuses them, and nothing is created', async
   expect((await adminRequest('GET', '/admin/tenants/at-home')).status).toBe(404);
 });
 
-describe('a clone', () => {
+// These tests share the tenant that the first one fills.
+describe('a clone', { tags: 'long' }, () => {
   const keysOf = async (tenant: string) => {
     const response = await adminRequest('GET', `/t/${tenant}/v1/kv?prefix=`);
     const { items = [] } = (await response.json()) as { items?: { key: string; value: string }[] };
@@ -171,9 +172,7 @@ describe('a clone', () => {
     return app.request('/admin/tenants/source/clone', sent, env);
   };
 
-  it('has the keys that its source had, wherever the router crashes', {
-    tags: 'long',
-  }, async () => {
+  it('has the keys that its source had, wherever the router crashes', async () => {
     expect(
       (await adminRequest('PUT', '/admin/tenants/source', '{"quota_bytes":2000000}')).status,
     ).toBe(201);
@@ -199,7 +198,7 @@ describe('a clone', () => {
     expect(crashes).toBeGreaterThan(2);
   });
 
-  it('that is deleted halfway leaves nothing, and its name is free', { tags: 'long' }, async () => {
+  it('that is deleted halfway leaves nothing, and its name is free', async () => {
     // All keys are copied, but the last step is lost.
     let steps = 0;
     const get = (id: DurableObjectId) => ({
