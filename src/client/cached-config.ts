@@ -82,20 +82,17 @@ const revalidateWithin: Duration = '3s';
 /** For this long after a failure, calls get the old values without waiting for the service. */
 const outageMs = 30_000;
 
-/** `wallOffsetMs` at the last call for any entry. */
-let lastWallOffsetMs: number | undefined;
-
 /**
  * Next.js forbids `Date.now()` before a page's first request, so an empty entry never calls this. A jump
  * that shows after the first load may therefore have happened before that load or during it.
  */
 function noticeSuspension(entry: Entry): void {
   const offsetMs = Date.now() - nowMs();
-  const jumpMs = offsetMs - (entry.wallOffsetMs ?? lastWallOffsetMs ?? performance.timeOrigin);
+  const jumpMs = offsetMs - (entry.wallOffsetMs ?? performance.timeOrigin);
   if (jumpMs > 100 && entry.wallOffsetMs !== undefined) entry.suspendedMs += jumpMs;
   // A clock that was set back can hide a suspension.
   else if (Math.abs(jumpMs) > 100) entry.latest &&= { ...entry.latest, isAgeUnknown: true };
-  entry.wallOffsetMs = lastWallOffsetMs = offsetMs;
+  entry.wallOffsetMs = offsetMs;
 }
 
 export async function cachedConfig<T extends object>(

@@ -13,6 +13,7 @@ let nowMs = 0;
 let wallOffsetMs = performance.timeOrigin;
 
 beforeEach(() => {
+  wallOffsetMs = performance.timeOrigin;
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
   const wall = vi.spyOn(Date, 'now').mockImplementation(() => wallOffsetMs + nowMs);
   return () => {
