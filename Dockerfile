@@ -1,4 +1,4 @@
-# See "Run in a container" in docs/self-hosting.md.
+# See "Run in a container" in docs/operate/self-hosting.md.
 # The base image needs Node.js 24, npm and apt-get. workerd needs glibc, so Alpine does not work.
 ARG BASE_IMAGE=node:24-slim
 

@@ -1,6 +1,6 @@
 /**
  * `npm test` skips the tests tagged `long`, and `npm run test:long` runs them. CI runs both kinds at once
- * with LONG_TESTS=true. See docs/testing.md.
+ * with LONG_TESTS=true. See docs/contribute/testing.md.
  *
  * unit     pure code and simulations, in Node
  * bridge   the gRPC bridge in Node; each file has a process, which ends its connections and timers

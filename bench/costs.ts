@@ -1,5 +1,5 @@
 /**
- * Prints the table of docs/costs.md: what steady workloads would cost on Cloudflare. Each runs in a
+ * Prints the table of docs/reference/costs.md: what steady workloads would cost on Cloudflare. Each runs in a
  * workerd of its own, and all run at the same time. Usage: npm run bench:costs -- [--minutes N]
  */
 import { randomUUID } from 'node:crypto';

@@ -1,7 +1,7 @@
 /**
  * `npm run bench` compares Quorate with a plain Durable Object and etcd on this machine. It prints
  * tables and JSON lines, and finishes within five minutes. It reports missed targets but does not
- * fail on them. docs/benchmarks.md explains each row.
+ * fail on them. docs/reference/benchmarks.md explains each row.
  */
 import { writeFileSync } from 'node:fs';
 import { protocolOf } from './contenders/contender.ts';

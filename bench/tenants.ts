@@ -1,6 +1,6 @@
 /**
  * `npm run bench:tenants` measures what tenants cost a `quorate serve`, and how they affect each
- * other. docs/benchmarks.md has the figures.
+ * other. docs/reference/benchmarks.md has the figures.
  *
  * - `--part costs`: memory, file descriptors, CPU time and disk space of a service with many
  *   tenants, of which few are active, compared with a service that has only those few

@@ -1,13 +1,14 @@
 /** The pages that `/docs` shows. The README's list of pages decides their order and their groups. */
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { movedPages } from '../src/console/reference/moved-pages.ts';
 
 const root = join(import.meta.dirname, '..');
 
 interface ListedPage {
-  /** The file in docs/, without `.md`. */
+  /** The file's name without `.md`. It is the page's address, whichever directory holds the file. */
   readonly name: string;
+  readonly directory: string;
   readonly group: string;
 }
 
@@ -18,12 +19,12 @@ interface ListedPage {
 export function listedPages(readme: string): ListedPage[] {
   const [, rest = ''] = readme.split(/^## (?:Documentation|Pages)\r?$/m);
   const [section = ''] = rest.split(/^## /m);
-  const parts = /^### (.+)|^[-*|] +\*\*(.+?):?\*\*|\]\(docs\/([\w-]+)\.md/gm;
+  const parts = /^### (.+)|^[-*|] +\*\*(.+?):?\*\*|\]\(docs\/(\w+)\/([\w-]+)\.md/gm;
   const pages = new Map<string, ListedPage>();
   let group: string | undefined;
-  for (const [, heading, label, name] of section.matchAll(parts)) {
+  for (const [, heading, label, directory = '', name] of section.matchAll(parts)) {
     group = heading ?? label ?? group;
-    if (name && group && !pages.has(name)) pages.set(name, { name, group });
+    if (name && group && !pages.has(name)) pages.set(name, { name, directory, group });
   }
   if (pages.size === 0)
     throw new Error('README.md needs a "Documentation" section with groups of links to docs/');
@@ -38,12 +39,23 @@ interface DocsPage extends ListedPage {
 }
 
 export function readDocsPages(): DocsPage[] {
-  return listedPages(readFileSync(join(root, 'README.md'), 'utf8')).map((page) => {
-    const text = readFileSync(join(root, 'docs', `${page.name}.md`), 'utf8');
+  const pages = listedPages(readFileSync(join(root, 'README.md'), 'utf8'));
+  return pages.map((page) => {
+    const source = readFileSync(join(root, 'docs', page.directory, `${page.name}.md`), 'utf8');
+    const text = withFlatLinks(source, page.directory, pages);
     const title = /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', '') ?? page.name;
     const formerNames = Object.entries(movedPages)
       .filter(([from, to]) => !from.includes('#') && to.split('#')[0] === page.name)
       .map(([from]) => from);
     return { ...page, title, text, formerNames };
+  });
+}
+
+/** `/docs` serves all pages side by side, so links must be relative to docs/ and name no page's directory. */
+function withFlatLinks(text: string, from: string, pages: readonly ListedPage[]): string {
+  return text.replace(/(?<=\]\()[^)#:]+(?=[#)])/g, (target) => {
+    const path = posix.join(from, target);
+    const isPage = pages.some(({ directory, name }) => path === `${directory}/${name}.md`);
+    return isPage ? posix.basename(path) : path;
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Gives code in the same Worker access to a tenant's keys: the requests of `/v1` (docs/rest.md),
+ * Gives code in the same Worker access to a tenant's keys: the requests of `/v1` (docs/reference/rest.md),
  * without a network or a token. Options, fields and errors have the same names as in `/v1`.
  *
  * The package ships only the types of this file, worker.ts and api/settings.ts, so they must not
@@ -21,13 +21,13 @@ import { problem } from './router/routing/problems.ts';
 import { Attempt } from './router/successor.ts';
 import { catchRegistryError, restCalls } from './router/surfaces.ts';
 
-/** Bindings and variables. See docs/configuration.md for the meaning of each variable. */
+/** Bindings and variables. See docs/reference/configuration.md for the meaning of each variable. */
 export interface QuorateEnv extends Variables {
   /** The binding of the `RaftNode` class. */
   // biome-ignore lint/suspicious/noExplicitAny: to TypeScript 5, no one parameter takes what `wrangler types` writes
   readonly RAFT_NODE: DurableObjectNamespace<any>;
   readonly BACKUPS?: R2Bucket;
-  /** The destinations for tenants with a jurisdiction (docs/backups.md). */
+  /** The destinations for tenants with a jurisdiction (docs/operate/backups.md). */
   readonly BACKUPS_EU?: R2Bucket;
   readonly BACKUPS_US?: R2Bucket;
   readonly BACKUPS_FEDRAMP?: R2Bucket;
@@ -247,7 +247,7 @@ export interface StoreOptions {
 
 export class StoreError extends Error {
   override readonly name = 'StoreError';
-  /** An error code from docs/rest.md, such as `precondition-failed` or `no-leader`. */
+  /** An error code from docs/reference/rest.md, such as `precondition-failed` or `no-leader`. */
   readonly code: string;
   readonly status: number;
   readonly retryable: boolean;

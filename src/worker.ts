@@ -1,5 +1,5 @@
 /**
- * `quorate/worker`: Quorate as a part of your own Worker (docs/own-worker.md). `quorate serve` runs
+ * `quorate/worker`: Quorate as a part of your own Worker (docs/start/own-worker.md). `quorate serve` runs
  * it, too.
  *
  * The types use no other file but store.ts, so the package contains only these two.

@@ -1,6 +1,6 @@
 /**
  * Starts the contender "nodes": a cluster of three nodes on loopback, each a process of its own, as
- * `quorate serve --initial-cluster` runs them (docs/self-hosting.md).
+ * `quorate serve --initial-cluster` runs them (docs/operate/self-hosting.md).
  */
 import { join } from 'node:path';
 import { freePort } from '../../test/support/free-port.ts';

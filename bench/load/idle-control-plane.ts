@@ -1,6 +1,6 @@
 /**
  * The store traffic of an idle Kubernetes control plane, as recorded from version 1.34.3 and listed in
- * docs/kubernetes.md: one API server, and a controller manager and a scheduler with leader election.
+ * docs/etcd/kubernetes.md: one API server, and a controller manager and a scheduler with leader election.
  */
 import { once } from 'node:events';
 import { type ClientHttp2Session, connect, type SecureClientSessionOptions } from 'node:http2';

@@ -24,7 +24,7 @@ const rounds = 5;
 /** The measured tenant gets this many gets a second, and as many puts at the same time. */
 const perSecond = 50;
 const clients = 64;
-/** The rate limit as a fraction of the process's capacity, as docs/tenants.md advises. */
+/** The rate limit as a fraction of the process's capacity, as docs/operate/tenants.md advises. */
 const limitFraction = 0.1;
 
 export async function measureNeighbour({

@@ -1,4 +1,4 @@
-/** `--docs`: the Markdown tables of docs/benchmarks.md and the README. */
+/** `--docs`: the Markdown tables of docs/reference/benchmarks.md and the README. */
 import type { ContenderName } from '../contenders/contender.ts';
 import type { Operation } from '../load/workload.ts';
 import type { FanOutLine } from '../measurements/fan-out.ts';

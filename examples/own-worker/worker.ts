@@ -1,6 +1,6 @@
 /**
  * A Worker that embeds Quorate. It serves the HTTP API under /kv, and accesses keys directly. See
- * docs/own-worker.md.
+ * docs/start/own-worker.md.
  */
 import { Hono } from 'hono';
 import { openStore, type QuorateEnv, serviceAt } from 'quorate/worker';

@@ -262,7 +262,7 @@ export interface MemberCounters {
   readonly totals?: MemberTotals;
 }
 
-/** The counters that etcd also reports (docs/metrics.md). */
+/** The counters that etcd also reports (docs/reference/metrics.md). */
 export interface MemberTotals {
   readonly leaderChanges: number;
   readonly failedProposals: number;

@@ -1,6 +1,6 @@
 /**
  * Declares every setting: its type in the Worker's `env`, its syntax, its line in
- * `quorate serve --help`, and how `serve` passes it to workerd. See also docs/configuration.md.
+ * `quorate serve --help`, and how `serve` passes it to workerd. See also docs/reference/configuration.md.
  *
  * The package ships this file's declarations, so they must not refer to another file.
  */
@@ -227,7 +227,7 @@ const monitoring = {
     'custom',
     'OpenTelemetry collector to send traces to, such as http://127.0.0.1:4318',
   ),
-  /** `cloudflare`, or `otlp` with the other OTEL_ variables (docs/tracing.md). */
+  /** `cloudflare`, or `otlp` with the other OTEL_ variables (docs/operate/tracing.md). */
   OTEL_TRACES_EXPORTER: { binding: 'custom' },
   /** `name=value,name=value`, with percent-encoded values. */
   OTEL_EXPORTER_OTLP_HEADERS: { binding: 'custom' },

@@ -1,5 +1,5 @@
 /**
- * The file format of a tenant's snapshot (docs/backups.md):
+ * The file format of a tenant's snapshot (docs/operate/backups.md):
  *
  *   16 bytes   "quorate-snapshot"
  *   4 bytes    format version, big-endian: 1, or 2 if another part follows

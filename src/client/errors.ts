@@ -1,4 +1,4 @@
-/** The library's errors. `code` is stable: it is a code from docs/rest.md or one of those below. */
+/** The library's errors. `code` is stable: it is a code from docs/reference/rest.md or one of those below. */
 
 /** Codes that this library adds to those of the service. */
 export type ClientCode =

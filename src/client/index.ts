@@ -1,6 +1,6 @@
 /**
  * Quorate's client, for Node 20 and later, Workers, browsers, Deno and Bun. It needs only `fetch`.
- * docs/client.md describes each method and how it handles failures.
+ * docs/develop/client.md describes each method and how it handles failures.
  *
  *   const db = connect('https://kv.example.com/t/acme', { token });
  *   await db.put('greeting', 'hello');

@@ -1,6 +1,6 @@
 /** The types of the WebSocket that a browser page's watches share (socket.ts). */
 
-/** A message from the service, as described in docs/rest.md. */
+/** A message from the service, as described in docs/reference/rest.md. */
 export interface SocketMessage {
   readonly op: string;
   readonly id?: number;

@@ -1,5 +1,5 @@
 /**
- * Consensus rule 1 for one request (docs/consensus-rules.md): a write that a member may have is never
+ * Consensus rule 1 for one request (docs/contribute/consensus-rules.md): a write that a member may have is never
  * sent again, unless it takes effect once however often it is sent. Otherwise one put could apply
  * twice around somebody else's, and readers would see 1, 2, 1.
  */

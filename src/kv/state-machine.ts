@@ -74,7 +74,7 @@ const backupSlots = [2, 3, 4, 5] as const;
 
 export class StateMachine extends StateReader {
   private readonly source: SnapshotSource;
-  /** One source for each client snapshot that may be open at a time (docs/backups.md). */
+  /** One source for each client snapshot that may be open at a time (docs/operate/backups.md). */
   readonly backups: readonly SnapshotSource[];
   private readonly receiver: SnapshotReceiver;
   private readonly conversion: Conversion;

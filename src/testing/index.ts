@@ -1,5 +1,5 @@
 /**
- * `quorate/testing` starts a real server for an application's tests (docs/testing-your-code.md). It
+ * `quorate/testing` starts a real server for an application's tests (docs/develop/testing-your-code.md). It
  * works with any test runner on Node.
  *
  *   const server = await startServer();
@@ -17,7 +17,7 @@ import { type Admin, connectAdmin, type NewTenant } from '../client/entries/admi
 import { type Client, connect } from '../client/index.ts';
 
 export interface ServerOptions {
-  /** As in wrangler.toml (docs/configuration.md). By default, `MEMBERS` is 1 and `API_TOKEN` is random. */
+  /** As in wrangler.toml (docs/reference/configuration.md). By default, `MEMBERS` is 1 and `API_TOKEN` is random. */
   readonly variables?: Variables | undefined;
 }
 

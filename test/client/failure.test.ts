@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /**
  * Tests calls while the service is unreachable, slow, full or overloaded, as in the table in
- * docs/client.md.
+ * docs/develop/client.md.
  */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import {

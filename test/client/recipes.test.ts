@@ -1,11 +1,11 @@
-/** Each recipe in docs/recipes.md runs unchanged, and prints the output in its comments. */
+/** Each recipe in docs/develop/recipes.md runs unchanged, and prints the output in its comments. */
 import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import { expect, test, vi } from 'vitest';
 import { Conflict } from '../../src/client/index.ts';
 import { inProcess } from './in-process.ts';
 
-const page = readFileSync('docs/recipes.md', 'utf8');
+const page = readFileSync('docs/develop/recipes.md', 'utf8');
 const [, program = ''] = /```js\n([\s\S]*?)```/.exec(page) ?? [];
 const [imports = '', connecting = ''] = program.split('\n');
 const recipes = [...page.matchAll(/^## (.+)\n[^#]*?```js\n([\s\S]*?)```/gm)].map(
@@ -60,8 +60,8 @@ test('the program in README.md receives the first change after it starts', async
   expect(await (await db.get('version'))?.text()).toBe('v184');
 });
 
-test('the React hook in docs/client.md follows changes until it is unmounted', async () => {
-  const manual = readFileSync('docs/client.md', 'utf8');
+test('the React hook in docs/develop/client.md follows changes until it is unmounted', async () => {
+  const manual = readFileSync('docs/develop/client.md', 'utf8');
   const [, hook = ''] = /from 'react';\s+export ([\s\S]*?)```/.exec(manual) ?? [];
   const script = `export default ({ useState, useEffect }) => ${hook}`;
   const { default: withReact } = await import(`data:text/javascript,${encodeURIComponent(script)}`);

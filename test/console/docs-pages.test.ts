@@ -1,7 +1,9 @@
 /** The pages of `/docs`: their groups, and links to pages that have moved. */
+import { globSync, readFileSync } from 'node:fs';
+import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
-import { chaptersOf, searchChapters } from '../../src/console/reference/book.ts';
+import { chaptersOf, idOf, searchChapters } from '../../src/console/reference/book.ts';
 import { movedPages, redirectOf } from '../../src/console/reference/moved-pages.ts';
 
 /** The pages of 0.1.0. Never remove a name: add it to `movedPages` instead. */
@@ -9,15 +11,59 @@ const released = `running console client recipes cli customers tenants own-worke
   upgrades from-etcd clients kubernetes compatibility own-machines rest limits benchmarks metrics
   tracing wide-area testing architecture consensus-rules`.split(/\s+/);
 
-const names = readDocsPages().map(({ name }) => name);
+const pages = readDocsPages();
+const names = pages.map(({ name }) => name);
+const headings = new Map(
+  pages.map(({ name, text }) => [name, ['', ...(text.match(/(?<=^#+ ).+/gm) ?? []).map(idOf)]]),
+);
 
 test('every released page name still leads to a page', () => {
   const isBroken = (page: string) => !names.includes(redirectOf({ page, path: '' })?.page ?? page);
   expect([...released, ...Object.keys(movedPages)].filter(isBroken)).toEqual([]);
 });
 
+/** Whether `/docs` has this section, or this page if `path` is empty. */
+function isServed({ page, path }: { page: string; path: string }): boolean {
+  return headings.get(page)?.includes(path) ?? false;
+}
+
+test('every page and heading of 0.4.0 is still served, or redirects to one that is', () => {
+  const lines = readFileSync('test/console/released-headings.txt', 'utf8').trim().split('\n');
+  const links = lines.flatMap((line) => {
+    const [page = '', ...ids] = line.split(' ');
+    return ['', ...ids].map((path) => ({ page, path }));
+  });
+  expect(links.length).toBeGreaterThan(300);
+  expect(links.filter((link) => !isServed(redirectOf(link) ?? link))).toEqual([]);
+});
+
+test('every redirect leads to a section that exists, and hides none', () => {
+  const locationOf = (link: string) => {
+    const [page = '', path = ''] = link.split('#');
+    return { page, path };
+  };
+  const wrong = Object.entries(movedPages).filter(
+    ([from, to]) => isServed(locationOf(from)) || !isServed(locationOf(to)),
+  );
+  expect(wrong).toEqual([]);
+});
+
+test('the README lists every page, and no two pages share a name', () => {
+  const files = globSync('docs/**/*.md').filter((file) => !file.includes('decisions'));
+  expect(files.map((file) => basename(file, '.md')).sort()).toEqual(names.toSorted());
+});
+
+test('served pages link to each other by name, without directories', () => {
+  const links = pages.flatMap(({ text }) => [...text.matchAll(/\]\(([^)#:]+)\.md/g)]);
+  const targets = links.map(([, target = '']) => target);
+  const others = targets.filter((target) => !names.includes(target));
+  expect(targets).toContain('client');
+  expect(others.filter((target) => !/^(decisions|\.\.)\//.test(target))).toEqual([]);
+  expect(others.filter((target) => names.includes(basename(target)))).toEqual([]);
+});
+
 test('a search for a common task finds its recipe first', () => {
-  const chapters = chaptersOf(readDocsPages());
+  const chapters = chaptersOf(pages);
   const first = (query: string) => searchChapters(chapters, query.split(' '))[0]?.section.title;
   expect(['session', 'cron', 'rate limit', 'redis'].map(first)).toEqual([
     'Keep a session',
@@ -25,10 +71,6 @@ test('a search for a common task finds its recipe first', () => {
     'Apply a rate limit',
     'Replace Redis',
   ]);
-});
-
-test('no redirect hides a current page', () => {
-  expect(names.filter((name) => Object.hasOwn(movedPages, name))).toEqual([]);
 });
 
 test.each([
@@ -49,9 +91,9 @@ test.each([
 ])('pages are grouped as the README lists them: %j', (list) => {
   // These pages do not exist, so `~` hides them from the check for broken references.
   const readme = `[x](~x.md)\n## Documentation\n\n${list}\n## License\n[y](~y.md)`;
-  expect(listedPages(readme.replaceAll('~', 'docs/'))).toEqual([
-    { name: 'a', group: 'Start' },
-    { name: 'b', group: 'Start' },
-    { name: 'c', group: 'More' },
+  expect(listedPages(readme.replaceAll('~', 'docs/x/'))).toEqual([
+    { name: 'a', directory: 'x', group: 'Start' },
+    { name: 'b', directory: 'x', group: 'Start' },
+    { name: 'c', directory: 'x', group: 'More' },
   ]);
 });

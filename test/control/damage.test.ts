@@ -278,7 +278,7 @@ describe('rule 18: a wrong value in the leader', () => {
   const setVoters = async (acme: Acme, voters: number[]) =>
     expect((await acme.request('PUT', '/t/acme/v1/members', { voters }))?.status).toBe(200);
 
-  /** These are the steps in docs/operations.md. */
+  /** These are the steps in docs/operate/operations.md. */
   async function repairFromMember2(acme: Acme): Promise<void> {
     expect((await acme.request('POST', '/t/acme/v1/leader', { to: 2 }))?.status).toBe(200);
     await setVoters(acme, [2]);

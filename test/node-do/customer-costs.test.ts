@@ -1,6 +1,6 @@
 // @module-tag long
 /**
- * The cost per customer in docs/costs.md matches what the members do, at the prices listed there.
+ * The cost per customer in docs/reference/costs.md matches what the members do, at the prices listed there.
  */
 import { readFileSync } from 'node:fs';
 import { create, toBinary } from '@bufbuild/protobuf';
@@ -13,7 +13,7 @@ import { bytes, zero } from '../kv/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { machineAt, put, responseOf, startCluster } from '../sim/support.ts';
 
-const page = readFileSync('docs/costs.md', 'utf8');
+const page = readFileSync('docs/reference/costs.md', 'utf8');
 const slots = [1, 2, 3];
 const writes = 2;
 const minutesOfMonth = 30 * 24 * 60;
@@ -84,7 +84,7 @@ function dollars({ requests, rowsWritten, awakeMs }: Costs, count: number): stri
 }
 
 test.each([1, 10, 100])(
-  'docs/costs.md lists the cost of %i writes a minute',
+  'docs/reference/costs.md lists the cost of %i writes a minute',
   async (perMinute) => {
     const costs = await costOfWrite(perMinute);
     const { requests, rowsWritten, awakeMs } = costs;
@@ -116,7 +116,7 @@ test.each([
   ['10 sessions a second', session, 100, 600, 600_000],
   ['10 rate-limited requests a second', limited, 100, 1_200, 60_000],
 ])(
-  'docs/costs.md lists the cost of a million: %s',
+  'docs/reference/costs.md lists the cost of a million: %s',
   async (name, commandOf, gapMs, count, ttlMs) => {
     const cluster = await startCluster({ latencyMs: () => 35 });
     const { world, traffic } = cluster;

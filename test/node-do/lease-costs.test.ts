@@ -23,7 +23,7 @@ function rowsOf(cluster: Cluster): number {
   );
 }
 
-const page = readFileSync('docs/costs.md', 'utf8');
+const page = readFileSync('docs/reference/costs.md', 'utf8');
 
 /** The rows of one key from its grant to its expiry, averaged over `count` keys. */
 async function rowsPerKey(ttl: number, gapSeconds: number, count: number): Promise<number> {

@@ -1,4 +1,4 @@
-/** A member's metrics mean what the alerts assume (docs/metrics.md). */
+/** A member's metrics mean what the alerts assume (docs/reference/metrics.md). */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { TxnResponseSchema } from '../../src/api/gen/rpc_pb.js';

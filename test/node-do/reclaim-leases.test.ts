@@ -1,5 +1,5 @@
 // @module-tag long
-/** The leases of deleted keys do not fill a tenant (docs/tenants.md). */
+/** The leases of deleted keys do not fill a tenant (docs/operate/tenants.md). */
 import { expect, it } from 'vitest';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

@@ -1,5 +1,5 @@
 // @module-tag long
-/** Only live data can fill a tenant, and reclaiming the rest disturbs no reader (docs/tenants.md). */
+/** Only live data can fill a tenant, and reclaiming the rest disturbs no reader (docs/operate/tenants.md). */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';

@@ -1,6 +1,6 @@
 /**
  * Restoring a tenant from a snapshot, which creates it in the last step or not at all
- * (docs/backups.md).
+ * (docs/operate/backups.md).
  */
 import { create } from '@bufbuild/protobuf';
 import { beforeAll, describe, expect, it } from 'vitest';

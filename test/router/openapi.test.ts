@@ -143,7 +143,7 @@ test('llms.txt lists all operations, and links only to existing pages', async ()
   const formerName = 'running';
   const renamed = await prefixedRouter.request(`/kv/docs/${formerName}.md`, {}, tokenRequired);
   expect(await renamed.text()).toMatch(/^# Quickstart\n/);
-  for (const link of links)
+  for (const link of [...links, '/kv/docs/start/deploy.md'])
     expect((await prefixedRouter.request(link, {}, tokenRequired)).status).toBe(200);
   expect((await prefixedRouter.request('/kv/docs/no.such.md', {}, tokenRequired)).status).toBe(404);
 });

@@ -1,5 +1,5 @@
 /**
- * `quorate-client/admin` manages tenants and their API tokens (docs/backend.md). Settings and results
+ * `quorate-client/admin` manages tenants and their API tokens (docs/develop/backend.md). Settings and results
  * have the field names of the HTTP API.
  *
  *   const admin = connectAdmin('https://kv.example.com', { token });
@@ -52,7 +52,7 @@ export interface Progress {
   readonly pending: boolean;
 }
 
-/** See docs/tenants.md for the meanings and defaults. */
+/** See docs/operate/tenants.md for the meanings and defaults. */
 export interface TenantSettings {
   readonly size?: 1 | 3 | 5 | undefined;
   readonly regions?: readonly Region[] | undefined;

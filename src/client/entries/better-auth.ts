@@ -1,5 +1,5 @@
 /**
- * `quorate-client/better-auth` is a secondary storage for Better Auth (docs/integrations.md).
+ * `quorate-client/better-auth` is a secondary storage for Better Auth (docs/develop/integrations.md).
  *
  *   const auth = betterAuth({ database, secondaryStorage: quorateStorage(db) });
  */

@@ -1,5 +1,5 @@
 /**
- * `quorate-client/hono-rate-limiter` is a store for hono-rate-limiter (docs/integrations.md).
+ * `quorate-client/hono-rate-limiter` is a store for hono-rate-limiter (docs/develop/integrations.md).
  *
  *   app.use(rateLimiter({ windowMs: 60_000, limit: 100, keyGenerator, store: quorateStore(db) }));
  */

@@ -1,5 +1,5 @@
 /**
- * `quorate-client/kv` gives a client the interface of Workers KV (docs/migrating-from-workers-kv.md).
+ * `quorate-client/kv` gives a client the interface of Workers KV (docs/develop/migrating-from-workers-kv.md).
  *
  *   const kv = kvNamespace(connect(env.QUORATE, { token }));
  *   await kv.put('greeting', 'hello', { expirationTtl: 60 });

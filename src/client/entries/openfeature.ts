@@ -1,5 +1,5 @@
 /**
- * `quorate-client/openfeature` is a provider for OpenFeature's server SDK (docs/integrations.md).
+ * `quorate-client/openfeature` is a provider for OpenFeature's server SDK (docs/develop/integrations.md).
  *
  *   await OpenFeature.setProviderAndWait(quorateProvider(db));
  */

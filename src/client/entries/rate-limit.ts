@@ -1,5 +1,5 @@
 /**
- * `quorate-client/rate-limit` applies one or more rate limits atomically (docs/integrations.md).
+ * `quorate-client/rate-limit` applies one or more rate limits atomically (docs/develop/integrations.md).
  *
  *   const limiter = rateLimiter(db, { limits: { api: slidingWindow({ limit: 100, per: '1m' }) } });
  *   const { allowed, retryInMs } = await limiter.consume(userId);

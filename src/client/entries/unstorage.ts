@@ -1,5 +1,5 @@
 /**
- * `quorate-client/unstorage` is a driver for unstorage (docs/integrations.md).
+ * `quorate-client/unstorage` is a driver for unstorage (docs/develop/integrations.md).
  *
  *   const storage = createStorage({ driver: quorateDriver(db) });
  */

@@ -81,7 +81,7 @@ export function setReachable(isReachable: boolean): void {
 }
 
 /**
- * An error response or a network failure (`unreachable`). docs/rest.md lists the values of `code`.
+ * An error response or a network failure (`unreachable`). docs/reference/rest.md lists the values of `code`.
  */
 export class RequestError extends Error {
   readonly status: number;

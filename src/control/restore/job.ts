@@ -1,5 +1,5 @@
 /**
- * The job that restores a whole deployment (docs/disaster-recovery.md). It has three phases:
+ * The job that restores a whole deployment (docs/operate/disaster-recovery.md). It has three phases:
  *
  * 1. `importing` copies the registry's backup (import.ts). Meanwhile no new tenant is founded, however long
  *    the destination fails. Only the operator can end that early (start.ts).

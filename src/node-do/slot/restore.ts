@@ -1,5 +1,5 @@
 /**
- * Restores a tenant from a snapshot (docs/backups.md), in slot 1, before its group is created. The
+ * Restores a tenant from a snapshot (docs/operate/backups.md), in slot 1, before its group is created. The
  * chunks fill staging tables next to those of an empty state machine. The last step installs them
  * and creates a group with this one member, in one transaction. Until then the slot counts as
  * uninitialized.

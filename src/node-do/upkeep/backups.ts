@@ -1,5 +1,5 @@
 /**
- * Snapshots of this member's state that clients read (docs/backups.md). A client opens one, reads
+ * Snapshots of this member's state that clients read (docs/operate/backups.md). A client opens one, reads
  * it in parts at its own pace, and closes it. Only the time of the last read is kept in memory.
  *
  * While a snapshot is open, no old version is deleted here. So it is closed when it has not been

@@ -1,6 +1,6 @@
 /**
  * /v3/maintenance/snapshot: as in etcd, a stream of 32 KiB blobs that ends with their SHA-256. The
- * blobs contain Quorate's own format (docs/backups.md), not a bbolt file.
+ * blobs contain Quorate's own format (docs/operate/backups.md), not a bbolt file.
  */
 
 import { etcdVersions } from '../../api/etcd/version.ts';

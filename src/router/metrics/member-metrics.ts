@@ -1,6 +1,6 @@
 /**
  * The metrics that members report, under etcd's names where the meaning is the same
- * (docs/metrics.md). Counters reset when a member restarts, which Prometheus expects.
+ * (docs/reference/metrics.md). Counters reset when a member restarts, which Prometheus expects.
  */
 
 import { etcdVersions } from '../../api/etcd/version.ts';

@@ -21,10 +21,10 @@ async function loadManual(): Promise<readonly Chapter[]> {
   return book ?? [];
 }
 
-/** Returns null if there is no such page. */
+/** Ignores the directory, which messages include. Returns null if there is no such page. */
 export async function chapterAt(file: string): Promise<string | null> {
   const chapters = await loadManual();
-  const isFile = (name: string) => `${name}.md` === file;
+  const isFile = (name: string) => `${name}.md` === file.replace(/^\w+\//, '');
   return (
     chapters.find(({ name, formerNames }) => [name, ...formerNames].some(isFile))?.text ?? null
   );

@@ -1,6 +1,6 @@
 /**
  * /v1/leases, and the lease of `PUT /v1/kv/{key}?ttl=`. When a lease expires or is revoked, its
- * keys are deleted in one revision (docs/rest.md).
+ * keys are deleted in one revision (docs/reference/rest.md).
  */
 
 import { create } from '@bufbuild/protobuf';

@@ -46,7 +46,8 @@ describe('the documentation', () => {
       ...read(source).matchAll(/docs\/#\/([\w-]+)\/([\w-]*)/g),
     ]);
     const broken = links.filter(
-      ([, page, id]) => !['', ...headingsOf(`docs/${page}.md`)].includes(id ?? ''),
+      ([, page, id = '']) =>
+        !find(`docs/*/${page}.md`).some((file) => ['', ...headingsOf(file)].includes(id)),
     );
     expect(links.length).toBeGreaterThan(2);
     expect(broken.map(([link]) => link)).toEqual([]);
@@ -55,7 +56,7 @@ describe('the documentation', () => {
   it('has every page that a comment refers to', () => {
     const sources = find('{src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}');
     const broken = sources.flatMap((source) =>
-      [...read(source).matchAll(/\bdocs\/[\w/-]+\.md\b/g)]
+      [...read(source).matchAll(/(?<![\w/])docs\/[\w/-]+\.md\b/g)]
         .filter(([page]) => !existsSync(join(root, page)))
         .map(([page]) => `${source}: ${page}`),
     );
@@ -64,7 +65,7 @@ describe('the documentation', () => {
   });
 
   it('names only functions that exist in the given files, in architecture.md', () => {
-    const page = read('docs/architecture.md');
+    const page = read('docs/contribute/architecture.md');
     const rows = [...page.matchAll(/^\|[^|]+\| (`[^|]+`) \| `([^`|]+)` \|$/gm)];
     const steps = [...page.matchAll(/`(\w+)`\s+\(`([\w/.-]+\.ts)`\)/g)];
     const wrong = [...rows, ...steps].flatMap(([, names = '', path = '']) => {

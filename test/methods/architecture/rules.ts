@@ -14,7 +14,7 @@ export interface Layer {
 const protobuf = ['@bufbuild/protobuf', '@bufbuild/protobuf/*'];
 const hono = ['hono', 'hono/*', 'valibot', '@valibot/to-json-schema'];
 
-/** The import rules that docs/architecture.md lists under "Source layout". */
+/** The import rules that docs/contribute/architecture.md lists under "Source layout". */
 export const layers: Readonly<Record<string, Layer>> = {
   raft: { layers: [], packages: [], deterministic: true },
   kv: { layers: ['api'], packages: [...protobuf, '@noble/hashes/*'], deterministic: true },

@@ -19,7 +19,7 @@ it('the deploy button asks for API_TOKEN, and suggests no secret', () => {
   expect(toml).not.toMatch(/^API_TOKEN/m);
 });
 
-it.each(['wrangler.toml', 'examples/own-worker/wrangler.toml', 'docs/own-worker.md'])(
+it.each(['wrangler.toml', 'examples/own-worker/wrangler.toml', 'docs/start/own-worker.md'])(
   '%s lets the service reach webhooks and identity providers in its own zone',
   (path) => {
     const text = readFileSync(join(import.meta.dirname, '../../..', path), 'utf8');

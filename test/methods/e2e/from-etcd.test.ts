@@ -34,10 +34,10 @@ it("etcd's flags take effect as in etcd, or are logged as ignored", {
   }
 });
 
-it('docs/etcd-flags.md lists exactly the supported flags', () => {
+it('docs/etcd/etcd-flags.md lists exactly the supported flags', () => {
   const command = new Command();
   defineServe(command, { worker: () => Promise.reject() });
-  const [, list = ''] = page('etcd-flags.md').split('## Supported flags');
+  const [, list = ''] = page('etcd/etcd-flags.md').split('## Supported flags');
   const [listed = ''] = list.split('## Other flags');
   const named = new Set(listed.match(/(?<=`)--[\w-]+/g));
   expect([...named].sort()).toEqual(command.options.map(({ long }) => long).sort());
@@ -46,9 +46,9 @@ it('docs/etcd-flags.md lists exactly the supported flags', () => {
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;
 
 it.skipIf(!hasSystemd)(
-  'the systemd unit in docs/self-hosting.md passes systemd-analyze verify',
+  'the systemd unit in docs/operate/self-hosting.md passes systemd-analyze verify',
   () => {
-    const unit = /```ini\n(.*?)```/s.exec(page('self-hosting.md'))?.[1] ?? '';
+    const unit = /```ini\n(.*?)```/s.exec(page('operate/self-hosting.md'))?.[1] ?? '';
     expect(unit).toContain('ExecStart=');
     const directory = mkdtempSync(join(tmpdir(), 'quorate-unit-'));
     const file = join(directory, 'quorate.service');

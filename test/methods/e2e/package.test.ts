@@ -305,13 +305,13 @@ describe('the package quorate', () => {
     await run(join(modules, '.bin', 'tsc'), args, { cwd: empty });
   });
 
-  it('works in the Worker of docs/own-worker.md, whose test passes', async () => {
-    const project = createProject({ page: 'own-worker.md' });
+  it('works in the Worker of docs/start/own-worker.md, whose test passes', async () => {
+    const project = createProject({ page: 'start/own-worker.md' });
     expect(await runVitest(project)).toContain('1 passed');
   });
 
   it('works in the Worker of the README', async () => {
-    const project = createProject({ page: 'own-worker.md' });
+    const project = createProject({ page: 'start/own-worker.md' });
     saveCodeBlocks('README.md', project);
     writeFileSync(join(project, 'worker.test.ts'), readmeWorkerTest);
     expect(await runVitest(project)).toContain('2 passed');
@@ -321,8 +321,11 @@ describe('the package quorate', () => {
     expect(await runVitest(createProject({ example: 'backend' }))).toContain('7 passed');
   });
 
-  it('passes the tests of docs/testing-your-code.md', async () => {
-    const project = createProject({ page: 'testing-your-code.md', example: 'service-binding' });
+  it('passes the tests of docs/develop/testing-your-code.md', async () => {
+    const project = createProject({
+      page: 'develop/testing-your-code.md',
+      example: 'service-binding',
+    });
     expect(await runVitest(project, 'binding.test')).toContain('1 passed');
     rmSync(join(project, 'vitest.config.mts'));
     expect(await runVitest(project, 'visits.test')).toContain('2 passed');

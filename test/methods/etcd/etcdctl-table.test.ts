@@ -1,6 +1,6 @@
 /**
  * Checks the table of etcdctl's features (etcdctl/table.md): it has every command and flag in
- * etcdctl's help, and a test compares each row marked "same". docs/etcd-clients.md lists the rest.
+ * etcdctl's help, and a test compares each row marked "same". docs/etcd/etcd-clients.md lists the rest.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -71,9 +71,9 @@ const rows = rowsOfTable();
 
 const commands = isMissing ? [] : helpOf('').commands;
 
-it('docs/etcd-clients.md names each command that is not offered, and no other', () => {
+it('docs/etcd/etcd-clients.md names each command that is not offered, and no other', () => {
   const [, list = ''] =
-    /^Not supported: (.*?)\.\n/ms.exec(readFileSync('docs/etcd-clients.md', 'utf8')) ?? [];
+    /^Not supported: (.*?)\.\n/ms.exec(readFileSync('docs/etcd/etcd-clients.md', 'utf8')) ?? [];
   const listed = [...list.matchAll(/`([^`]+)`/g)].map(([, command = '']) => command);
   const missing = rows
     .filter(({ verdict }) => verdict === 'not offered')

@@ -1,6 +1,6 @@
 /**
  * Runs the same etcdctl commands against a real etcd and against Quorate through the bridge. Their
- * output and exit status must be equal (docs/etcd-clients.md). Debian: etcd-server, etcd-client.
+ * output and exit status must be equal (docs/etcd/etcd-clients.md). Debian: etcd-server, etcd-client.
  *
  *   COMMAND_GROUPS  put,get  only these groups of commands (default: all). etcdctl would warn about a
  *                   variable whose name begins with ETCDCTL_.

@@ -1,4 +1,4 @@
-/** Runs the commands of "A control plane for each customer" in docs/kubernetes.md. Only the ports differ. */
+/** Runs the commands of "A control plane for each customer" in docs/etcd/kubernetes.md. Only the ports differ. */
 import { globSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -22,7 +22,7 @@ class Walkthrough {
   private readonly ports = new Map<string, number>();
   private readonly blocks = shellBlocks(
     /^## A control plane for each customer$.*?^## /ms.exec(
-      readFileSync('docs/kubernetes.md', 'utf8'),
+      readFileSync('docs/etcd/kubernetes.md', 'utf8'),
     )?.[0] ?? '',
   );
 

@@ -1,4 +1,4 @@
-/** A control plane moves from etcd to Quorate under writes, and back, as docs/migrating-from-etcd.md describes. */
+/** A control plane moves from etcd to Quorate under writes, and back, as docs/etcd/migrating-from-etcd.md describes. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';

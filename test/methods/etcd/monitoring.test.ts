@@ -268,7 +268,7 @@ describe.skipIf(!hasPrometheus)('Prometheus', () => {
       return added;
     });
     const manual = readFileSync(
-      join(import.meta.dirname, '..', '..', '..', 'docs', 'metrics.md'),
+      join(import.meta.dirname, '..', '..', '..', 'docs', 'reference', 'metrics.md'),
       'utf8',
     );
     const section = manual.split('\n## Nodes\n')[1]?.split('\n## ')[0] ?? '';

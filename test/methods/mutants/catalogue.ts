@@ -1,4 +1,4 @@
-/** Deliberate bugs. Those in this file each break a rule of docs/consensus-rules.md, or one part of a rule. */
+/** Deliberate bugs. Those in this file each break a rule of docs/contribute/consensus-rules.md, or one part of a rule. */
 
 import { deadlineMutants } from './deadlines.ts';
 import { deploymentMutants } from './deployment.ts';

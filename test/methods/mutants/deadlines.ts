@@ -1,4 +1,4 @@
-/** Deliberate bugs in keys with deadlines (rule 21 of docs/consensus-rules.md). */
+/** Deliberate bugs in keys with deadlines (rule 21 of docs/contribute/consensus-rules.md). */
 import type { Mutant } from './mutant.ts';
 
 export const deadlineMutants: readonly Mutant[] = [

@@ -5,7 +5,7 @@
 import { parseAst } from 'vitest/node';
 
 export interface Mutant {
-  /** The rule of docs/consensus-rules.md that this bug breaks, if any. */
+  /** The rule of docs/contribute/consensus-rules.md that this bug breaks, if any. */
   readonly rule?: number;
   /** A description of the incorrect behavior. */
   readonly bug: string;

@@ -1,4 +1,4 @@
-/** Deliberate bugs in read leases (rule 17 of docs/consensus-rules.md). */
+/** Deliberate bugs in read leases (rule 17 of docs/contribute/consensus-rules.md). */
 import type { Mutant } from './mutant.ts';
 
 const bugs: readonly Omit<Mutant, 'rule'>[] = [

@@ -1,5 +1,5 @@
 /**
- * docs/metrics.md lists every exported metric, and explains why etcd's other metrics are missing.
+ * docs/reference/metrics.md lists every exported metric, and explains why etcd's other metrics are missing.
  */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
@@ -10,7 +10,7 @@ import { fakeMembers, success } from '../support/members.ts';
 import { memberStatusOf } from '../support/metrics.ts';
 import { etcdNames } from './etcd-names.ts';
 
-const page = readFileSync('docs/metrics.md', 'utf8');
+const page = readFileSync('docs/reference/metrics.md', 'utf8');
 const namePattern = /`((?:etcd|grpc|quorate|process|go|os|promhttp)_[a-z0-9_*]+)`/g;
 
 async function exportedNames(): Promise<string[]> {

@@ -1,14 +1,14 @@
-/** docs/rest.md lists every error code with its status, and the manual names only calls that are served. */
+/** docs/reference/rest.md lists every error code with its status, and the manual names only calls that are served. */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { routes } from '../../../src/router/rest/table.ts';
 import { createRouteFinder } from '../../../src/router/routing/find.ts';
 import { problems } from '../../../src/router/routing/problems.ts';
 
-const page = readFileSync('docs/rest.md', 'utf8');
+const page = readFileSync('docs/reference/rest.md', 'utf8');
 
 test('each /v1 call that the manual names is served', () => {
-  const manual = globSync('docs/*.md').map((path) => readFileSync(path, 'utf8'));
+  const manual = globSync('docs/!(decisions)/*.md').map((path) => readFileSync(path, 'utf8'));
   const named = [...manual.join('\n').matchAll(/`(GET|PUT|POST|DELETE) (\/v1\/[^`?\s]+)/g)];
   const find = createRouteFinder(routes);
   const missing = named.filter(([, method = '', path = '']) => {

@@ -16,7 +16,7 @@ import { Faults, hasRestarted, type Outage } from './faults.ts';
 import { driftMsMax, driftOf, measureRoundTrips, type RoundTrip, sampleClock } from './probes.ts';
 import { ScratchTenant } from './scratch.ts';
 
-/** A field is null if it was not measured. docs/deploy.md explains each code of a finding. */
+/** A field is null if it was not measured. docs/start/deploy.md explains each code of a finding. */
 interface Results {
   lost_writes: number | null;
   expiry_late_ms: number | null;
@@ -247,7 +247,7 @@ function printDrill(isJson: boolean, report: DrillReport): void {
   console.log(
     report.ok
       ? '\nThe drill passed.'
-      : '\nThe drill failed. For the next steps, see "The first hour" in docs/deploy.md.',
+      : '\nThe drill failed. For the next steps, see "The first hour" in docs/start/deploy.md.',
   );
   for (const { code, detail } of findings) console.log(`${code}: ${detail}`);
 }
