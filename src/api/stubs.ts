@@ -14,6 +14,7 @@ import {
   probeNode,
   recordResponse,
 } from './cluster/nodes.ts';
+import { perIsolate } from './isolate.ts';
 import { namespaceFor } from './jurisdiction.ts';
 import { type LocationHint, locationOptions } from './location-hints.ts';
 import { memberName, type TenantId } from './member.ts';
@@ -50,15 +51,15 @@ export function stubOf(
 
 const failedForMs = 30_000;
 /** When the last call to each object has failed while the disk had no space at all. */
-const failedAt = new Map<string, number>();
+const failedAt = perIsolate(() => new Map<string, number>());
 
 /** Without any space, workerd cannot open a database, and logs a stack trace for each attempt. */
 function withFailureBackoff(stub: MemberStub, name: string): MemberStub {
   const fetch = async (url: string, init?: RequestInit): Promise<Response> => {
-    if (steadyMs() - (failedAt.get(name) ?? Number.NEGATIVE_INFINITY) < failedForMs)
+    if (steadyMs() - (failedAt().get(name) ?? Number.NEGATIVE_INFINITY) < failedForMs)
       throw new NotSent('the disk is full');
     return stub.fetch(url, init).catch((error: unknown) => {
-      if (!init?.signal?.aborted) failedAt.set(name, steadyMs());
+      if (!init?.signal?.aborted) failedAt().set(name, steadyMs());
       throw error;
     });
   };

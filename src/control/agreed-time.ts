@@ -6,8 +6,8 @@ import { create, fromBinary } from '@bufbuild/protobuf';
 import { dateMs, steadyMs } from '../api/clock.ts';
 import { nodeList } from '../api/cluster/node-list.ts';
 import { PingSchema, WallTimeSchema } from '../api/gen/member_pb.js';
+import { perIsolate } from '../api/isolate.ts';
 import { startDeadline } from '../group/deadline.ts';
-import { perIsolate } from '../group/isolate.ts';
 import type { ControlEnv } from './env.ts';
 import { type ControlContext, registryExists, sendToRegistry } from './registry.ts';
 

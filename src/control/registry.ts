@@ -19,6 +19,7 @@ import {
   TxnResponseSchema,
 } from '../api/gen/rpc_pb.js';
 import { type AuditEntry, AuditEntrySchema } from '../api/gen/tenant_pb.js';
+import { perIsolate } from '../api/isolate.ts';
 import { foundingSlots } from '../api/limits.ts';
 import { systemTenant } from '../api/member.ts';
 import { RecentMap } from '../api/util/recent-map.ts';
@@ -26,7 +27,6 @@ import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
-import { perIsolate } from '../group/isolate.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
 import { type Refused, refused } from '../group/result.ts';
 import { sendPrepared } from '../group/send-prepared.ts';

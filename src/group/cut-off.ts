@@ -8,10 +8,10 @@
 import { sleep, steadyMs } from '../api/clock.ts';
 import { joinedNodes, nodeList, nodeOf, slotsHere } from '../api/cluster/node-list.ts';
 import { otherNode, pingTimeoutMs, probeNode } from '../api/cluster/nodes.ts';
+import { perIsolate } from '../api/isolate.ts';
 import type { TenantId } from '../api/member.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf, suspectAll } from './group.ts';
-import { perIsolate } from './isolate.ts';
 import { memberStatus } from './status.ts';
 
 /** Nodes that restart refuse connections at once, and are back a moment later. */

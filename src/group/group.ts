@@ -3,10 +3,10 @@
  * call or some time, but never causes a wrong result.
  */
 import { steadyMs } from '../api/clock.ts';
+import { perIsolate } from '../api/isolate.ts';
 import type { TenantId } from '../api/member.ts';
 import type { RateBucket } from '../api/rate-buckets.ts';
 import { RecentMap } from '../api/util/recent-map.ts';
-import { perIsolate } from './isolate.ts';
 
 export interface Group {
   /**

@@ -4,10 +4,10 @@
  * second is over, so a busy tenant costs one call a second for each router.
  */
 import { sleep, steadyMs } from '../api/clock.ts';
+import { perIsolate } from '../api/isolate.ts';
 import type { RateBucket } from '../api/rate-buckets.ts';
 import { type Deadline, remainingMs } from './deadline.ts';
 import type { Group } from './group.ts';
-import { perIsolate } from './isolate.ts';
 import { type Refused, refused } from './result.ts';
 
 /** Members count by the second, so the limit resets in the next second. */

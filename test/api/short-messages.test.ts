@@ -46,8 +46,7 @@ test('a 404 from a current member is not retried', async () => {
 });
 
 test('an older member gets a retry with a body, and only bodies for the next minute', async () => {
-  // The module remembers the minute, which must be over when the next test file begins.
-  vi.useFakeTimers({ now: 0 });
+  vi.useFakeTimers();
   const { asked: calls, stub } = member(async (request) => {
     if (request.url !== path) return new Response('no such path\n', { status: 404 });
     return new Response(await request.arrayBuffer());

@@ -1,12 +1,12 @@
 /** The registry knows every tenant that holds data, and learns of every write that needs a backup. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
+import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
 import type { TenantId } from '../../src/api/member.ts';
 import { discoverImplicit } from '../../src/control/nodes/discovery.ts';
 import { selectTenant } from '../../src/control/tenants/certified.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
-import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';

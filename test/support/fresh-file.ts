@@ -5,7 +5,7 @@
 import { flushCompileCache } from 'node:module';
 import { afterAll, vi } from 'vitest';
 import { restartSteadyClock } from '../../src/api/clock.ts';
-import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
+import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
 import { beginFile, restoreClock } from './real-clock.ts';
 
 vi.useRealTimers();

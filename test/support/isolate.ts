@@ -1,6 +1,7 @@
 /** Resets the router's state, as in a newly started isolate. */
 
 import { steadyMs } from '../../src/api/clock.ts';
+import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
 import type { TenantId } from '../../src/api/member.ts';
 import {
   groupOf,
@@ -8,7 +9,6 @@ import {
   recordNoReply,
   unresponsiveAfterMs,
 } from '../../src/group/group.ts';
-import { enterIsolate, Isolate } from '../../src/group/isolate.ts';
 
 export function beginIsolate(): void {
   enterIsolate(new Isolate());

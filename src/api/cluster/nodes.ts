@@ -4,6 +4,7 @@
  */
 
 import { dateMs } from '../clock.ts';
+import { perIsolate } from '../isolate.ts';
 import type { TenantId } from '../member.ts';
 import { abortAfter } from '../util/abort-after.ts';
 import { isDiskFull } from './disk.ts';
@@ -117,23 +118,23 @@ function serviceOf(env: NodesEnv, number: number, url: string): Pick<Fetcher, 'f
 }
 
 /** When each node last responded to this one. */
-const respondedAt = new Map<number, number>();
+const respondedAt = perIsolate(() => new Map<number, number>());
 /** A write that begins more than this long after a node has died has a known outcome. */
 const reachableForMs = 100;
 /** A node that takes longer to respond counts as unreachable. */
 export const pingTimeoutMs = 1_000;
-const clientUrls = new Map<number, string>();
-const fullNodes = new Set<number>();
+const clientUrls = perIsolate(() => new Map<number, string>());
+const fullNodes = perIsolate(() => new Set<number>());
 
 /** For another node, the result comes from its response to the last ping. */
 export function hasFullDisk(env: NodesEnv, number: number): boolean {
-  return number === Number(env.NODE) ? isDiskFull() : fullNodes.has(number);
+  return number === Number(env.NODE) ? isDiskFull() : fullNodes().has(number);
 }
 
 /** `atMs` is null if the call failed. */
 export function recordResponse({ number }: OtherNode, atMs: number | null): void {
-  if (atMs === null) respondedAt.delete(number);
-  else respondedAt.set(number, atMs);
+  if (atMs === null) respondedAt().delete(number);
+  else respondedAt().set(number, atMs);
 }
 
 /**
@@ -142,7 +143,7 @@ export function recordResponse({ number }: OtherNode, atMs: number | null): void
  * for a lost response.
  */
 export async function probeNode(node: OtherNode): Promise<void> {
-  if (Math.abs(dateMs() - (respondedAt.get(node.number) ?? 0)) >= reachableForMs)
+  if (Math.abs(dateMs() - (respondedAt().get(node.number) ?? 0)) >= reachableForMs)
     await pingNode(node);
 }
 
@@ -162,9 +163,9 @@ async function pingNode(node: OtherNode): Promise<'with a list' | 'without a lis
     if (list !== null) adoptList(env, decodeList(list));
     if (response.status !== pingStatus) throw new Error(`status ${response.status}`);
     recordResponse(node, dateMs());
-    clientUrls.set(number, response.headers.get(nodeHeaders.clientUrl) ?? '');
-    if (response.headers.has(nodeHeaders.diskFull)) fullNodes.add(number);
-    else fullNodes.delete(number);
+    clientUrls().set(number, response.headers.get(nodeHeaders.clientUrl) ?? '');
+    if (response.headers.has(nodeHeaders.diskFull)) fullNodes().add(number);
+    else fullNodes().delete(number);
     return list === null ? 'without a list' : 'with a list';
   } catch (cause) {
     throw new NotSent(`node ${name} is unreachable (${String(cause)})`, { cause });
@@ -266,5 +267,5 @@ export async function clientUrlOf(env: NodesEnv, tenant: TenantId, slot: number)
   await Promise.resolve()
     .then(() => pingNode(otherNode(env, number)))
     .catch(() => {});
-  return clientUrls.get(number) ?? '';
+  return clientUrls().get(number) ?? '';
 }

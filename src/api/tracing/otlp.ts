@@ -7,6 +7,7 @@
 
 import { dateMs, sleep } from '../clock.ts';
 import { type ListEnv, nodeList } from '../cluster/node-list.ts';
+import { perIsolate } from '../isolate.ts';
 import type { Variables } from '../settings.ts';
 import { abortAfter } from '../util/abort-after.ts';
 
@@ -48,37 +49,41 @@ const sendingMsMax = 2 * (gatherMs + exportTimeoutMs);
 const kinds = { server: 2, client: 3 } as const;
 const failedStatus = { code: 2 } as const;
 
-const queue: EndedSpan[] = [];
-/** When the exporting request last made progress, or null if no request is exporting. */
-let sendingAtMs: number | null = null;
-let isCollectorDown = false;
+const exporter = perIsolate(() => ({
+  queue: [] as EndedSpan[],
+  /** When the exporting request last made progress, or null if no request is exporting. */
+  sendingAtMs: null as number | null,
+  isCollectorDown: false,
+}));
 
 export function enqueueSpan(
   env: OtlpEnv,
   span: EndedSpan,
   waitUntil: (work: Promise<unknown>) => void,
 ): void {
+  const { queue, sendingAtMs } = exporter();
   if (queue.length < queueMax) queue.push(span);
   else spanCounts.dropped += 1;
   const now = dateMs();
   if (sendingAtMs !== null && Math.abs(now - sendingAtMs) < sendingMsMax) return;
-  sendingAtMs = now;
+  exporter().sendingAtMs = now;
   waitUntil(sendAll(env));
 }
 
 async function sendAll(env: OtlpEnv): Promise<void> {
+  const state = exporter();
   await sleep(gatherMs);
-  while (queue.length > 0) {
-    sendingAtMs = dateMs();
-    const batch = queue.splice(0, batchMax);
+  while (state.queue.length > 0) {
+    state.sendingAtMs = dateMs();
+    const batch = state.queue.splice(0, batchMax);
     const error = await post(env, batch).then(() => null, String);
     spanCounts[error === null ? 'sent' : 'dropped'] += batch.length;
     // Logs one line for each outage of the collector.
-    if (error !== null && !isCollectorDown)
+    if (error !== null && !state.isCollectorDown)
       console.error(`cannot export spans to the collector: ${error}`);
-    isCollectorDown = error !== null;
+    state.isCollectorDown = error !== null;
   }
-  sendingAtMs = null;
+  state.sendingAtMs = null;
 }
 
 async function post(env: OtlpEnv, spans: readonly EndedSpan[]): Promise<void> {

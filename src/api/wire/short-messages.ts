@@ -8,6 +8,7 @@
 
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../clock.ts';
+import { perIsolate } from '../isolate.ts';
 import type { MemberStub } from '../stubs.ts';
 
 /** The platform's logs redact headers with "secret" in their name. */
@@ -26,7 +27,7 @@ const bytesMax = 2_048;
 const onlyBodiesMs = 60_000;
 
 /** Until this time, messages are sent in bodies, because a member runs older code. */
-let onlyBodiesUntilMs = 0;
+const onlyBodies = perIsolate(() => ({ untilMs: 0 }));
 
 /** The memory budget had no room for a call or its reply. No command was proposed. */
 export class NoMemory extends Error {
@@ -47,13 +48,13 @@ export async function postMessage(
     return { method: 'POST', headers: { ...headers, ...size }, signal, body: message as BodyInit };
   };
   let response: Response | null = null;
-  if (onlyBodiesUntilMs === 0 || dateMs() >= onlyBodiesUntilMs) {
+  if (onlyBodies().untilMs === 0 || dateMs() >= onlyBodies().untilMs) {
     const inHeader = message.length <= bytesMax && { [messageHeader]: base64Encode(message) };
     const init = inHeader && { method: 'POST', headers: Object.assign(inHeader, headers), signal };
     response = await stub.fetch(path + query, init || withBody());
     if (response.status === 404 && !response.headers.has(messageHeader)) {
       await response.body?.cancel();
-      onlyBodiesUntilMs = dateMs() + onlyBodiesMs;
+      onlyBodies().untilMs = dateMs() + onlyBodiesMs;
       response = null;
     }
   }

@@ -9,12 +9,12 @@
 import * as v from 'valibot';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { isScratchId } from '../../api/drill.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { dayMs } from '../../api/usage.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { isUpToDate } from '../../backup/rule.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { groupStatus } from '../../group/status.ts';
 import { compareClock, jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';

@@ -5,11 +5,11 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { SnapshotChunkSchema } from '../../api/gen/snapshot_pb.js';
 import { ApiTokensSchema, type CreateToken } from '../../api/gen/tenant_pb.js';
+import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { BackupSecret } from '../../backup/secret.ts';
 import { operator } from '../../group/credentials.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { prepareTenantQuery } from '../../group/prepare.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import type { ControlEnv } from '../env.ts';

@@ -16,8 +16,8 @@ import {
   stayingNodes,
 } from '../../api/cluster/node-list.ts';
 import { pingAllNodes, publishList } from '../../api/cluster/nodes.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { refused } from '../../group/result.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';

@@ -6,9 +6,9 @@
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import {

@@ -6,11 +6,11 @@
  * certificate for a later one also has that tenant's original ID (`originOf`).
  */
 import { steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { isDeleted } from '../../group/group.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { refused } from '../../group/result.ts';
 import type { ControlEnv } from '../env.ts';
 import { implicitKey, RegistryError, readRowWithMissCache, tenantKey } from '../registry.ts';

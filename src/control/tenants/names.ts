@@ -16,6 +16,7 @@
 import { steadyMs } from '../../api/clock.ts';
 import { isScratchName } from '../../api/drill.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import {
   defaultIdPrefix,
@@ -27,7 +28,6 @@ import {
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { learnFromRecord } from '../../group/layout.ts';
 import { refused } from '../../group/result.ts';
 import { groupStatus, hasDeletionTombstone, replacedBy } from '../../group/status.ts';

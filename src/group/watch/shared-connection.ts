@@ -10,9 +10,9 @@ import { fromBinary, toJsonString } from '@bufbuild/protobuf';
 import { steadyDelay } from '../../api/clock.ts';
 import { AuthCallerSchema } from '../../api/gen/member_pb.js';
 import { type WatchAsk, WatchTellSchema } from '../../api/gen/watch_pb.js';
+import { perIsolate } from '../../api/isolate.ts';
 import { MultiplexedConnection, Multiplexer } from '../../watch/multiplexer.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';
-import { perIsolate } from '../isolate.ts';
 import { type ConnectionOptions, MemberConnection } from './connection.ts';
 import { knownCaller } from './watcher.ts';
 

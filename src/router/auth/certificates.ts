@@ -6,6 +6,7 @@ import {
   type Subject,
 } from '../../api/auth/client-certificate.ts';
 import { IdentitySchema, TokenScope } from '../../api/gen/tenant_pb.js';
+import { perIsolate } from '../../api/isolate.ts';
 import { systemTenant, tenantPattern, tenantRule } from '../../api/member.ts';
 import { logThrottle } from '../../api/util/log-throttle.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
@@ -15,7 +16,6 @@ import {
   selectTenant,
 } from '../../control/tenants/certified.ts';
 import { anonymous, type Credentials } from '../../group/credentials.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import type { RouterEnv } from '../env.ts';
 import { isDeploymentSecret } from './gate.ts';
 

@@ -12,9 +12,9 @@ import {
   jwtVerify,
 } from 'jose';
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { RegistryError } from '../../control/registry.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import type { RouterEnv } from '../env.ts';
 import { requestUrl } from '../http/target.ts';
 import { JwtRejected, type Principal, principalIn } from './jwt-claims.ts';

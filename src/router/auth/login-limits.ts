@@ -9,10 +9,10 @@
  */
 import { LoginAttempts } from '../../api/auth/login-attempts.ts';
 import { jitteredBackoffMs, sleep, steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
 import { InFlightCounter } from '../../group/in-flight.ts';
-import { perIsolate } from '../../group/isolate.ts';
 
 /**
  * A permit expires after this time, because the runtime silently drops a request whose client has

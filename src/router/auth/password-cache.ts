@@ -11,8 +11,8 @@
 import { hmac } from '@noble/hashes/hmac.js';
 import { sha256 } from '@noble/hashes/sha2.js';
 import { steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
-import { perIsolate } from '../../group/isolate.ts';
 
 /**
  * Longer than the interval between allowed attempts, so that other clients with the same address

@@ -6,9 +6,9 @@
  */
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
 import { sleep, steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { commit, RegistryError, readRow } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { refused } from '../../group/result.ts';
 import type { RouterEnv } from '../env.ts';
 

@@ -15,8 +15,8 @@ import { sha256 } from '@noble/hashes/sha2.js';
 import { withoutBearer } from '../../api/auth/bearer.ts';
 import { certificateHeader } from '../../api/auth/client-certificate.ts';
 import { type SealedClaims, SealedClaimsSchema } from '../../api/gen/tenant_pb.js';
+import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { presentedSecret } from './gate.ts';
 
 type Kind = 'quorate' | 'ticket' | 'link' | 'login' | 'operator';

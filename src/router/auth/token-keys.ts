@@ -17,6 +17,7 @@
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, sleep, steadyMs } from '../../api/clock.ts';
 import type { SealedClaims } from '../../api/gen/tenant_pb.js';
+import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
 import { hasNearbyRegistry, readNearbyRows } from '../../control/nearby.ts';
 import {
@@ -31,7 +32,6 @@ import {
 } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { parseToken, type SignedToken } from './token-format.ts';
 
 /** The minimum interval between an isolate's reads. Reads for signing a new token are exempt. */

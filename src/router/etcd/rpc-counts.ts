@@ -5,9 +5,9 @@
 import { steadyMs } from '../../api/clock.ts';
 import { GrpcCode, nameOfCode } from '../../api/errors.ts';
 import type { Rpc } from '../../api/etcd/rpcs.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { endOf } from '../http/stream-ends.ts';
 import { codeOf } from './errors.ts';
 

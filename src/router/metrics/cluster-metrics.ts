@@ -5,6 +5,7 @@
 
 import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
 import { roundDueMs } from '../../control/backups/round.ts';
@@ -24,7 +25,6 @@ import { retiredKey, type TenantRecord } from '../../control/rows/record.ts';
 import { reportsOf } from '../../control/rows/reports.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import type { RouterEnv } from '../env.ts';
 import { family, type Sample } from './text.ts';
 

@@ -7,12 +7,12 @@
  */
 
 import { steadyMs } from '../../api/clock.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { isDefaultId, type MemberStatus, type TenantId, withMetrics } from '../../api/member.ts';
 import { attentionReasons } from '../../api/responses/tenant.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
-import { perIsolate } from '../../group/isolate.ts';
 import { groupStatus, memberStatus } from '../../group/status.ts';
 import { scanTenants } from '../admin/list.ts';
 import type { RouterEnv } from '../env.ts';

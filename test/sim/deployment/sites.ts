@@ -24,11 +24,10 @@ import {
 import {
   isAcceptedByMajority,
   nodeHeaders,
-  type OtherNode,
   pingStatus,
-  recordResponse,
   tenantsPath,
 } from '../../../src/api/cluster/nodes.ts';
+import { enterIsolate, Isolate } from '../../../src/api/isolate.ts';
 import { regionOfSlot } from '../../../src/api/location-hints.ts';
 import {
   memberPaths,
@@ -43,7 +42,6 @@ import { checkFounding } from '../../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { Batches } from '../../../src/group/batches.ts';
-import { enterIsolate, Isolate } from '../../../src/group/isolate.ts';
 import type { Platform } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { createRouter } from '../../../src/router/app.ts';
@@ -115,7 +113,6 @@ export const regions = ['weur', 'eeur', 'enam', 'apac', 'oc', 'wnam'];
 const routerRegions = ['weur', 'apac', 'oc'];
 /** A connection to a peer that never responds fails after this long. */
 const connectionMs = 3 * minute;
-const nodeNumberMax = 100;
 
 const app = createRouter();
 const running = new AsyncLocalStorage<Isolate | undefined>();
@@ -153,8 +150,6 @@ export class Sites extends Deployment {
     // Nothing that an earlier run has left in a module may affect this one.
     restartSteadyClock();
     nodeList({ NODES: 'null' });
-    for (let number = 1; number <= nodeNumberMax; number += 1)
-      recordResponse({ number } as OtherNode, null);
     const outside = new Isolate();
     enterIsolate({
       get caches() {
