@@ -10,3 +10,4 @@ export { inPath } from './item.ts';
 export { callsTo } from './options.ts';
 export { queryOf } from './query.ts';
 export { msOf } from './time.ts';
+export { itemOf } from './typed.ts';

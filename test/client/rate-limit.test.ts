@@ -1,5 +1,6 @@
 /** The rate limits, in virtual time. test/methods/e2e/rate-limiter.test.ts adds changes of leader. */
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import * as v from 'valibot';
+import { afterEach, describe, expect, expectTypeOf, test, vi } from 'vitest';
 import {
   fixedWindow,
   type Limit,
@@ -7,7 +8,7 @@ import {
   slidingWindow,
   tokenBucket,
 } from '../../src/client/entries/rate-limit.ts';
-import { connect } from '../../src/client/index.ts';
+import { connect, type Item } from '../../src/client/index.ts';
 import { inProcess } from './in-process.ts';
 
 afterEach(() => void vi.useRealTimers());
@@ -94,6 +95,38 @@ describe.each<[string, Record<string, Limit>, number[]]>([
     expect(await consume('ann')).toMatchObject({ allowed: true, remaining: 2 });
   });
 
+  test('runs a guarded operation once, and only if it is admitted', async () => {
+    const { guard, db, checks } = open(limits);
+    const ann = guard('ann');
+    const put = await ann.put('s', { cart: [] }, { ttl: '30m' });
+    const item = await db.get('s');
+    expect(put).toMatchObject({
+      allowed: true,
+      remaining: 9,
+      result: { revision: item?.revision },
+    });
+    expect(item).toMatchObject({ version: 1, expiresAt: expect.any(Date) });
+    expect((await ann.get('s')).result).toStrictEqual(item);
+    expect((await ann.delete('s')).result).toEqual({ deleted: 1, revision: db.revision });
+    expect(await ann.get('s')).toMatchObject({ allowed: true, result: null });
+    expect(checks).toHaveLength(4);
+
+    const puts = await Promise.all(Array.from({ length: 9 }, () => ann.put('s', 'x')));
+    expect(puts.filter(({ result }) => result)).toHaveLength(6);
+    expect(await ann.delete('s')).toMatchObject({ allowed: false, result: undefined });
+    expect(await db.get('s')).toMatchObject({ version: 6 });
+  });
+
+  test('runs no guarded operation in a round whose guess is wrong', async () => {
+    const { guard, db, prefix } = open(limits);
+    await rateLimiter(inProcess().db, { limits, prefix, timeout: '1m' }).consume('ann');
+    const { result } = await guard('ann').all([
+      { type: 'put', key: 's', value: 'x' },
+      { type: 'get', key: 's' },
+    ]);
+    expect(result?.[1].item).toMatchObject({ version: 1, revision: db.revision });
+  });
+
   test('loses nothing when another limit refuses', async () => {
     const { consume, db } = open({ ...limits, all: fixedWindow({ limit: 1, per: '1d' }) });
     const ids = (id: string) => ({ a: id, b: id, c: id, all: '' });
@@ -175,6 +208,38 @@ test('onOutage decides during an outage, but does not hide a wrong token', async
   expect(await consume(504, 'refuse')).toMatchObject({ allowed: false, retryInMs: 1_000 });
   await expect(consume(504)).rejects.toThrow('504');
   await expect(consume(401, 'admit')).rejects.toThrow('401');
+});
+
+test('a guarded get has a typed result, and does not return an expired key', async () => {
+  const { guard, advance } = open({ a: fixedWindow(rate) });
+  const ann = await Promise.resolve(guard('ann'));
+  await ann.put('s', { count: 1 }, { ttl: '1m' });
+  const { allowed, result } = await ann.get('s', { schema: v.object({ count: v.number() }) });
+  if (allowed) expectTypeOf(result).toEqualTypeOf<Item<{ count: number }> | null>();
+  else expectTypeOf(result).toBeUndefined();
+  expect(result?.value).toEqual({ count: 1 });
+  advance(minute + 100);
+  expect(await ann.get('s')).toMatchObject({ allowed: true, result: null });
+});
+
+test('an outage gives a guarded operation no result, and no second attempt', async () => {
+  const fetch = vi.fn(async () => new Response('', { status: 504 }));
+  const guard = (onOutage: 'admit' | 'refuse') =>
+    rateLimiter(connect({ fetch }), { limits: { a: fixedWindow(rate) }, onOutage }).guard('ann');
+  await expect(guard('admit').get('s')).rejects.toThrow('504');
+  await expect(guard('refuse').put('s', 'x')).rejects.toMatchObject({ outcome: 'unknown' });
+  expect(await guard('refuse').get('s')).toMatchObject({ allowed: false, error: { status: 504 } });
+  expect(fetch).toHaveBeenCalledTimes(3);
+});
+
+test('a guard rejects operations and options that it does not support', async () => {
+  const { guard, db } = open({ a: fixedWindow(rate) });
+  for (const type of ['increment', 'touch'])
+    await expect(guard('ann').all([{ type, key: 's' } as never])).rejects.toThrow(type);
+  await expect(guard('ann').put('s', 'x', { ifRevision: 5 } as never)).rejects.toThrow(
+    'ifRevision',
+  );
+  expect(await db.get('s')).toBeNull();
 });
 
 test('invalid arguments send nothing', async () => {

@@ -4,7 +4,14 @@
  * A plan may depend on stored values, for which the caller supplies guesses. The plan's guards verify
  * them, so a wrong guess costs a request and never changes the decision.
  */
-import type { Compare, Counter, Duration, IncrementOperation, Operation } from '../index.ts';
+import type {
+  Compare,
+  Counter,
+  Duration,
+  IncrementOperation,
+  Operation,
+  QuorateError,
+} from '../index.ts';
 import { invalid, msOf } from '../internal.ts';
 
 export interface Budget {
@@ -12,6 +19,14 @@ export interface Budget {
   readonly remaining: number;
   /** Milliseconds until the limit would admit the refused request, or 0 if it did not refuse. */
   readonly retryInMs: number;
+}
+
+/** `remaining` is the lowest of all limits, and `retryInMs` the highest. */
+export interface Decision<Name extends string = string> extends Budget {
+  readonly allowed: boolean;
+  readonly limits: Readonly<Record<Name, Budget>>;
+  /** The failure, if `onOutage` made the decision. */
+  readonly error: QuorateError | null;
 }
 
 export interface Demand {

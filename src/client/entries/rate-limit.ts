@@ -3,13 +3,30 @@
  *
  *   const limiter = rateLimiter(db, { limits: { api: slidingWindow({ limit: 100, per: '1m' }) } });
  *   const { allowed, retryInMs } = await limiter.consume(userId);
+ *   const { allowed, result } = await limiter.guard(userId).get(key);
  */
-import { type Budget, type Limit, type Plan, positive, type Step } from '../adapters/limits.ts';
+import { type Guard, guardOf, type Outcome } from '../adapters/guard.ts';
+import {
+  type Budget,
+  type Decision,
+  type Limit,
+  type Plan,
+  positive,
+  type Step,
+} from '../adapters/limits.ts';
 import { clockErrorMs, serviceTime } from '../adapters/service-clock.ts';
-import type { CallOptions, Client, Duration, IncrementResult, TxnResult } from '../index.ts';
+import type {
+  CallOptions,
+  Client,
+  Duration,
+  IncrementResult,
+  Operation,
+  TxnResult,
+} from '../index.ts';
 import { invalid, msOf, QuorateError } from '../internal.ts';
 
-export type { Budget, Limit, Rate } from '../adapters/limits.ts';
+export type { Guard, Guarded } from '../adapters/guard.ts';
+export type { Budget, Decision, Limit, Rate } from '../adapters/limits.ts';
 // biome-ignore lint/performance/noBarrelFile: an entry point of the package
 export { fixedWindow, slidingWindow, tokenBucket } from '../adapters/limits.ts';
 
@@ -24,23 +41,19 @@ export interface RateLimiterOptions<Name extends string> {
   readonly timeout?: Duration | undefined;
 }
 
-/** `remaining` is the lowest of all limits, and `retryInMs` the highest. */
-export interface Decision<Name extends string = string> extends Budget {
-  readonly allowed: boolean;
-  readonly limits: Readonly<Record<Name, Budget>>;
-  /** The failure, if `onOutage` made the decision. */
-  readonly error: QuorateError | null;
-}
+/** Who is limited, either for all limits or for each one. */
+type Ids<Name extends string> = string | Readonly<Record<Name, string>>;
+type CheckOptions = Pick<CallOptions, 'signal'> & { readonly cost?: number | undefined };
 
 export interface RateLimiter<Name extends string = string> {
-  /**
-   * Takes `cost` (default: 1) from every limit, or from none. `id` identifies who is limited, either for
-   * all limits or for each one.
-   */
-  consume(
-    id: string | Readonly<Record<Name, string>>,
-    options?: { readonly cost?: number | undefined; readonly signal?: AbortSignal | undefined },
-  ): Promise<Decision<Name>>;
+  /** Takes `cost` (default: 1) from every limit, or from none. */
+  consume(id: Ids<Name>, options?: CheckOptions): Promise<Decision<Name>>;
+}
+
+/** Not part of `RateLimiter`, so that other implementations of that type still compile. */
+export interface GuardingLimiter<Name extends string = string> extends RateLimiter<Name> {
+  /** Returns operations that each call `consume`, and run in the same request if it admits them. */
+  guard(id: Ids<Name>, options?: CheckOptions): Guard<Name>;
 }
 
 const outageRetryMs = 1_000;
@@ -51,7 +64,7 @@ const roundsMax = 32;
 export function rateLimiter<Name extends string>(
   db: Client,
   { limits, prefix = 'rate/', onOutage, timeout = '3s' }: RateLimiterOptions<Name>,
-): RateLimiter<Name> {
+): GuardingLimiter<Name> {
   const names = Object.keys(limits ?? {}) as Name[];
   if (names.length === 0 || !names.every((name) => typeof limits[name]?.plan === 'function'))
     throw invalid("limits must be an object such as { api: fixedWindow({ limit: 5, per: '1s' }) }");
@@ -68,36 +81,46 @@ export function rateLimiter<Name extends string>(
     error,
   });
 
+  async function check(
+    ids: Ids<Name>,
+    { cost = 1, signal }: CheckOptions,
+    guarded: readonly Operation[],
+  ): Promise<Outcome<Name>> {
+    let nowMs = 0;
+    let clockKey: string | undefined;
+    const planners = names.map((name) => {
+      const id = typeof ids === 'string' ? ids : ids?.[name];
+      if (typeof id !== 'string') throw invalid(`the ID for the limit ${name} must be a string`);
+      if (positive('cost', cost) > limits[name].capacity)
+        throw invalid(`the limit ${name} can never admit a cost of ${cost}`);
+      const keyOf = (counter: string) => `${prefix}${name}/${counter}/${id}`;
+      if (limits[name].usesClock) clockKey = keyOf('clock');
+      return (guess: Guess) => limits[name].plan({ keyOf, guess, cost, nowMs, slackMs });
+    });
+    const endMs = performance.now() + timeoutMs;
+    const callOptions = (): CallOptions => ({
+      timeout: `${Math.max(1, Math.ceil(endMs - performance.now()))}ms`,
+      signal,
+    });
+    try {
+      if (clockKey) nowMs = await serviceTime(db, clockKey, callOptions());
+      const { budgets, ...response } = await run(db, planners, guarded, callOptions);
+      return { ...response, decision: decisionOf(budgets, null) };
+    } catch (error) {
+      if (!onOutage || !isUnavailable(error)) throw error;
+      // An admitted operation needs its result, and a refused one must certainly not have written.
+      const writes = guarded.some(({ type }) => type === 'put' || type === 'delete');
+      if (onOutage === 'admit' ? guarded.length > 0 : writes && error.outcome === 'unknown')
+        throw error;
+      const budget = { remaining: 0, retryInMs: onOutage === 'admit' ? 0 : outageRetryMs };
+      const budgets = names.map(() => budget);
+      return { decision: decisionOf(budgets, error), results: [], revision: 0 };
+    }
+  }
+
   return {
-    async consume(ids, { cost = 1, signal } = {}) {
-      let nowMs = 0;
-      let clockKey: string | undefined;
-      const planners = names.map((name) => {
-        const id = typeof ids === 'string' ? ids : ids?.[name];
-        if (typeof id !== 'string') throw invalid(`the ID for the limit ${name} must be a string`);
-        if (positive('cost', cost) > limits[name].capacity)
-          throw invalid(`the limit ${name} can never admit a cost of ${cost}`);
-        const keyOf = (counter: string) => `${prefix}${name}/${counter}/${id}`;
-        if (limits[name].usesClock) clockKey = keyOf('clock');
-        return (guess: Guess) => limits[name].plan({ keyOf, guess, cost, nowMs, slackMs });
-      });
-      const endMs = performance.now() + timeoutMs;
-      const callOptions = (): CallOptions => ({
-        timeout: `${Math.max(1, Math.ceil(endMs - performance.now()))}ms`,
-        signal,
-      });
-      try {
-        if (clockKey) nowMs = await serviceTime(db, clockKey, callOptions());
-        return decisionOf(await run(db, planners, callOptions), null);
-      } catch (error) {
-        if (!onOutage || !isUnavailable(error)) throw error;
-        const budget = { remaining: 0, retryInMs: onOutage === 'admit' ? 0 : outageRetryMs };
-        return decisionOf(
-          names.map(() => budget),
-          error,
-        );
-      }
-    },
+    consume: async (ids, options = {}) => (await check(ids, options, [])).decision,
+    guard: (ids, options = {}) => guardOf((operations) => check(ids, options, operations)),
   };
 }
 
@@ -127,21 +150,27 @@ function remember(key: string, value: number | undefined): void {
 async function run(
   db: Client,
   planners: readonly ((guess: Guess) => Plan)[],
+  guarded: readonly Operation[],
   callOptions: () => CallOptions,
-): Promise<Budget[]> {
+) {
+  const operationsOf = (steps: readonly Step[]) => [
+    ...steps.map(({ operation }) => operation),
+    ...guarded,
+  ];
   const read = new Map<string, number | undefined>();
   const guess: Guess = (key) => (read.has(key) ? read : lastSeen).get(key);
   for (let round = 0; round < roundsMax; round++) {
     const { compare, steps, otherwise } = combine(planners.map((planner) => planner(guess)));
-    const then = steps.map(({ operation }) => operation);
-    const fallback =
-      otherwise?.map(({ operation }) => operation) ??
-      compare.map(({ key }) => ({ type: 'get', key }) as const);
+    const then = operationsOf(steps);
+    const fallback = otherwise
+      ? operationsOf(otherwise)
+      : compare.map(({ key }) => ({ type: 'get', key }) as const);
     // An idempotency key would store a result for each check, even a refused one.
     const {
       succeeded,
       exceeded = false,
       results,
+      revision,
     } = await db.txn(
       { compare, then, else: fallback, all_or_nothing: true },
       { ...callOptions(), once: false },
@@ -149,7 +178,10 @@ async function run(
     // A refusal does not name its branch, but the branches differ in their number of increments.
     const increments = then.filter(({ type }) => type === 'increment').length;
     const chosen = succeeded || (exceeded && results.length === increments) ? steps : otherwise;
-    if (chosen) return settle(db, chosen, results, exceeded, callOptions());
+    if (chosen) {
+      const budgets = await settle(db, chosen, results, exceeded, callOptions());
+      return { budgets, results: results.slice(chosen.length) as TxnResult[], revision };
+    }
     results.forEach((result, i) => {
       const key = String(compare[i]?.key);
       read.set(key, result.type === 'get' && result.item ? Number(result.item.text()) : undefined);

@@ -1,0 +1,69 @@
+/** Operations that share a transaction with a rate limit's check, and so run only if it admits them. */
+import type { Duration, Item, Key, Operation, Schema, TxnResult, Value } from '../index.ts';
+import { invalid, itemOf } from '../internal.ts';
+import type { Decision } from './limits.ts';
+
+export type Guarded<Result, Name extends string = string> = Decision<Name> &
+  (
+    | { readonly allowed: true; readonly result: Result }
+    | { readonly allowed: false; readonly result: undefined }
+  );
+
+type ResultsOf<List extends readonly Operation[]> = {
+  [I in keyof List]: Extract<TxnResult, { type: List[I]['type'] }>;
+};
+
+export interface Guard<Name extends string = string> {
+  get<T = Item['value']>(
+    key: Key,
+    options?: { readonly schema?: Schema<T> | undefined },
+  ): Promise<Guarded<Item<T> | null, Name>>;
+  put(
+    key: Key,
+    value: Value,
+    options?: { readonly ttl?: Duration | undefined; readonly lease?: string | undefined },
+  ): Promise<Guarded<{ readonly revision: number }, Name>>;
+  delete(key: Key): Promise<Guarded<{ readonly deleted: number; readonly revision: number }, Name>>;
+  /** Runs several operations atomically, for the cost of one check. */
+  all<const List extends readonly Operation[]>(list: List): Promise<Guarded<ResultsOf<List>, Name>>;
+}
+
+export interface Outcome<Name extends string> {
+  readonly decision: Decision<Name>;
+  readonly results: readonly TxnResult[];
+  readonly revision: number;
+}
+
+/** Options become fields of the operation, so the service rejects those that it would not apply. */
+export function guardOf<Name extends string>(
+  check: (operations: readonly Operation[]) => Promise<Outcome<Name>>,
+): Guard<Name> {
+  async function run<const List extends readonly Operation[], Result>(
+    list: List,
+    pick: (results: ResultsOf<List>, revision: number) => Result | Promise<Result>,
+  ): Promise<Guarded<Result, Name>> {
+    // An increment would be taken for a limit's, and a touch of a missing key would undo the count.
+    for (const { type } of list)
+      if (!/^(get|list|put|delete)$/.test(type))
+        throw invalid(`a guard can run get, list, put and delete, but not ${type}`);
+    const { decision, results, revision } = await check(list);
+    return decision.allowed
+      ? { ...decision, allowed: true, result: await pick(results as ResultsOf<List>, revision) }
+      : { ...decision, allowed: false, result: undefined };
+  }
+  return {
+    get: <T>(key: Key, { schema, ...options }: { schema?: Schema<T> | undefined } = {}) =>
+      run(
+        [{ ...options, type: 'get', key }],
+        async ([{ item }]) => item && ((await itemOf(item.toJSON(), schema)) as Item<T>),
+      ),
+    put: (key, value, options) =>
+      run([{ ...options, type: 'put', key, value }], (_, revision) => ({ revision })),
+    delete: (key, options?: object) =>
+      run([{ ...options, type: 'delete', key }], ([{ deleted }], revision) => ({
+        deleted,
+        revision,
+      })),
+    all: (list) => run(list, (results) => results),
+  };
+}
