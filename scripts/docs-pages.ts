@@ -42,7 +42,7 @@ export function readDocsPages(): DocsPage[] {
   const pages = listedPages(readFileSync(join(root, 'README.md'), 'utf8'));
   return pages.map((page) => {
     const source = readFileSync(join(root, 'docs', page.directory, `${page.name}.md`), 'utf8');
-    const text = withFlatLinks(source, page.directory, pages);
+    const text = withFlatLinks(source.replace(/^<!--.*-->\r?\n/gm, ''), page.directory, pages);
     const title = /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', '') ?? page.name;
     const formerNames = Object.entries(movedPages)
       .filter(([from, to]) => !from.includes('#') && to.split('#')[0] === page.name)

@@ -27,7 +27,14 @@ const tasks = {
   types: { steps: types },
   'types:worker': { steps: [checkWorkerTypes], env: noBanner },
   lint: { steps: [lint] },
-  gen: { steps: [['buf', 'generate'], ['scripts/build-console.ts'], workerTypes] },
+  gen: {
+    steps: [
+      ['buf', 'generate'],
+      ['scripts/docs-tables.ts'],
+      ['scripts/build-console.ts'],
+      workerTypes,
+    ],
+  },
   'test:long': {
     steps: [['vitest', 'run', '--tags-filter=long || scaled']],
     env: { LONG_TESTS: 'true' },

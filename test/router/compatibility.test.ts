@@ -1,5 +1,5 @@
 /**
- * docs/etcd/compatibility.md lists every RPC in the protos, and the messages have the same fields as
+ * docs/etcd/compatibility.md describes only RPCs in the protos, and the messages have the same fields as
  * etcd's.
  */
 import { readFileSync } from 'node:fs';
@@ -20,31 +20,15 @@ const registry = createRegistry(
   ...[file_rpc, file_cluster, file_maintenance, file_auth, file_mvcc, file_v3lock, file_v3election],
 );
 
-const codeIn = (cell = '') => [...cell.matchAll(/`([^`]+)`/g)].map(([, code = '']) => code);
-
-/** Returns the rows of all tables whose first column has this title, keyed by their first cell. */
-function tableOf(title: string): ReadonlyMap<string, readonly string[]> {
-  const rows = new Map<string, readonly string[]>();
-  let isInTable = false;
-  for (const line of page.split('\n')) {
-    const [, first = '', ...cells] = line.split('|').map((cell) => cell.trim());
-    if (line.startsWith('| ') && isInTable) rows.set(first, cells);
-    else if (!line.startsWith('|')) isInTable = false;
-    else isInTable ||= first === title;
-  }
-  return rows;
-}
-
-const calls = tableOf('RPC');
 /** Calls that have a note. */
 const explained = [...page.matchAll(/^- (\*\*.*?\*\*): /gm)].flatMap(([, list = '']) =>
   [...list.matchAll(/\*\*(\w+)\*\*/g)].map(([, name = '']) => name),
 );
 
-test("the table lists exactly etcd's RPCs", () => {
-  const rows = [...calls].map(([name, [paths]]) => [name, codeIn(paths)]);
-  expect(rows).toEqual(rpcs.map(({ method, paths }) => [method.name, paths]));
-  expect(explained.filter((name) => !calls.has(name))).toEqual([]);
+test('every note is about an RPC', () => {
+  const names = rpcs.map(({ method }) => method.name);
+  expect(explained).toContain('Range');
+  expect(explained.filter((name) => !names.includes(name))).toEqual([]);
 });
 
 test('each message and enum has the fields and values of etcd’s', () => {

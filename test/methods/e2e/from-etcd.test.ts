@@ -1,11 +1,9 @@
-/** Moving from etcd: its flags, the page that lists them, and the systemd unit. */
+/** Moving from etcd: its flags, and the systemd unit. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Command } from 'commander';
 import { expect, it } from 'vitest';
-import { defineServe } from '../../../src/cli/serve.ts';
 import { Program } from '../../support/program.ts';
 
 const page = (name: string) =>
@@ -32,15 +30,6 @@ it("etcd's flags take effect as in etcd, or are logged as ignored", {
   } finally {
     await program.stop('SIGKILL');
   }
-});
-
-it('docs/etcd/etcd-flags.md lists exactly the supported flags', () => {
-  const command = new Command();
-  defineServe(command, { worker: () => Promise.reject() });
-  const [, list = ''] = page('etcd/etcd-flags.md').split('## Supported flags');
-  const [listed = ''] = list.split('## Other flags');
-  const named = new Set(listed.match(/(?<=`)--[\w-]+/g));
-  expect([...named].sort()).toEqual(command.options.map(({ long }) => long).sort());
 });
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;

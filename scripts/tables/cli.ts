@@ -1,0 +1,45 @@
+/** The tables of commands and flags, with the text of `--help`. */
+import { Command } from 'commander';
+import { defineClient } from '../../src/cli/client/define.ts';
+import { ignoredFlagsIn } from '../../src/cli/etcd-flags.ts';
+import { defineServe } from '../../src/cli/serve.ts';
+import { code, prose, table } from './markdown.ts';
+
+const client = new Command('quorate');
+defineClient(client);
+
+export function commandTable(): string {
+  const rows = client.commands.map((command) => [
+    code(command.name()),
+    prose(command.description()),
+  ]);
+  return table(['Command', 'Description'], rows);
+}
+
+/** Without a command, lists the flags that all commands share. With one, lists only its own. */
+export function flagTable(...path: string[]): string {
+  const command = path.reduce((parent, name) => {
+    const found = parent.commands.find((child) => child.name() === name);
+    if (!found) throw new Error(`There is no command "quorate ${path.join(' ')}"`);
+    return found;
+  }, client);
+  const shared = command === client ? [] : client.options.map(({ long }) => long);
+  const rows = command.options
+    .filter(({ hidden, long }) => !hidden && !shared.includes(long))
+    .map(({ long = '', description }) => [code(long), prose(description)]);
+  return table(['Flag', 'Description'], rows);
+}
+
+/** `kind` is `supported` or `ignored`. */
+export function serveFlagList(kind: string): string {
+  const serve = new Command();
+  defineServe(serve, { worker: () => Promise.reject() });
+  const all = serve.options.map((option) => [option.attributeName(), true]);
+  const ignored: readonly string[] = ignoredFlagsIn(Object.fromEntries(all));
+  return serve.options
+    .map(({ long = '' }) => long)
+    .filter((flag) => ignored.includes(flag) === (kind === 'ignored'))
+    .sort()
+    .map(code)
+    .join(',\n');
+}

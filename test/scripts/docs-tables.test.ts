@@ -1,0 +1,33 @@
+/** The manual's generated tables match the source. */
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { pagesWithTables, withFreshTables } from '../../scripts/docs-tables.ts';
+
+test.each(pagesWithTables())('$path is up to date; if not, run npm run gen', async ({ text }) => {
+  expect(text).toBe(await withFreshTables(text));
+});
+
+test('etcd-flags.md describes only flags that its generated list has', () => {
+  const page = readFileSync('docs/etcd/etcd-flags.md', 'utf8');
+  const flagsIn = (lines: RegExp) =>
+    page
+      .match(lines)
+      ?.join()
+      .match(/--[a-z][\w-]+/g) ?? [];
+  expect(flagsIn(/^\| `--[^|]+/gm)).toContain('--name');
+  expect(flagsIn(/^`--.+/gm)).toEqual(expect.arrayContaining(flagsIn(/^\| `--[^|]+/gm)));
+});
+
+test('a generator replaces the text between its marker and the next empty line', async () => {
+  const page = await withFreshTables('Before\n\n<!-- npm run gen: errors -->\n| old |\n\nAfter\n');
+  expect(page).toMatch(/^Before\n\n<!-- npm run gen: errors -->\n(\|.*\|\n){40,}\nAfter\n$/);
+  expect(page).toContain('| 409 `lock-held` | The lock is held by another client (retryable) |');
+  expect(page).not.toContain('| old |');
+});
+
+test.each([
+  ['nothing', 'no generator called nothing'],
+  ['flags tenants nothing', 'no command "quorate tenants nothing"'],
+])('the marker "%s" is an error', async (call, message) => {
+  await expect(withFreshTables(`<!-- npm run gen: ${call} -->\n`)).rejects.toThrow(message);
+});
