@@ -9,5 +9,6 @@ export * from './index.ts';
 export { inPath } from './item.ts';
 export { callsTo } from './options.ts';
 export { queryOf } from './query.ts';
+export { setRecent } from './recent.ts';
 export { msOf } from './time.ts';
 export { itemOf } from './typed.ts';

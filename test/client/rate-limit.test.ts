@@ -1,6 +1,7 @@
 /** The rate limits, in virtual time. test/methods/e2e/rate-limiter.test.ts adds changes of leader. */
 import * as v from 'valibot';
 import { afterEach, describe, expect, expectTypeOf, test, vi } from 'vitest';
+import { quorateStore } from '../../src/client/entries/hono-rate-limiter.ts';
 import {
   fixedWindow,
   type Limit,
@@ -127,6 +128,25 @@ describe.each<[string, Record<string, Limit>, number[]]>([
     expect(result?.[1].item).toMatchObject({ version: 1, revision: db.revision });
   });
 
+  test('sends one request a second for a flood, and then notices a reset', async () => {
+    const { consume, admitted, advance, checks, db, prefix } = open(limits);
+    await consume('ann', { cost: 10 });
+    advance(1_001);
+    const { retryInMs } = await consume('ann');
+    checks.length = 0;
+    for (let step = 0; step < 10; step++) {
+      expect(await admitted(20)).toBe(0);
+      advance(250);
+    }
+    expect(checks).toHaveLength(2);
+    await db.delete({ prefix });
+    const repeated = await consume('ann');
+    expect(repeated).toMatchObject({ allowed: false, remaining: 0, error: null });
+    expect(repeated.retryInMs).toBeCloseTo(retryInMs - 2_500, -2);
+    advance(1_000);
+    expect([await admitted(1), await admitted(1)]).toEqual([1, 1]);
+  });
+
   test('loses nothing when another limit refuses', async () => {
     const { consume, db } = open({ ...limits, all: fixedWindow({ limit: 1, per: '1d' }) });
     const ids = (id: string) => ({ a: id, b: id, c: id, all: '' });
@@ -208,6 +228,116 @@ test('onOutage decides during an outage, but does not hide a wrong token', async
   expect(await consume(504, 'refuse')).toMatchObject({ allowed: false, retryInMs: 1_000 });
   await expect(consume(504)).rejects.toThrow('504');
   await expect(consume(401, 'admit')).rejects.toThrow('401');
+});
+
+describe('a remembered refusal', () => {
+  const limits = { a: fixedWindow({ limit: 2, per: '10m' }) };
+  const refused = {
+    succeeded: false,
+    exceeded: true,
+    revision: 1,
+    results: [{ type: 'increment', value: 2, exceeded: true, resets_in_ms: 60_000 }],
+  };
+  function refusingService() {
+    vi.useFakeTimers({ toFake: ['performance'] });
+    return vi.fn(async () => Response.json(refused));
+  }
+
+  test('applies only to the same store, token, limit, ID and cost', async () => {
+    const [fetch, namespace] = [refusingService(), {}];
+    const store = (tenant = 'a', owner = namespace) => ({ fetch, cacheKey: [owner, tenant] });
+    const consumeAll = async () => {
+      for (const db of [
+        connect(store('b')),
+        connect(store('a', namespace), { tenant: 'b' }),
+        connect(store('a', fetch)),
+        connect(store('c'), { token: async () => 'one' }),
+      ])
+        await rateLimiter(db, { limits }).consume('ann');
+      const db = connect(store());
+      await rateLimiter(db, { limits }).consume('ann');
+      await rateLimiter(db, { limits }).consume('bob');
+      await rateLimiter(db, { limits }).consume('ann', { cost: 2 });
+      await rateLimiter(db, { limits, prefix: 'other/' }).consume('ann');
+      await rateLimiter(db, { limits: { a: fixedWindow(rate) } }).consume('ann');
+    };
+    await consumeAll();
+    expect(fetch).toHaveBeenCalledTimes(9);
+    await consumeAll();
+    expect(fetch).toHaveBeenCalledTimes(9);
+    await rateLimiter(connect(store('c'), { token: () => 'two' }), { limits }).consume('ann');
+    expect(fetch).toHaveBeenCalledTimes(10);
+  });
+
+  test('takes bounded memory', async () => {
+    const fetch = refusingService();
+    const { consume } = rateLimiter(connect({ fetch }), { limits });
+    for (let id = 0; id <= 1_000; id++) await consume(String(id));
+    fetch.mockClear();
+    for (const id of ['1000', '0', 'x'.repeat(3_000), 'x'.repeat(3_000)]) await consume(id);
+    expect(fetch).toHaveBeenCalledTimes(3);
+  });
+
+  test('never comes from an outage, or waits for a request that hangs', async () => {
+    const fetch = refusingService();
+    const { consume } = rateLimiter(connect({ fetch }), { limits, onOutage: 'refuse' });
+    fetch.mockResolvedValueOnce(new Response('', { status: 504 }));
+    expect(await consume('ann')).toMatchObject({ error: { status: 504 } });
+    expect(await consume('ann')).toMatchObject({ error: null, retryInMs: 60_000 });
+    vi.advanceTimersByTime(1_000);
+    const hanging = Promise.withResolvers<Response>();
+    fetch.mockReturnValueOnce(hanging.promise);
+    const probe = consume('ann');
+    expect(await consume('ann')).toMatchObject({ retryInMs: 59_000 });
+    hanging.resolve(Response.json(refused));
+    await probe;
+    expect(fetch).toHaveBeenCalledTimes(3);
+  });
+});
+
+describe("hono-rate-limiter's store", () => {
+  async function openStore(...limits: unknown[]) {
+    const connection = open({ a: fixedWindow(rate) });
+    const store = quorateStore(connection.db);
+    for (const limit of limits) store.init({ windowMs: minute, limit });
+    const hit = async () => (await store.increment('ann')).totalHits;
+    for (const count of [1, 2, 3]) expect(await hit()).toBe(count);
+    connection.requests.length = 0;
+    return { ...connection, store, hit };
+  }
+
+  test('repeats a refusal until a refund, a reset or the end of the window', async () => {
+    const { store, hit, requests, advance, db } = await openStore(2);
+    await store.decrement('ann');
+    await store.decrement('ann');
+    expect([await hit(), await hit(), await hit()]).toEqual([2, 3, 3]);
+    expect(requests).toHaveLength(4);
+    await quorateStore(db).resetKey('ann');
+    expect([await hit(), await hit()]).toEqual([1, 2]);
+    advance(minute - 500);
+    expect(await hit()).toBe(3);
+    advance(501);
+    expect(await hit()).toBe(1);
+  });
+
+  test('does not refund what it has not counted', async () => {
+    const { store, hit, requests, advance } = await openStore(2);
+    // With `skipSuccessfulRequests`, the middleware refunds each refusal.
+    await store.decrement('ann');
+    for (let count = 0; count < 25; count++) {
+      expect(await hit()).toBe(3);
+      await store.decrement('ann');
+      advance(100);
+    }
+    expect(requests).toHaveLength(5);
+  });
+
+  test.each([[() => 2], [9, 2], []])(
+    'counts each hit that might be admitted',
+    async (...limits) => {
+      expect(await (await openStore(...limits)).hit()).toBe(4);
+    },
+  );
 });
 
 test('a guarded get has a typed result, and does not return an expired key', async () => {

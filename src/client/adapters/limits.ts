@@ -61,6 +61,8 @@ export interface Plan {
 export interface Limit {
   /** The highest cost that the limit can admit. */
   readonly capacity: number;
+  /** Equal for limits that behave alike. @internal */
+  readonly settings: string;
   /** @internal */
   readonly usesClock?: boolean;
   /** @internal */
@@ -78,6 +80,7 @@ export function fixedWindow(rate: Rate): Limit {
   const { limit, periodMs } = parseRate(rate);
   return {
     capacity: limit,
+    settings: `fixed ${limit} ${periodMs}`,
     plan: ({ keyOf, cost }) => ({
       guards: [],
       step: {
@@ -116,7 +119,7 @@ export function slidingWindow(rate: Rate): Limit {
     const operation = increment(keyAt(index), cost, max, endsInMs + periodMs + slackMs);
     return { guards, step: { operation, budget } };
   }
-  return { capacity: limit, usesClock: true, plan };
+  return { capacity: limit, settings: `sliding ${limit} ${periodMs}`, usesClock: true, plan };
 }
 
 /** Values compare as text. With this offset, every timestamp has 16 digits, even under a fake clock. */
@@ -156,7 +159,7 @@ export function tokenBucket(rate: Rate & { readonly burst?: number | undefined }
     if (fullAtUs > nowUs) return { guards: [fork.guard], step: drain, fork };
     return { guards: [hasValue(key, '<', nowUs + 1)], step: restart, fork };
   }
-  return { capacity: burst, usesClock: true, plan };
+  return { capacity: burst, settings: `bucket ${burst} ${usFor(1)}`, usesClock: true, plan };
 }
 
 export function positive(name: string, value: number): number {

@@ -3,6 +3,7 @@
  *
  *   app.use(rateLimiter({ windowMs: 60_000, limit: 100, keyGenerator, store: quorateStore(db) }));
  */
+import { refusalOf } from '../adapters/refusals.ts';
 import type { Client } from '../index.ts';
 
 export interface StoreOptions {
@@ -10,12 +11,23 @@ export interface StoreOptions {
   readonly prefix?: string | undefined;
 }
 
+interface Refusal {
+  readonly hits: { totalHits: number; resetTime: Date };
+  /** The requests that were refused from memory. Refunding them in the store would admit too many. */
+  uncounted: number;
+}
+
 export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions = {}) {
   let windowMs = 60_000;
+  let limit: number | undefined;
+  const refusalFor = (key: string) => refusalOf<Refusal>(db, prefix + key);
+  const isRefused = (hits: number) => hits > (limit ?? Infinity);
   return {
     prefix,
-    init(options: { readonly windowMs: number }) {
+    init(options: { readonly windowMs: number; readonly limit?: unknown }) {
       windowMs = options.windowMs;
+      // The store never learns what a function returns. Middlewares that share it may differ.
+      limit = Math.max(limit ?? 0, typeof options.limit === 'number' ? options.limit : Infinity);
     },
     async get(key: string) {
       const item = await db.get(prefix + key);
@@ -26,16 +38,30 @@ export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions
       };
     },
     async increment(key: string) {
+      const refusal = refusalFor(key);
+      const known = (await refusal.recall())?.value;
+      if (known && isRefused(known.hits.totalHits)) {
+        known.uncounted += 1;
+        return known.hits;
+      }
       // The middleware enforces the limit. With `max`, a counter that was set to 0 gets a TTL again.
       const options = { ttl: `${windowMs}ms`, max: Number.MAX_SAFE_INTEGER } as const;
       const { value, resetsInMs } = await db.increment(prefix + key, options);
-      return { totalHits: value, resetTime: new Date(Date.now() + (resetsInMs ?? windowMs)) };
+      const hits = { totalHits: value, resetTime: new Date(Date.now() + (resetsInMs ?? windowMs)) };
+      if (!isRefused(value)) refusal.forget();
+      else
+        await refusal.remember({ hits, uncounted: refusal.last?.uncounted ?? 0 }, resetsInMs ?? 0);
+      return hits;
     },
     async decrement(key: string) {
-      await db.increment(prefix + key, { by: -1, min: 0 });
+      const { last, forget } = refusalFor(key);
+      if (last?.uncounted) last.uncounted -= 1;
+      else if (!isRefused((await db.increment(prefix + key, { by: -1, min: 0 })).value + 1))
+        forget();
     },
     async resetKey(key: string) {
       await db.delete(prefix + key);
+      refusalFor(key).forget();
     },
   };
 }

@@ -14,6 +14,7 @@ import {
   positive,
   type Step,
 } from '../adapters/limits.ts';
+import { refusalOf } from '../adapters/refusals.ts';
 import { clockErrorMs, serviceTime } from '../adapters/service-clock.ts';
 import type {
   CallOptions,
@@ -81,6 +82,12 @@ export function rateLimiter<Name extends string>(
     error,
   });
 
+  const withoutResults = (budgets: readonly Budget[], error: QuorateError | null) => ({
+    decision: decisionOf(budgets, error),
+    results: [],
+    revision: 0,
+  });
+
   async function check(
     ids: Ids<Name>,
     { cost = 1, signal }: CheckOptions,
@@ -88,8 +95,9 @@ export function rateLimiter<Name extends string>(
   ): Promise<Outcome<Name>> {
     let nowMs = 0;
     let clockKey: string | undefined;
+    const idOf = (name: Name) => (typeof ids === 'string' ? ids : ids?.[name]);
     const planners = names.map((name) => {
-      const id = typeof ids === 'string' ? ids : ids?.[name];
+      const id = idOf(name);
       if (typeof id !== 'string') throw invalid(`the ID for the limit ${name} must be a string`);
       if (positive('cost', cost) > limits[name].capacity)
         throw invalid(`the limit ${name} can never admit a cost of ${cost}`);
@@ -102,10 +110,21 @@ export function rateLimiter<Name extends string>(
       timeout: `${Math.max(1, Math.ceil(endMs - performance.now()))}ms`,
       signal,
     });
+    const subject = [prefix, cost, names.map((name) => [name, limits[name].settings, idOf(name)])];
+    const refusal = refusalOf<Budget[]>(db, subject, callOptions());
     try {
+      const known = await refusal.recall();
+      if (known)
+        return withoutResults(
+          known.value.map((budget) => aged(budget, known.ageMs)),
+          null,
+        );
       if (clockKey) nowMs = await serviceTime(db, clockKey, callOptions());
       const { budgets, ...response } = await run(db, planners, guarded, callOptions);
-      return { ...response, decision: decisionOf(budgets, null) };
+      const decision = decisionOf(budgets, null);
+      if (decision.allowed) refusal.forget();
+      else await refusal.remember(budgets, decision.retryInMs);
+      return { ...response, decision };
     } catch (error) {
       if (!onOutage || !isUnavailable(error)) throw error;
       // An admitted operation needs its result, and a refused one must certainly not have written.
@@ -113,8 +132,10 @@ export function rateLimiter<Name extends string>(
       if (onOutage === 'admit' ? guarded.length > 0 : writes && error.outcome === 'unknown')
         throw error;
       const budget = { remaining: 0, retryInMs: onOutage === 'admit' ? 0 : outageRetryMs };
-      const budgets = names.map(() => budget);
-      return { decision: decisionOf(budgets, error), results: [], revision: 0 };
+      return withoutResults(
+        names.map(() => budget),
+        error,
+      );
     }
   }
 
@@ -122,6 +143,10 @@ export function rateLimiter<Name extends string>(
     consume: async (ids, options = {}) => (await check(ids, options, [])).decision,
     guard: (ids, options = {}) => guardOf((operations) => check(ids, options, operations)),
   };
+}
+
+function aged({ remaining, retryInMs }: Budget, ageMs: number): Budget {
+  return { remaining, retryInMs: Math.max(0, Math.ceil(retryInMs - ageMs)) };
 }
 
 /** A wrong token or argument is not an outage, because admitting every request would hide it. */

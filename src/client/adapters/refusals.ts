@@ -1,0 +1,62 @@
+/**
+ * The refusals that this isolate has received, so that a flood from one caller does not reach the store.
+ * A reset elsewhere is invisible here, so one request per second asks again.
+ */
+import type { Calls } from '../calls.ts';
+import type { CallOptions, Client } from '../index.ts';
+import { setRecent } from '../internal.ts';
+
+const askEveryMs = 1_000;
+/** Visitors may choose their IDs, so a bounded number of entries is not enough. */
+const nameLengthMax = 2_000;
+
+interface Entry<T> {
+  readonly value: T;
+  readonly token: string | undefined;
+  readonly sentMs: number;
+  readonly retryInMs: number;
+  askAtMs: number;
+}
+
+/** It holds no promises, because a Worker's I/O ends with the request that began it. */
+const entries = new Map<string, Entry<unknown>>();
+const ownerIds = new WeakMap<object, number>();
+let owners = 0;
+
+/** `subject` is everything that the refusal depends on. Call this before sending the request. */
+export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions = {}) {
+  // An application's test may pass a fake client.
+  const { calls } = db as unknown as { calls?: Calls };
+  const binding = calls ? calls.settings.binding : db;
+  // `openStore` returns a new binding each time, which names its namespace and tenant in `cacheKey`.
+  const { cacheKey } = Object(binding);
+  const [owner, tenant] = Array.isArray(cacheKey) ? cacheKey : [binding ?? entries];
+  if (!ownerIds.has(owner)) ownerIds.set(owner, ++owners);
+  const name = JSON.stringify([ownerIds.get(owner), tenant, calls?.settings.bases, subject]);
+  const currentToken = () => calls?.token(calls.begin(options));
+  const sentMs = performance.now();
+  const last = entries.get(name) as Entry<T> | undefined;
+  return {
+    /** The last refusal, even if it is too old to use. */
+    last: last?.value,
+    /** Returns the refusal and its age, or null if the caller must ask the store. */
+    async recall() {
+      if (!last || sentMs - last.sentMs >= last.retryInMs || options.signal?.aborted) return null;
+      // A token can select a tenant.
+      if (last.token !== (await currentToken())) return null;
+      if (sentMs < last.askAtMs) return { value: last.value, ageMs: sentMs - last.sentMs };
+      last.askAtMs = sentMs + askEveryMs;
+      return null;
+    },
+    /** `retryInMs` counts from when the request was sent, so that the entry never outlasts the refusal. */
+    async remember(value: T, retryInMs: number) {
+      if (name.length > nameLengthMax) return;
+      const times = { sentMs, retryInMs, askAtMs: performance.now() + askEveryMs };
+      await currentToken()?.then(
+        (token) => setRecent(entries, name, { value, token, ...times }),
+        () => {},
+      );
+    },
+    forget: () => void entries.delete(name),
+  };
+}
