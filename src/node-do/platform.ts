@@ -17,18 +17,48 @@ import type { Sql } from '../kv/common/sql.ts';
 import type { Configuration } from '../raft/types.ts';
 import type { MemberSettings } from './settings.ts';
 
-export interface Platform {
+/** No member is optional, so that a simulator cannot leave out what production does. */
+export interface Platform extends Clock, Storage, Network, Reports, Founding {
   readonly tenant: string;
   /** The number of this member's slot, starting at 1. */
   readonly slot: number;
-  readonly sql: Sql;
   /** The slots whose voters should lead, in order of preference. */
   readonly preferredSlots: readonly number[];
   readonly settings: MemberSettings;
-  /**
-   * Runs `work` in one SQL transaction. Everything that is sent later waits until the transaction
-   * is durable.
-   */
+  /** Uniform in [0, 1). */
+  random(): number;
+  /** 16 random hex digits. */
+  randomId(): string;
+  /** Aborts this instance. Nothing that is not durable may become visible. */
+  abort(reason: string): void;
+}
+
+export interface Clock {
+  /** Milliseconds since the epoch, for times that outlive this instance. It may be set back at any time. */
+  wallTime(): number;
+  /** The wall time at which the clock last jumped, or 0 if it never has. Null if the clock cannot be set. */
+  readonly clockSetAt: (() => Promise<number>) | null;
+  /** Whether the other members run on other self-hosted nodes, whose clocks can outvote this one. */
+  readonly hasOwnClock: boolean;
+  /** Compares the clock with the registry's, and rejects if it cannot. Null in the registry and on Cloudflare. */
+  readonly isClockWrong: (() => Promise<boolean>) | null;
+  /** Monotonic milliseconds (SteadyClock), for waits within this instance. */
+  now(): number;
+  /** Resolves when the clocks are up to date (replica/timers.ts). Null if nothing is holding them back. */
+  refreshClock(): Promise<void> | null;
+  /** Whether a timer is overdue, in which case the clocks may be behind (replica/timers.ts). */
+  isTimerDue(): boolean;
+  /** Calls `Slot.onTimer` when `now()` reaches `at`. Replaces the previous timer, and null cancels it. */
+  setTimer(at: number | null): void;
+  /** Like `setTimer`, but for `Slot.onAlarm` and `wallTime()`. The alarm survives a restart. */
+  setAlarm(at: number | null): void;
+  /** Resolves in a later iteration of the event loop, so that other events can run. */
+  yieldTurn(pauseMs?: number): Promise<void>;
+}
+
+export interface Storage {
+  readonly sql: Sql;
+  /** Runs `work` in one SQL transaction. Everything that is sent later waits until it is durable. */
   transaction(work: () => void): void;
   /**
    * Like `transaction`, but SQLite keeps no copies of changed pages for a rollback. If `work`
@@ -37,70 +67,30 @@ export interface Platform {
   write(work: () => void): void;
   /** Bytes of the database that are in use. Deleted rows free their pages at once. */
   databaseBytes(): number;
-  /**
-   * Whether the member must not write, because its node's disk is full. If absent, the disk is
-   * never full.
-   */
-  isDiskFull?(): boolean;
-  /** Whether the disk has room for this many more bytes. If absent, it always has. */
-  hasRoomFor?(bytes: number): boolean;
-  /**
-   * Replaces the database file with an empty one, which deletes the free pages too. Must not be
-   * called within a transaction. Absent on Cloudflare.
-   */
-  erase?(): void;
-  /**
-   * Like `erase`, but available on every platform, for a database whose tables are too damaged to
-   * be dropped.
-   */
-  eraseDamaged?(): void;
-  /** Absent on Cloudflare. */
-  readonly file?: DatabaseFile;
-  /** The slot's note when this instance started. Absent or null if the slot has none. */
-  readonly note?: SlotNote | null;
-  /**
-   * Milliseconds since the epoch, for times that outlive this instance. This clock may be set back
-   * at any time.
-   */
-  wallTime(): number;
-  /**
-   * The wall time at which the clock last jumped, or 0 if it never has. Absent if the clock cannot
-   * be set.
-   */
-  clockSetAt?(): Promise<number>;
-  /** Whether the other members run on other self-hosted nodes, whose clocks can outvote this one. */
-  readonly hasOwnClock?: boolean;
-  /** Compares the clock with the registry's, and rejects if it cannot. Absent in the registry itself. */
-  isClockWrong?(): Promise<boolean>;
-  /** Monotonic milliseconds (SteadyClock), for waits within this instance. */
-  now(): number;
-  /** Resolves when the clocks are up to date (replica/timers.ts). Null if nothing is holding them back. */
-  refreshClock?(): Promise<void> | null;
-  /** Whether a timer is overdue, in which case the clocks may be behind (replica/timers.ts). */
-  isTimerDue?(): boolean;
-  /** Uniform in [0, 1). */
-  random(): number;
-  /** 16 random hex digits. */
-  randomId(): string;
-  /**
-   * Calls `Slot.onTimer` when `now()` reaches `at`. Replaces the previous timer, and null cancels
-   * it.
-   */
-  setTimer(at: number | null): void;
-  /**
-   * Calls `Slot.onAlarm` when `wallTime()` reaches `at`, even after a restart. Replaces the
-   * previous alarm, and null cancels it.
-   */
-  setAlarm(at: number | null): void;
-  /** Resolves in a later iteration of the event loop, so that other events can run. */
-  yieldTurn(pauseMs?: number): Promise<void>;
+  /** Whether the member must not write, because its node's disk is full. */
+  isDiskFull(): boolean;
+  /** Whether the disk has room for this many more bytes. */
+  hasRoomFor(bytes: number): boolean;
+  /** Empties a database whose tables are too damaged to be dropped. Must not be called within a transaction. */
+  eraseDamaged(): void;
+  /** Null on Cloudflare. */
+  readonly disk: NodeDisk | null;
+  /** Why a member's last conversion step failed. All objects of an isolate share it, so it outlives a restart. */
+  readonly failedConversions: Map<string, ConversionError>;
+  /** Holds the damage mark across restarts. */
+  readonly markHolder: MarkHolder;
+  /** Returns whether the error is a sign of damage. False until `Slot` adds damage/detection.ts. */
+  noteError(error: unknown, isFatal?: boolean): boolean;
+}
+
+export interface Network {
   /**
    * The call depth of this object's newest event: 1 for a client request, 0 for an alarm. A call
    * that is made now is one level deeper.
    */
   depth(): number;
   /** Whether calls are waiting for the new invocation that an alarm begins (invocation.ts). */
-  needsAlarm?(): boolean;
+  needsAlarm(): boolean;
   /** Sends one request to another member of this tenant. Rejects if no response arrives in time. */
   call(
     slot: number,
@@ -110,80 +100,70 @@ export interface Platform {
     /** Where to create the object if this is its first request. If null, the settings decide. */
     hint?: LocationHint | null,
   ): Promise<Uint8Array>;
+  /** Location hints decide where objects run, which is the case only on Cloudflare. */
+  readonly hasRegions: boolean;
   /** The link that this member shares with other tenants to reach a slot, if there is one. */
-  sharedLink?(slot: number): Link | null;
+  sharedLink(slot: number): Link | null;
   /** All open watch sockets, including those that an earlier instance accepted. */
   sockets(): readonly WatchSocket[];
-  /**
-   * Sets the runtime's response to pings on these sockets, which it also sends while the object
-   * hibernates.
-   */
-  setPong?(text: string): void;
-  /** Runs the control plane's due jobs (upkeep/due-jobs.ts). Absent if there are never any. */
-  runJobs?(): void;
-  /**
-   * Reports the tenant's size and health to the registry (upkeep/usage.ts). Resolves to false if
-   * that failed. Absent without a registry.
-   */
-  reportUsage?(usage: TenantUsage): Promise<boolean>;
-  /** Whether scheduled backups are configured. They depend on the reports. */
-  readonly isBackedUp?: boolean;
+  /** Sets the response to pings on these sockets, which the runtime also sends while the object hibernates. */
+  setPong(text: string): void;
+}
+
+/** What a member passes on to the control plane and to the operator. */
+export interface Reports {
+  /** Called when a replica starts in this slot. */
+  onMemberStart(members: Configuration): void;
+  /** Runs the control plane's due jobs (upkeep/due-jobs.ts). */
+  runJobs(): void;
+  /** Reports size and health (upkeep/usage.ts), and resolves to false if that failed. Null without a registry. */
+  readonly reportUsage: ((usage: TenantUsage) => Promise<boolean>) | null;
   /** Like `reportUsage`, for the metered use (upkeep/meter.ts). */
-  reportUse?(use: CountedUse): Promise<boolean>;
+  readonly reportUse: ((use: CountedUse) => Promise<boolean>) | null;
+  /** Whether scheduled backups are configured. They depend on the reports. */
+  readonly isBackedUp: boolean;
   /**
    * Reports that a voter does not respond (upkeep/unresponsive-voters.ts), or that this slot's own
    * member is damaged. `name` is empty if the tenant has no record.
    */
-  reportUnresponsiveVoter?(name: string, isDamaged?: boolean): void;
-  /**
-   * Begins a span that ends once all earlier writes are durable. Returns null if tracing is off.
-   */
-  beginSpan?(name: string, traceparent: string): Span | null;
-  /** Called when a replica starts in this slot. */
-  onMemberStart?(members: Configuration): void;
-  /** Whether this node may create a tenant's group. If absent, it always may. */
-  mayFound?(): Promise<boolean>;
-  /**
-   * The slots where the group may be although no founding slot knows of it, because nodes have
-   * changed.
-   */
-  furtherSlots?(): number[];
-  /** The slots from which a new group takes its voters. They lack slot 1 while its node is being removed. */
-  founderSlots?(): readonly number[];
-  /** Whether this slot has passed from a removed node to this one. */
-  isInherited?(): boolean;
-  /** Slots on other nodes that must remember an attempt to create this group (api/cluster/node-list.ts). */
-  witnessSlots?(): number[];
-  /** The name of the node that hosts a slot of this tenant, in a cluster of nodes. */
-  nodeNameOf?(slot: number): string | undefined;
-  /** Asks the registry whether this ID may get a group (slot/founder.ts). If absent, it always may. */
-  checkFounding?(): Promise<FoundingVerdict>;
-  /** Location hints decide where objects run, which is the case only on Cloudflare. */
-  readonly hasRegions?: boolean;
+  reportUnresponsiveVoter(name: string, isDamaged?: boolean): void;
+  /** Begins a span that ends once all earlier writes are durable. Returns null if tracing is off. */
+  beginSpan(name: string, traceparent: string): Span | null;
   /** Logs a change for the operator, prefixed with the tenant's name. */
-  log?(change: string): void;
-  /** Why a member's last conversion step failed. All objects of an isolate share it, so it outlives a restart. */
-  readonly failedConversions?: Map<string, ConversionError>;
-  /** Returns the gauges that the node's metrics show for this member. Absent on Cloudflare. */
-  readonly registerGauges?: (() => MemberGauges) | undefined;
-  /** Holds the damage mark across restarts. */
-  readonly markHolder?: MarkHolder;
-  /**
-   * Returns whether the error is a sign of damage. `Slot` adds this to its platform
-   * (damage/detection.ts).
-   */
-  noteError?(error: unknown, isFatal?: boolean): boolean;
-  /** Aborts this instance. Nothing that is not durable may become visible. */
-  abort(reason: string): void;
+  log(change: string): void;
+  /** Returns the gauges that the node's metrics show for this member, or null on Cloudflare. */
+  registerGauges(): MemberGauges | null;
 }
 
-/** The database of a member on a self-hosted node. */
-export interface DatabaseFile {
+/** What slot/founder.ts must know before it creates a tenant's group. */
+export interface Founding {
+  /** Whether this node may create a group. */
+  mayFound(): Promise<boolean>;
+  /** Asks the registry whether this ID may get a group. */
+  checkFounding(): Promise<FoundingVerdict>;
+  /** The slots where the group may be although no founding slot knows of it, because nodes have changed. */
+  furtherSlots(): number[];
+  /** The slots from which a new group takes its voters. They lack slot 1 while its node is being removed. */
+  founderSlots(): readonly number[];
+  /** Whether this slot has passed from a removed node to this one. */
+  isInherited(): boolean;
+  /** Slots on other nodes that must remember an attempt to create this group (api/cluster/node-list.ts). */
+  witnessSlots(): number[];
+  /** The name of the node that hosts a slot of this tenant, in a cluster of nodes. */
+  nodeNameOf(slot: number): string | undefined;
+}
+
+/** The database file of a member on a self-hosted node. */
+export interface NodeDisk {
   readonly name: string;
+  /** The slot's note when this instance started, or null if it had none. */
+  readonly note: SlotNote | null;
   /** Advice for the operator, in case the data is lost. */
   readonly lossAdvice: string;
   /** The size of the file, including its free pages. */
   bytes(): Promise<number>;
+  /** Replaces the file with an empty one, which deletes the free pages too. Must not be called within a transaction. */
+  erase(): void;
   defragmentAtNextStart(): Promise<void>;
   deleteDamagedCopies(): Promise<void>;
 }

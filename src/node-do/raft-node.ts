@@ -313,6 +313,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       awaitIo: hasCloudflareClock() ? () => storage.sync() : null,
     });
     const isStandalone = this.env.SERVING_SINCE && nodeList(this.env) === null;
+    const isSelfHosted = Boolean(this.env.SERVING_TIME);
     const peerStubs = isStandalone ? new PeerStubs(() => this.clock.now()) : null;
     return {
       tenant: name.tenant,
@@ -323,14 +324,17 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       write: (work) => work(),
       databaseBytes: () => storage.sql.databaseSize,
       eraseDamaged: () => void storage.deleteAll(),
+      isDiskFull: () => false,
+      hasRoomFor: () => true,
+      disk: null,
+      noteError: () => false,
       wallTime: dateMs,
       hasRegions: !this.env.SERVING_SINCE,
-      ...(this.env.SERVING_TIME && {
-        clockSetAt: () => clockSetAt(this.env),
-        hasOwnClock: !isStandalone,
-        ...(name.tenant !== systemTenant && { isClockWrong: () => this.isClockWrong() }),
-        registerGauges: () => registerMember(name.tenant, name.place, this.counters),
-      }),
+      clockSetAt: isSelfHosted ? () => clockSetAt(this.env) : null,
+      hasOwnClock: isSelfHosted && !isStandalone,
+      isClockWrong: isSelfHosted && name.tenant !== systemTenant ? () => this.isClockWrong() : null,
+      registerGauges: () =>
+        isSelfHosted ? registerMember(name.tenant, name.place, this.counters) : null,
       now: () => this.clock.now(),
       random: () => Math.random(),
       randomId: () => crypto.randomUUID().replaceAll('-', '').slice(0, 16),

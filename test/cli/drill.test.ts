@@ -53,7 +53,7 @@ test.each([
 
 test('a cut-off ends by itself', async () => {
   let now = 1_000;
-  const drill = new Drill({ now: () => now, abort: vi.fn() }, vi.fn());
+  const drill = new Drill({ now: () => now, isTimerDue: () => false, abort: vi.fn() }, vi.fn());
   const body = JSON.stringify({ action: 'cut-off', member: 1, for_ms: 500 });
   await drill.intercept(new Request(memberPaths.drill, { method: 'POST', body }));
   now += 499;

@@ -29,6 +29,7 @@ class PeersFixture {
     const platform = {
       now: () => this.now,
       depth: () => 0,
+      sharedLink: () => null,
       call: this.call,
       yieldTurn: () => new Promise<void>((resolve) => this.pauses.push(resolve)),
     } as unknown as Platform;

@@ -209,6 +209,7 @@ describe('calls to peers', () => {
     const platform = {
       now: () => 0,
       depth: () => 0,
+      sharedLink: () => null,
       call: (slot: number, _: string, body: Uint8Array) =>
         new Promise<Uint8Array>((resolve, reject) => {
           const end = (hasReply: boolean) =>

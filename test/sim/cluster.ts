@@ -29,6 +29,7 @@ import { newCounters } from '../../src/node-do/counters.ts';
 import { Invocation } from '../../src/node-do/peers/invocation.ts';
 import {
   type CodeVersion,
+  type Founding,
   type MarkHolder,
   type MemberPath,
   type Platform,
@@ -41,6 +42,7 @@ import { writeRefusal } from '../../src/node-do/write-refusals.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
 import type { NarrowLink } from './bandwidth.ts';
+import { exactClock, freeFounding, noReports } from './platform.ts';
 import type { SimSocket } from './watch/sim-socket.ts';
 import { type Cancellable, World } from './world.ts';
 
@@ -168,7 +170,7 @@ export class Cluster {
   readonly failedConversions = new Map<string, ConversionError>();
   readonly tenant: string;
   readonly doChores: ((instance: Instance) => void) | null;
-  readonly reportUse: Platform['reportUse'] | null;
+  readonly reportUse: Platform['reportUse'];
   readonly reportUsage: ClusterOptions['reportUsage'];
   readonly reportSilentVoter: ClusterOptions['reportSilentVoter'];
   readonly size: 1 | 3 | 5;
@@ -209,7 +211,7 @@ export class Cluster {
   /** As in Platform. */
   checkFounding: ((instance: Instance) => Promise<FoundingVerdict>) | null = null;
   /** The members' view of the nodes of a self-hosted cluster. */
-  nodes: Pick<Platform, 'founderSlots' | 'furtherSlots' | 'witnessSlots' | 'nodeNameOf'> = {};
+  nodes: Partial<Founding> = {};
   /** Replaces parts of the platform of each instance that starts from now on. */
   overrides: (instance: Instance) => Partial<Platform> = () => ({});
   isBackedUp = false;
@@ -546,6 +548,11 @@ export class Cluster {
 function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Instance): Platform {
   const { world, doChores, reportUse, reportUsage, checkFounding } = cluster;
   return {
+    ...exactClock,
+    ...noReports,
+    ...freeFounding,
+    disk: null,
+    noteError: () => false,
     tenant: cluster.tenant,
     slot,
     sql,

@@ -43,15 +43,15 @@ export class DamagedSlot {
   private isClosed = false;
 
   constructor(context: SlotContext, mark: DamageMark) {
-    const holder = context.platform.markHolder ?? {};
+    const holder = context.platform.markHolder;
     this.context = context;
     this.platform = context.platform;
     this.holder = holder;
     this.current = mark;
-    const { file } = this.platform;
-    const where = file ? `. Its database file is ${file.name}` : '';
+    const { disk } = this.platform;
+    const where = disk ? `. Its database file is ${disk.name}` : '';
     if (!holder.mark && !this.isRemoved)
-      this.platform.log?.(
+      this.platform.log(
         `member ${this.platform.slot} is damaged and has stopped serving: ${mark.reason}${where}`,
       );
     holder.mark = mark;
@@ -92,7 +92,7 @@ export class DamagedSlot {
     await this.survey();
     if (this.isClosed) return;
     if (this.isRemoved) platform.setAlarm(null);
-    else platform.reportUnresponsiveVoter?.('', true);
+    else platform.reportUnresponsiveVoter('', true);
   }
 
   /** Called if the database was also rolled back, so that nothing is read from it. */
@@ -155,7 +155,7 @@ export class DamagedSlot {
       learners: members?.learners.map(slotOf) ?? [],
       databaseBytes,
       counters: structuredClone(this.context.counters),
-      damage: { reason, foundAt, isReusable: platform.hasRoomFor?.(databaseBytes) === false },
+      damage: { reason, foundAt, isReusable: !platform.hasRoomFor(databaseBytes) },
     };
   }
 

@@ -72,7 +72,7 @@ export class Salvage {
     const identity = loadIdentity(sql);
     if (!identity?.birth) throw new Error('the slot has no member');
     this.hasLog = hasLog;
-    const disabled = { setAlarm: ignore, sockets: () => [], registerGauges: undefined };
+    const disabled = { setAlarm: ignore, sockets: () => [], registerGauges: () => null };
     const platform = { ...context.platform, sql, ...disabled };
     const events = {
       writeTombstone: ignore,

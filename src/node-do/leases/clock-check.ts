@@ -9,7 +9,7 @@ import type { MemberId } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
 import { callMember } from '../peers/call-member.ts';
 import type { Peers } from '../peers/peers.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock, Reports } from '../platform.ts';
 
 /** A smaller difference between clocks, or a smaller jump, goes unnoticed. */
 const toleranceMs = 1_000;
@@ -29,7 +29,7 @@ interface Reading {
 
 export class ClockCheck {
   isChecking = false;
-  private readonly platform: Platform;
+  private readonly platform: Clock & Reports;
   private readonly member: LocalMember;
   private readonly peers: Peers;
   private last: { at: number; verdict: Verdict } = { at: 0, verdict: 'unchecked' };
@@ -38,7 +38,7 @@ export class ClockCheck {
   /** How far the voters' clocks were ahead of this one at the last comparison. */
   private aheadMs: number[] = [];
 
-  constructor(platform: Platform, member: LocalMember, peers: Peers) {
+  constructor(platform: Clock & Reports, member: LocalMember, peers: Peers) {
     this.platform = platform;
     this.member = member;
     this.peers = peers;
@@ -140,9 +140,7 @@ export class ClockCheck {
     if (isAgreed()) return 'agreed';
     const successor = readings.find(hasMajority);
     if (successor && core.role === 'leader') {
-      this.platform.log?.(
-        "this node's clock differs from the other nodes'; transferring leadership",
-      );
+      this.platform.log("this node's clock differs from the other nodes'; transferring leadership");
       await this.member.withCore((core, now) => core.transferLeader(successor.id, now));
     }
     return readings.some(({ aheadMs }) => Math.abs(aheadMs) > toleranceMs)

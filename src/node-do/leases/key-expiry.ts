@@ -97,7 +97,7 @@ export class KeyExpiry {
   /** Deletes the keys that a read could see although they are overdue by the leader's clock. */
   async expireFor(needs: Needs, deadline: number): Promise<ExpiryFailure | null> {
     const { member, platform } = this;
-    await platform.refreshClock?.();
+    await platform.refreshClock();
     if (member.core.role !== 'leader') return 'notLeader';
     const refused = await this.clockCheck.refusal(deadline);
     if (refused) return refused === 'notLeader' || this.blocks(needs, endOfTime) ? refused : null;
@@ -132,7 +132,7 @@ export class KeyExpiry {
 
   /** Turns fixed leases into ordinary ones, or deletes them if they are overdue. */
   async convert(ids: bigint[], deadline: number): Promise<ExpiryFailure | null> {
-    await this.platform.refreshClock?.();
+    await this.platform.refreshClock();
     const command = encodeCommand({ case: 'leaseConvert', value: { ids } });
     return failureOf(await this.member.propose(command, deadline, ids.length * versionsPerLease));
   }

@@ -22,7 +22,7 @@ import type { Configuration, MemberId } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
 import { callMember } from '../peers/call-member.ts';
 import type { Peers } from '../peers/peers.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { Alarms } from '../upkeep/alarms.ts';
 import { skewAllowanceMs } from './clock.ts';
 
@@ -49,7 +49,7 @@ interface Role {
 }
 
 export class LeaseWatchdog {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LocalMember;
   private readonly peers: Peers;
   private readonly alarms: Alarms;
@@ -59,7 +59,7 @@ export class LeaseWatchdog {
   /** The earliest deadline of a key when entries were last applied. */
   private keyDeadline: number | null = null;
 
-  constructor(platform: Platform, member: LocalMember, peers: Peers, alarms: Alarms) {
+  constructor(platform: Clock, member: LocalMember, peers: Peers, alarms: Alarms) {
     this.platform = platform;
     this.member = member;
     this.peers = peers;

@@ -47,7 +47,7 @@ export class Drill {
       }
       case 'clock':
         // Local reads do not trust the clock either while a timer is due.
-        return this.host.isTimerDue?.() ? {} : { clock_ms: this.host.now() };
+        return this.host.isTimerDue() ? {} : { clock_ms: this.host.now() };
       case 'ping':
         return { round_trip_ms: await this.medianRoundTripMs(request.peer) };
     }

@@ -19,7 +19,7 @@ import { transferMs } from '../../raft/reply-timeouts.ts';
 import type { Links, MemberId, Message } from '../../raft/types.ts';
 import type { Counters } from '../counters.ts';
 import { slotOf } from '../ids.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock, Network } from '../platform.ts';
 import { farMs } from '../queues/pacing.ts';
 
 const callsMax = 6;
@@ -99,7 +99,7 @@ export interface GroupShape {
 }
 
 export class Peers implements Links {
-  private readonly platform: Platform;
+  private readonly platform: Clock & Network;
   private readonly counters: Counters;
   private readonly events: PeerEvents;
   private readonly peers = new Map<MemberId, Peer>();
@@ -107,7 +107,7 @@ export class Peers implements Links {
   private relays = 0;
   private heldBack = false;
 
-  constructor(platform: Platform, counters: Counters, events: PeerEvents) {
+  constructor(platform: Clock & Network, counters: Counters, events: PeerEvents) {
     this.platform = platform;
     this.counters = counters;
     this.events = events;
@@ -372,7 +372,7 @@ export class Peers implements Links {
     if (!peer) {
       const times = { roundTripMs: 0, quickestMs: Number.POSITIVE_INFINITY };
       const { platform } = this;
-      const link = platform.sharedLink?.(slotOf(id)) ?? new Link(() => platform.now());
+      const link = platform.sharedLink(slotOf(id)) ?? new Link(() => platform.now());
       const flow = { link, transfers: 0, delayedUntil: Number.NEGATIVE_INFINITY, isPolling: false };
       peer = {
         id,

@@ -3,18 +3,18 @@
  * while such reads arrive (docs/decisions/read-leases.md). An unused lease simply expires.
  */
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 
 interface LeaseHolder extends Pick<LocalMember, 'core' | 'canServe' | 'isStopped' | 'readPoint'> {
   catchUp(): void;
 }
 
 export class LocalReads {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LeaseHolder;
   private isRenewing = false;
 
-  constructor(platform: Platform, member: LeaseHolder) {
+  constructor(platform: Clock, member: LeaseHolder) {
     this.platform = platform;
     this.member = member;
   }
@@ -41,7 +41,7 @@ export class LocalReads {
   private leftMs(routerTimeMs: number): number {
     const { platform } = this;
     // On Cloudflare, the clock does not advance past a timer that has yet to fire.
-    if (platform.isTimerDue?.()) return 0;
+    if (platform.isTimerDue()) return 0;
     const routerAheadMs = Math.max(0, routerTimeMs - platform.wallTime());
     return this.member.core.leaseLeftMs(platform.now() + routerAheadMs);
   }

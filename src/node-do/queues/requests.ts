@@ -6,7 +6,7 @@ import type { CommandResult, StateMachine } from '../../kv/state-machine.ts';
 import type { RaftCore } from '../../raft/core.ts';
 import type { Counters } from '../counters.ts';
 import type { CommandOrigin, ProposeOutcome, ReadOutcome } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
 import type { Proposal, ProposalOutcome, Proposals } from './proposals.ts';
 import type { PendingRead, ReadQueue } from './reads.ts';
@@ -36,13 +36,13 @@ interface Queues {
 
 export class Requests {
   private readonly member: Member;
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly counters: Counters;
   readonly waiters: Waiters;
   private readonly proposals: Proposals;
   private readonly reads: ReadQueue;
 
-  constructor(member: Member, platform: Platform, counters: Counters, queues: Queues) {
+  constructor(member: Member, platform: Clock, counters: Counters, queues: Queues) {
     this.member = member;
     this.platform = platform;
     this.counters = counters;

@@ -8,7 +8,7 @@ import type { RaftCore } from '../../raft/core.ts';
 import type { Effects, Entry } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
 import type { KeyExpiry } from '../leases/key-expiry.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { Proposals } from '../queues/proposals.ts';
 import type { ReadQueue } from '../queues/reads.ts';
 import type { Applied } from '../storage/member-storage.ts';
@@ -23,11 +23,11 @@ interface Member {
 
 export class Batches implements Component {
   private readonly member: Member;
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly proposals: Proposals;
   private readonly reads: ReadQueue;
 
-  constructor(member: Member, platform: Platform, proposals: Proposals, reads: ReadQueue) {
+  constructor(member: Member, platform: Clock, proposals: Proposals, reads: ReadQueue) {
     this.member = member;
     this.platform = platform;
     this.proposals = proposals;

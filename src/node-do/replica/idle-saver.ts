@@ -7,7 +7,7 @@
  */
 import type { LogIndex } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { MemberStorage } from '../storage/member-storage.ts';
 
 /** Applying a change takes a tenth of a millisecond if its page has to be read. */
@@ -43,7 +43,7 @@ type Storage = Pick<MemberStorage, 'lacksCommitNote' | 'saveForIdle' | 'saveComm
 type Member = Pick<LocalMember, 'core' | 'isStopped' | 'machine' | 'refusal'>;
 
 export class IdleSaver {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: Member;
   private readonly storage: Storage;
   private readonly attempt: (write: () => void) => void;
@@ -54,7 +54,7 @@ export class IdleSaver {
   private readonly startupIndex: LogIndex;
 
   constructor(
-    platform: Platform,
+    platform: Clock,
     member: Member,
     storage: Storage,
     attempt: (write: () => void) => void,

@@ -2,12 +2,12 @@
 import type { MemberId } from '../../raft/types.ts';
 import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock, Reports } from '../platform.ts';
 import { LeaderlessDetector } from '../upkeep/leaderless.ts';
 import type { WatchHub } from '../watch/hub.ts';
 
 export class LeaderTracker {
-  private readonly platform: Platform;
+  private readonly platform: Clock & Reports;
   private readonly member: LocalMember;
   private readonly watches: WatchHub;
   private readonly leaderless = new LeaderlessDetector();
@@ -17,7 +17,7 @@ export class LeaderTracker {
   /** The leader as of the last turn, to count changes. */
   private lastLeader: MemberId | null;
 
-  constructor(platform: Platform, member: LocalMember, watches: WatchHub) {
+  constructor(platform: Clock & Reports, member: LocalMember, watches: WatchHub) {
     this.platform = platform;
     this.member = member;
     this.watches = watches;
@@ -39,7 +39,7 @@ export class LeaderTracker {
     const { knownLeader, hasLoggedNoLeader, platform } = this;
     if (isLeaderless && !hasLoggedNoLeader) {
       this.hasLoggedNoLeader = true;
-      platform.log?.('no leader; writes and linearizable reads are blocked until one is elected');
+      platform.log('no leader; writes and linearizable reads are blocked until one is elected');
       return;
     }
     const { core, self } = this.member;
@@ -49,6 +49,6 @@ export class LeaderTracker {
     this.hasLoggedNoLeader = false;
     // Only the new leader logs the change, unless this member has logged that there is no leader.
     if (hasLoggedNoLeader || (leader === self && knownLeader !== null && knownLeader !== leader))
-      platform.log?.(`member ${slotOf(leader)} is now the leader`);
+      platform.log(`member ${slotOf(leader)} is now the leader`);
   }
 }

@@ -3,22 +3,17 @@
  */
 import type { RaftCore } from '../../raft/core.ts';
 import type { Component } from '../component.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { MemberStorage } from '../storage/member-storage.ts';
 
 export class LogCompactor implements Component {
   readonly writes = true;
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly core: RaftCore;
   private readonly storage: MemberStorage;
   private readonly runEmptyTurn: () => void;
 
-  constructor(
-    platform: Platform,
-    core: RaftCore,
-    storage: MemberStorage,
-    runEmptyTurn: () => void,
-  ) {
+  constructor(platform: Clock, core: RaftCore, storage: MemberStorage, runEmptyTurn: () => void) {
     this.platform = platform;
     this.core = core;
     this.storage = storage;

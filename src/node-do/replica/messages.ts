@@ -146,7 +146,7 @@ export class Messages {
         try {
           return member.isStopped ? null : storage.readChunk(id, cursor, bytesMax);
         } catch (error) {
-          if (!platform.noteError?.(error)) throw error;
+          if (!platform.noteError(error)) throw error;
           return null;
         }
       },

@@ -109,7 +109,7 @@ export class Reclaimer implements Component {
     this.nextBackgroundAt = deadline;
     Promise.resolve(deadline)
       .then(work)
-      .catch((error) => platform.log?.(`could not reclaim space: ${String(error)}`))
+      .catch((error) => platform.log(`could not reclaim space: ${String(error)}`))
       .finally(() => {
         this.nextBackgroundAt = platform.now() + backgroundPauseMs;
       });

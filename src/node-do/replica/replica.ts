@@ -198,7 +198,7 @@ export class Replica implements LocalMember {
     this.logCompactor = new LogCompactor(platform, this.core, this.storage, () =>
       this.runEmptyTurn(),
     );
-    const gauges = platform.registerGauges?.();
+    const gauges = platform.registerGauges();
     const logBytes = () => this.storage.log.rows.bytesEver;
     this.components = [
       this.batches,
@@ -411,7 +411,7 @@ export class Replica implements LocalMember {
   }
 
   get refusal(): WriteRefusal | null {
-    if (this.platform.isDiskFull?.()) return 'DiskFull';
+    if (this.platform.isDiskFull()) return 'DiskFull';
     const { predecessor } = this;
     return predecessor && this.platform.now() < predecessor.readOnlyUntil
       ? predecessor.refusal
@@ -484,7 +484,7 @@ export class Replica implements LocalMember {
       if (this.wasReplaced) return undefined;
       // The core may now be ahead of the disk, so its state must not be used or exposed.
       this.hasStopped = true;
-      this.platform.noteError?.(error, true);
+      this.platform.noteError(error, true);
       // Without the prefix, the message might match one with which the platform refuses requests
       // (src/group/platform-errors.ts).
       this.host.platform.abort(`turn: ${String(error)}`);
@@ -497,7 +497,7 @@ export class Replica implements LocalMember {
    * (write-guard.ts).
    */
   reloadAfterRefusal(refusal: WriteRefusal): void {
-    if (this.predecessor === null) this.platform.log?.(`storage rejected a write (${refusal})`);
+    if (this.predecessor === null) this.platform.log(`storage rejected a write (${refusal})`);
     this.hasStopped = true;
     this.wasReplaced = true;
     this.proposals.refuse(this.storage.log.boot().last.index, refusal);

@@ -8,7 +8,7 @@
  */
 import type { LogIndex } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { Timestamp } from '../queues/reads.ts';
 
 /** Without a leader, reads wait no longer than this. */
@@ -19,14 +19,14 @@ interface Reader extends Pick<LocalMember, 'isMute' | 'machine' | 'readPoint' | 
 }
 
 export class RestartBarrier {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: Reader;
   /** The last entry that may have been served, or null once reads no longer wait for it. */
   private servedTo: LogIndex | null;
   private waiting: Promise<void> | null = null;
 
   /** In a new instance, `servedTo` is the end of the log. */
-  constructor(platform: Platform, member: Reader, servedTo: LogIndex) {
+  constructor(platform: Clock, member: Reader, servedTo: LogIndex) {
     this.platform = platform;
     this.member = member;
     this.servedTo = servedTo;

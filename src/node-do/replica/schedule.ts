@@ -6,7 +6,7 @@ import type { RaftCore } from '../../raft/core.ts';
 import type { Component } from '../component.ts';
 import type { Leases } from '../leases/leases.ts';
 import type { Peers } from '../peers/peers.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock, Network } from '../platform.ts';
 import type { Roster } from '../roster.ts';
 import { type Alarms, earliest } from '../upkeep/alarms.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
@@ -31,14 +31,14 @@ export function firstCheckAt(checks: readonly Check[]): number | null {
 }
 
 export class Schedule {
-  private readonly platform: Platform;
+  private readonly platform: Clock & Network;
   private readonly member: Member;
   private readonly components: readonly Component[];
   private readonly alarms: Alarms;
   private readonly checks: readonly Check[];
 
   constructor(
-    platform: Platform,
+    platform: Clock & Network,
     member: Member,
     components: readonly Component[],
     alarms: Alarms,
@@ -70,7 +70,7 @@ export class Schedule {
     this.alarms.arrange({
       isIdle,
       needsRepair: isIdle && (core.needsRepair || this.hasToPromote),
-      hasHeldBack: this.member.peers.areHeldBack || this.platform.needsAlarm?.() === true,
+      hasHeldBack: this.member.peers.areHeldBack || this.platform.needsAlarm(),
       leaseEndsAt: clock.isRunning ? leases.alarmAt() : undefined,
       readsLeases: clock.isLoading || (!isIdle && leases.isCatchingUp),
       nextCheckAt: firstCheckAt(this.checks),

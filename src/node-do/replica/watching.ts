@@ -50,7 +50,7 @@ function positionPublisher({ core, machine }: LocalMember, platform: Platform): 
     published = values;
     const leader = leaderHint === null ? 0 : slotOf(leaderHint);
     const voters = configuration.voters.map(slotOf);
-    platform.setPong?.(encodePong({ revision, index, term, leader, voters }));
+    platform.setPong(encodePong({ revision, index, term, leader, voters }));
   };
 }
 

@@ -74,7 +74,7 @@ export function guardWrites(platform: Platform, replica: GuardedReplica): Platfo
     write: (work) => attempt(() => platform.write(work)),
     // An alarm is a write too. Every member is woken when there is room again (storage/disk-entrypoint.ts).
     setAlarm: (at) => {
-      if (!platform.isDiskFull?.()) platform.setAlarm(at);
+      if (!platform.isDiskFull()) platform.setAlarm(at);
     },
     // No alarm can be set, so nothing may wait for one.
     depth: () => (replica.refusal ? 0 : platform.depth()),

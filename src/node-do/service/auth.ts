@@ -31,7 +31,7 @@ import { signToken } from '../../kv/state/auth/tokens.ts';
 import { kinds } from '../../kv/state/records.ts';
 import { type Credentials, durableCaller } from '../callers.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import { failure, type Replies, reply } from './replies.ts';
 
 /** The TTL counts from when the token is issued, whether or not it is used. */
@@ -47,12 +47,12 @@ const allKeys = create(PermissionSchema, {
 });
 
 export class AuthService {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LocalMember;
   private readonly replies: Replies;
   private readonly attempts = new LoginAttempts();
 
-  constructor(platform: Platform, member: LocalMember, replies: Replies) {
+  constructor(platform: Clock, member: LocalMember, replies: Replies) {
     this.platform = platform;
     this.member = member;
     this.replies = replies;

@@ -290,7 +290,7 @@ export class BatchService {
   private expiryTime(isLocal: boolean, routerTimeMs: number): number {
     const { member, platform } = this;
     const { keys } = member.leases;
-    const isExact = !isLocal && member.core.role === 'leader' && !platform.isTimerDue?.();
+    const isExact = !isLocal && member.core.role === 'leader' && !platform.isTimerDue();
     return isExact && !keys.clockCheck.mayBeSlow
       ? platform.wallTime()
       : keys.latestTime(routerTimeMs);

@@ -119,9 +119,9 @@ export class MaintenanceService {
   /** Cloudflare manages its files itself. On a self-hosted node, see serving/defragment.ts. */
   private async defragment(deadline: number): Promise<MemberReply> {
     const { member } = this;
-    const { file, log } = this.platform;
-    if (file) {
-      const isRequested = await file.defragmentAtNextStart().then(
+    const { disk, log } = this.platform;
+    if (disk) {
+      const isRequested = await disk.defragmentAtNextStart().then(
         () => true,
         () => false,
       );
@@ -130,13 +130,13 @@ export class MaintenanceService {
       const isCompacted = () => member.refusal !== null || !member.machine.compactionPending();
       await member.waitUntil(isCompacted, (this.platform.now() + deadline) / 2);
       member.trimLog();
-      log?.('its database file will be defragmented when this server starts the next time');
+      log('its database file will be defragmented when this server starts the next time');
     }
     return reply(toBinary(DefragmentResponseSchema, create(DefragmentResponseSchema)));
   }
 
   private async status(): Promise<MemberReply> {
-    const fileBytes = (await this.platform.file?.bytes().catch(() => 0)) ?? 0;
+    const fileBytes = (await this.platform.disk?.bytes().catch(() => 0)) ?? 0;
     const { core, machine } = this.member;
     const leader = core.leaderHint;
     const errors: string[] = leader === null ? [etcdErrors.NoLeader.message] : [];

@@ -10,7 +10,7 @@ import { isVoter } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Peers } from '../peers/peers.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { Membership, TargetOf } from './membership.ts';
 
 const retryForMs = 600_000;
@@ -20,13 +20,13 @@ const pauseFirstMs = 100;
 const pauseMaxMs = 2_000;
 
 export class Promotions {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LocalMember;
   private readonly peers: Peers;
   private readonly membership: Membership;
   private isRunning = false;
 
-  constructor(platform: Platform, member: LocalMember, peers: Peers, membership: Membership) {
+  constructor(platform: Clock, member: LocalMember, peers: Peers, membership: Membership) {
     this.platform = platform;
     this.member = member;
     this.peers = peers;

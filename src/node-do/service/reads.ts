@@ -128,7 +128,7 @@ export class ReadService {
     timings: RequestTimings,
   ): Promise<MemberReply> {
     // A clock that is behind would understate the age of the state.
-    if (request.maxStalenessMs !== undefined) await this.platform.refreshClock?.();
+    if (request.maxStalenessMs !== undefined) await this.platform.refreshClock();
     this.member.catchUp();
     const { restartBarrier } = this.member;
     if (!restartBarrier.isCaughtUp)

@@ -45,7 +45,7 @@ export function memberStatus(
     born: member !== null,
     incarnation: identity?.incarnation ?? null,
     databaseBytes: platform.databaseBytes(),
-    ...(platform.isDiskFull?.() && { isDiskFull: true as const }),
+    ...(platform.isDiskFull() && { isDiskFull: true as const }),
     counters: structuredClone(counters),
     region:
       loadCreationHint(platform.sql) ??

@@ -9,7 +9,7 @@ import { leasesMax } from '../../api/limits.ts';
 import { tagOf } from '../../api/wire/encoded-fields.ts';
 import type { Leases } from '../leases/leases.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 
 /** How long an increment waits for the expiry of an overdue window. After that, it counts in the old one. */
 const expiryWaitMs = 1_000;
@@ -31,11 +31,11 @@ export function incrementsIn(data: Uint8Array): Increments | null {
 }
 
 export class CounterWindows {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LocalMember;
   private readonly leases: Leases;
 
-  constructor(platform: Platform, member: LocalMember, leases: Leases) {
+  constructor(platform: Clock, member: LocalMember, leases: Leases) {
     this.platform = platform;
     this.member = member;
     this.leases = leases;

@@ -221,7 +221,7 @@ export class WriteGate {
     switch (outcome.type) {
       case 'applied':
         if (!outcome.result.ok) return 'NoSpace';
-        this.platform.log?.('storage quota exceeded; writes that add data are rejected');
+        this.platform.log('storage quota exceeded; writes that add data are rejected');
         return null;
       case 'notProposed':
         return 'notLeader';

@@ -180,7 +180,7 @@ export class WriteService {
     const byOperator = proposer.credentials?.kind === 'operator' && envelope === command;
     const sender = { traceparent: proposer.traceparent, byOperator };
     // The entry's time sets deadlines and decides which have passed, so the clock must not be behind.
-    const refreshing = rules >= deadlineRulesVersion && this.platform.refreshClock?.();
+    const refreshing = rules >= deadlineRulesVersion && this.platform.refreshClock();
     if (refreshing) await refreshing;
     const outcome = await this.member.propose(envelope, deadline, versions, sender);
     // A command that was refused because its entry's rules were too old has had no effect.

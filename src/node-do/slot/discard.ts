@@ -9,6 +9,7 @@ import type { Counters } from '../counters.ts';
 import type { Platform } from '../platform.ts';
 import { loadIdentity, rewriteIdentity } from '../storage/identity.ts';
 import { clearLog } from '../storage/log-store.ts';
+import { hasSchema } from '../storage/schema.ts';
 
 /** A smaller database is dropped at once, which the platform does not bill. */
 const dropBytesMax = 16 * 1024 * 1024;
@@ -21,8 +22,9 @@ const resumeAfterMs = 60_000;
  */
 export function eraseData(platform: Platform): void {
   const identity = loadIdentity(platform.sql);
-  if (!platform.erase || !identity?.tombstone) return;
-  platform.erase();
+  if (!platform.disk || !identity?.tombstone) return;
+  platform.disk.erase();
+  if (hasSchema(platform.sql)) throw new Error('the database file could not be erased');
   platform.transaction(() => rewriteIdentity(platform.sql, identity));
 }
 
@@ -36,7 +38,7 @@ export async function discardData(
   for (let hasAlarm = false; ; hasAlarm = true) {
     await platform.yieldTurn();
     if (!isUnused() || !StateMachine.exists(sql)) return;
-    if (platform.erase) return eraseData(platform);
+    if (platform.disk) return eraseData(platform);
     let isDone = false;
     platform.transaction(() => {
       isDone = platform.databaseBytes() <= dropBytesMax || deleteSomeVersions(sql) === 0;

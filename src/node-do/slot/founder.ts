@@ -46,9 +46,9 @@ export class Founder {
   /** The same check, for a group that is created from a snapshot. */
   async checkUnused(step: 'upload' | 'birth'): Promise<'fresh' | 'exists' | 'unreachable'> {
     this.state.ensureIdentity();
-    if (!(await this.mayFound())) return 'unreachable';
+    if (!(await this.platform.mayFound())) return 'unreachable';
     const responses = [...(await this.query(foundingSlots)).values()];
-    const additional = await this.query(this.additionalSlots());
+    const additional = await this.query(this.platform.furtherSlots());
     if (knownGroup([...responses, ...additional.values()])) return 'exists';
     const isFresh = responses.every((response) => response?.state.case === 'incarnation');
     if (!isFresh || !this.hasEnoughNodes(additional)) return 'unreachable';
@@ -62,14 +62,14 @@ export class Founder {
     const { platform, state } = this;
     const { incarnation } = state.ensureIdentity();
     if (platform.now() < this.heldUntil) return failure('NoLeader', false, heldDetail);
-    if (!(await this.mayFound())) return tryAgain();
-    const slots = this.founderSlots().slice(0, size);
+    if (!(await this.platform.mayFound())) return tryAgain();
+    const slots = this.platform.founderSlots().slice(0, size);
     const responses = await this.query(foundingSlots, slots);
     // If any slot knows of a group, the group exists without this slot.
     const named = slotsOfRivalGroups([...responses.values()]).filter(
       (slot) => !responses.has(slot),
     );
-    const others = await this.query([...named, ...this.additionalSlots()], slots);
+    const others = await this.query([...named, ...this.platform.furtherSlots()], slots);
     const known = knownGroup([...responses.values(), ...others.values()]);
     const isDeleted = known?.kind === Tombstone_Kind.DELETED;
     if (known?.members && !isDeleted) state.remember(known.groupId, known.members);
@@ -110,21 +110,12 @@ export class Founder {
     slots: readonly number[],
     founders: readonly number[] = [],
   ): Promise<BirthResponses> {
-    const witnesses = this.platform.witnessSlots?.() ?? [];
-    return this.state.querySlots(slots, [...founders, ...witnesses]);
-  }
-
-  private founderSlots(): readonly number[] {
-    return this.platform.founderSlots?.() ?? foundingSlots;
+    return this.state.querySlots(slots, [...founders, ...this.platform.witnessSlots()]);
   }
 
   /** A group that started on a leaving node could be missed by the removal's last check. */
   private areStaying(slots: readonly number[]): boolean {
-    return slots.every((slot) => this.founderSlots().includes(slot));
-  }
-
-  private additionalSlots(): number[] {
-    return this.platform.furtherSlots?.() ?? [];
+    return slots.every((slot) => this.platform.founderSlots().includes(slot));
   }
 
   /**
@@ -132,24 +123,20 @@ export class Founder {
    * A group that this slot created on a former node may be known only to its own members.
    */
   private hasEnoughNodes(responses: BirthResponses): boolean {
-    const additional = this.additionalSlots();
+    const additional = this.platform.furtherSlots();
     const responding = additional.filter((slot) => responses.get(slot));
     if (responding.length === additional.length) return true;
-    return !this.platform.isInherited?.() && 2 * responding.length > additional.length;
+    return !this.platform.isInherited() && 2 * responding.length > additional.length;
   }
 
   /** Only the registry knows whether the ID is still a tenant's, and whether that waits for a restore (rule 22). */
-  private async verdict(): Promise<FoundingVerdict | 'unknown'> {
-    return (await this.platform.checkFounding?.().catch(() => 'unknown' as const)) ?? 'allowed';
-  }
-
-  private async mayFound(): Promise<boolean> {
-    return (await this.platform.mayFound?.()) ?? true;
+  private verdict(): Promise<FoundingVerdict | 'unknown'> {
+    return this.platform.checkFounding().catch(() => 'unknown' as const);
   }
 
   private unreachable(responses: BirthResponses, size: number): MemberReply {
     const unresponsive = [...responses.keys()].filter((slot) => responses.get(slot) === null);
-    const nodes = new Set(unresponsive.flatMap((slot) => this.platform.nodeNameOf?.(slot) ?? []));
+    const nodes = new Set(unresponsive.flatMap((slot) => this.platform.nodeNameOf(slot) ?? []));
     if (nodes.size === 0) return tryAgain();
     const detail = `the tenant cannot be created while node ${[...nodes].join(' and ')} is unreachable`;
     // The group may exist there, so the router tries the other slots before it reports this.

@@ -43,7 +43,7 @@ function tombstoneOf({ birth, core }: LocalMember): Tombstone {
 
 /** The identity that replaces `stored` if the database has lost data, and otherwise null. */
 export function identityAfterLoss(platform: Platform, stored: Identity | null): Identity | null {
-  const { note } = platform;
+  const note = platform.disk?.note;
   if (!note || (stored && !isOlder(platform.sql, stored, note))) return null;
   const noted = fromJson(TombstoneSchema, (note.tombstone ?? {}) as JsonValue, {
     ignoreUnknownFields: true,

@@ -120,7 +120,7 @@ export class Slot {
     try {
       replies = await pending;
     } catch (error) {
-      this.platform.noteError?.(error);
+      this.platform.noteError(error);
       throw error;
     }
     this.activity.record(startedMs, served);
@@ -141,7 +141,7 @@ export class Slot {
         );
       if (this.state.identity?.tombstone) return redirectToGroup(this.state.identity.tombstone);
       if (this.platform.slot !== 1) return redirect({ reason: Redirect_Reason.NOT_BORN });
-      if (this.platform.isDiskFull?.()) return failure('DiskFull');
+      if (this.platform.isDiskFull()) return failure('DiskFull');
       // The group is about to be created from a snapshot.
       if (this.restore.isInProgress) return redirect({ reason: Redirect_Reason.NO_LEADER });
       const obstacle = await this.founder.createGroup(request.groupSize);

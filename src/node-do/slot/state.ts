@@ -83,7 +83,7 @@ export class SlotState {
     try {
       this.open();
     } catch (error) {
-      platform.noteError?.(error, true);
+      platform.noteError(error, true);
       if (!this.damaged) throw error;
     }
     if (this.replica) return;
@@ -95,7 +95,7 @@ export class SlotState {
 
   private open(): void {
     const { sql, markHolder } = this.platform;
-    const mark = markHolder?.mark ?? loadMark(sql);
+    const mark = markHolder.mark ?? loadMark(sql);
     if (mark) this.stopAsDamaged(mark);
     this.identity = loadIdentity(sql);
     const afterLoss = identityAfterLoss(this.platform, this.identity);
@@ -154,8 +154,8 @@ export class SlotState {
     const { platform } = this;
     const region = orElse(() => loadCreationHint(platform.sql), null);
     // A boot number below the one in the slot's note would look like lost data (loss.ts).
-    const boot = Math.max(this.identity?.boot ?? 0, platform.note?.boot ?? 0) + 1;
-    platform.eraseDamaged?.();
+    const boot = Math.max(this.identity?.boot ?? 0, platform.disk?.note?.boot ?? 0) + 1;
+    platform.eraseDamaged();
     this.damaged?.close();
     this.damaged = null;
     this.isLost = false;
@@ -181,8 +181,8 @@ export class SlotState {
     this.damaged?.distrustData();
     this.isLost = true;
     if (tombstone?.kind !== Tombstone_Kind.LOST) return;
-    if (platform.file) platform.log?.(platform.file.lossAdvice);
-    if ((tombstone.members?.voters.length ?? 0) > 1) platform.reportUnresponsiveVoter?.('');
+    if (platform.disk) platform.log(platform.disk.lossAdvice);
+    if ((tombstone.members?.voters.length ?? 0) > 1) platform.reportUnresponsiveVoter('');
   }
 
   /**
@@ -295,7 +295,7 @@ export class SlotState {
     };
     this.replica = new Replica(host, identity, birth, previous);
     this.service = new ClientService(platform, this.replica);
-    platform.onMemberStart?.(this.replica.core.configuration);
+    platform.onMemberStart(this.replica.core.configuration);
     return this.replica;
   }
 
@@ -355,7 +355,7 @@ export class SlotState {
     }
     if (hasBeenUsed) eraseData(this.platform);
     await this.discard();
-    await this.platform.file?.deleteDamagedCopies();
+    await this.platform.disk?.deleteDamagedCopies();
     const { members } = this.identity?.tombstone ?? {};
     return members ? allMembers(fromWireConfiguration(members)).map(slotOf) : [];
   }
@@ -370,7 +370,7 @@ export class SlotState {
     const isUnused = () => !this.replica && Boolean(this.identity?.tombstone);
     await discardData(this.platform, this.counters, isUnused).catch((error) => {
       // The slot is erased instead.
-      if (!this.platform.noteError?.(error)) throw error;
+      if (!this.platform.noteError(error)) throw error;
     });
   }
 

@@ -11,7 +11,7 @@ export async function traceRequest(
   serve: () => Promise<MemberReply>,
 ): Promise<MemberReply> {
   const { traceparent, op } = request;
-  const span = traceparent === '' ? null : platform.beginSpan?.(`serve ${op.case}`, traceparent);
+  const span = traceparent === '' ? null : platform.beginSpan(`serve ${op.case}`, traceparent);
   if (!span) return serve();
   // The spans of relayed requests and of followers are children of this span.
   request.traceparent = span.traceparent;
@@ -30,7 +30,7 @@ export async function traceRequest(
 
 /** `parents` are the leader's spans for the commands. */
 export function traceAppend<T>(platform: Platform, parents: readonly string[], append: () => T): T {
-  const spans = parents.map((parent) => platform.beginSpan?.('append', parent));
+  const spans = parents.map((parent) => platform.beginSpan('append', parent));
   const result = append();
   for (const span of spans)
     span?.end({ 'quorate.place': platform.slot, 'quorate.role': 'follower' });

@@ -6,7 +6,7 @@
 import { hasRoomFor, isDiskFull } from '../../api/cluster/disk.ts';
 import type { ListEnv } from '../../api/cluster/node-list.ts';
 import { filePaths, noteNameOf, slotNotesDirectory } from '../../api/cluster/slot-notes.ts';
-import type { DatabaseFile, Platform, SlotNote } from '../platform.ts';
+import type { NodeDisk, Platform, SlotNote } from '../platform.ts';
 import { hasSchema } from './schema.ts';
 
 type Service = Pick<Fetcher, 'fetch'>;
@@ -14,7 +14,8 @@ type Service = Pick<Fetcher, 'fetch'>;
 /** A member's progress is noted at most this often, which keeps the note off the path of writes. */
 const noteEveryMs = 1_000;
 
-export class LocalDatabaseFile implements DatabaseFile {
+export class LocalDatabaseFile implements NodeDisk {
+  note: SlotNote | null = null;
   private readonly ctx: DurableObjectState;
   private readonly notes: Service;
   private readonly files: Service;
@@ -50,17 +51,16 @@ export class LocalDatabaseFile implements DatabaseFile {
 
   /** Extends the platform with the features of a self-hosted node. */
   async attachTo(platform: Platform): Promise<Platform> {
-    const note = await this.readNote().catch((error: unknown) => {
+    this.note = await this.readNote().catch((error: unknown) => {
       // Without the note, an empty database may be a lost one.
       if (!hasSchema(platform.sql)) throw error;
       return null;
     });
     // Members of older versions have no note yet.
-    if (note?.boot === undefined && hasSchema(platform.sql)) this.changed();
+    if (this.note?.boot === undefined && hasSchema(platform.sql)) this.changed();
     return {
       ...platform,
-      note,
-      file: this,
+      disk: this,
       isDiskFull: () => isDiskFull(platform.tenant),
       hasRoomFor,
       transaction: (work) => {
@@ -71,12 +71,12 @@ export class LocalDatabaseFile implements DatabaseFile {
         platform.write(work);
         this.changed();
       },
-      erase: () => {
-        // workerd replaces the file before this call returns.
-        this.ctx.storage.deleteAll().catch(() => {});
-        if (hasSchema(platform.sql)) throw new Error('the database file could not be erased');
-      },
     };
+  }
+
+  erase(): void {
+    // workerd replaces the file before this call returns.
+    this.ctx.storage.deleteAll().catch(() => {});
   }
 
   private get noteUrl(): string {

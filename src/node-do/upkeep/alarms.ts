@@ -18,7 +18,7 @@
  * costs nothing. While writes are served, only the grant of a lease moves the alarm earlier.
  */
 
-import type { Platform } from '../platform.ts';
+import type { Clock, Storage } from '../platform.ts';
 import { type AlarmPlan, savePlan } from '../storage/identity.ts';
 
 const repairFirstMs = 60_000;
@@ -70,7 +70,7 @@ export interface AlarmReasons {
 }
 
 export class Alarms {
-  private readonly platform: Platform;
+  private readonly platform: Clock & Storage;
   private plan: AlarmPlan;
   /** The plan that is stored on disk, except that a near `watchAt` may be earlier there. */
   private saved: AlarmPlan;
@@ -99,7 +99,7 @@ export class Alarms {
   private nextCheckAt: number | null;
 
   /** `nextCheckAt` must be derived from stored state. */
-  constructor(platform: Platform, plan: AlarmPlan, nextCheckAt: number | null) {
+  constructor(platform: Clock & Storage, plan: AlarmPlan, nextCheckAt: number | null) {
     this.platform = platform;
     this.plan = plan;
     this.saved = plan;

@@ -102,7 +102,7 @@ export class Compactor implements Component {
     const refusal = writeRefusal(error);
     // The copy is kept, and continues when the storage takes writes again.
     if (refusal === 'WritesRefused') return;
-    this.platform.failedConversions?.set(this.name, refusal ?? 'StepFailed');
+    this.platform.failedConversions.set(this.name, refusal ?? 'StepFailed');
   }
 
   private get name(): string {
@@ -114,18 +114,18 @@ export class Compactor implements Component {
     const { machine } = this.member;
     const { platform } = this;
     const { failedConversions } = platform;
-    const failure = failedConversions?.get(this.name);
+    const failure = failedConversions.get(this.name);
     this.isInConversionStep = true;
     if (failure) machine.suspendConversion(failure, platform.wallTime());
     else {
-      if (!machine.isConverting) platform.log?.('converting its store to packed rows');
+      if (!machine.isConverting) platform.log('converting its store to packed rows');
       machine.convertStep(platform.wallTime());
     }
-    failedConversions?.delete(this.name);
+    failedConversions.delete(this.name);
     const status = machine.conversionStatus;
-    if (!status) this.platform.log?.('converted its store to packed rows');
+    if (!status) this.platform.log('converted its store to packed rows');
     else if (status.error)
-      this.platform.log?.(
+      this.platform.log(
         `conversion to packed rows postponed, and the old rows stay in use: ${failures[status.error]}`,
       );
   }

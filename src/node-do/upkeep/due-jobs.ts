@@ -54,7 +54,7 @@ export class DueJobs {
     const at = this.checkAt;
     if (at === null || at > now) return;
     this.tried = { key: this.dueKey, at: now };
-    this.platform.runJobs?.();
+    this.platform.runJobs();
   }
 
   private readDue(): void {

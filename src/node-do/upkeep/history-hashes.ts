@@ -9,7 +9,7 @@
 import type { HashedHistory } from '../../kv/hashes/keys.ts';
 import { failure, type Outcome } from '../../kv/state/outcome.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import type { Hashing } from './hashing.ts';
 
 /** A check ends within this time, after which no hash is needed any more. */
@@ -22,7 +22,7 @@ const keptMax = 4;
 type Hashed = Outcome<HashedHistory>;
 
 export class HistoryHashes {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LocalMember;
   private readonly hashing: Hashing;
   private readonly interval: number;
@@ -38,7 +38,7 @@ export class HistoryHashes {
   notBefore = 0;
 
   /** `interval` is the number of revisions between two checks. */
-  constructor(platform: Platform, member: LocalMember, hashing: Hashing, interval: number) {
+  constructor(platform: Clock, member: LocalMember, hashing: Hashing, interval: number) {
     this.platform = platform;
     this.member = member;
     this.hashing = hashing;

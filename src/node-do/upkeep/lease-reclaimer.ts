@@ -4,20 +4,20 @@
  */
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 
 /** A search reads every lease, so it waits for one compacted revision per this many leases in use. */
 const leasesPerRevision = 16;
 
 export class LeaseReclaimer {
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: LocalMember;
   private search: Generator<string[], number> | null = null;
   /** The compact revision at which the last search began, and how many leases that search kept. */
   private searchedAt = 0;
   private keptCount = 0;
 
-  constructor(platform: Platform, member: LocalMember) {
+  constructor(platform: Clock, member: LocalMember) {
     this.platform = platform;
     this.member = member;
   }

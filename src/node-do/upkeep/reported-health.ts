@@ -2,7 +2,7 @@
 
 import { type TenantUsage, usageEveryMs } from '../../api/usage.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock } from '../platform.ts';
 import { LeaderlessDetector } from './leaderless.ts';
 import type { TokenUse } from './token-use.ts';
 
@@ -16,7 +16,7 @@ type ObservedMember = Pick<LocalMember, 'core' | 'counters'> & { readonly tokenU
 
 export class ReportedHealth {
   isLeaderless: boolean;
-  private readonly platform: Platform;
+  private readonly platform: Clock;
   private readonly member: ObservedMember;
   private readonly leaderless = new LeaderlessDetector(searchMs);
   /** An earlier instance had no leader at this commit index. Only a later commit shows that there is one. */
@@ -28,7 +28,7 @@ export class ReportedHealth {
   private tokenChanges = 0;
 
   /** `last` is the last report of an earlier instance. */
-  constructor(platform: Platform, member: ObservedMember, last: TenantUsage | undefined) {
+  constructor(platform: Clock, member: ObservedMember, last: TenantUsage | undefined) {
     this.platform = platform;
     this.member = member;
     this.isLeaderless = last?.isLeaderless === true;

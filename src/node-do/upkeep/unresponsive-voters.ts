@@ -7,17 +7,17 @@
 import type { Component } from '../component.ts';
 import { isReplica } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Platform } from '../platform.ts';
+import type { Clock, Reports } from '../platform.ts';
 
 /** The control plane keeps watching by itself. Repeating only covers a report or a job that was lost. */
 const repeatMs = 60_000;
 
 export class UnresponsiveVoters implements Component {
-  private readonly platform: Platform;
+  private readonly platform: Clock & Reports;
   private readonly member: Pick<LocalMember, 'core' | 'machine'>;
   private quietUntil = Number.NEGATIVE_INFINITY;
 
-  constructor(platform: Platform, member: Pick<LocalMember, 'core' | 'machine'>) {
+  constructor(platform: Clock & Reports, member: Pick<LocalMember, 'core' | 'machine'>) {
     this.platform = platform;
     this.member = member;
   }
@@ -27,6 +27,6 @@ export class UnresponsiveVoters implements Component {
     if (!core.hasUnresponsiveMember(isReplica) || this.platform.now() < this.quietUntil) return;
     this.quietUntil = this.platform.now() + repeatMs;
     if (machine.settings.refusal === 'TenantDeleted') return;
-    this.platform.reportUnresponsiveVoter?.(machine.settings.current?.name ?? '');
+    this.platform.reportUnresponsiveVoter(machine.settings.current?.name ?? '');
   }
 }

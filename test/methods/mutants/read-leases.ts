@@ -183,7 +183,7 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
   {
     bug: 'a holder uses its lease while a timer is due',
     within: 'leftMs',
-    find: 'platform.isTimerDue?.()',
+    find: 'platform.isTimerDue()',
     replace: 'false',
     foundBy: 'a holder does not trust its clock while a timer is due',
   },

@@ -17,6 +17,7 @@ import { defaultSettings } from '../../../src/node-do/settings.ts';
 import { Slot } from '../../../src/node-do/slot/slot.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
 import { Random } from '../../support/random.ts';
+import { exactClock, freeFounding, noReports } from '../platform.ts';
 import type { Cancellable } from '../world.ts';
 import { Disk } from './disk.ts';
 import type { CrashAt, Shape } from './plan.ts';
@@ -483,6 +484,18 @@ type SqlBindings = Parameters<Sql['run']> extends [string, ...infer Rest] ? Rest
 function platformOf(simulation: Simulation, slot: SimSlot, instance: Instance): Platform {
   const { world } = simulation;
   return {
+    ...exactClock,
+    ...noReports,
+    ...freeFounding,
+    disk: null,
+    hasRoomFor: () => true,
+    // This simulator damages no database.
+    eraseDamaged: () => {},
+    markHolder: {},
+    noteError: () => false,
+    failedConversions: new Map(),
+    hasRegions: false,
+    sharedLink: () => null,
     tenant: 'sim',
     slot: slot.number,
     sql: sqlOf(instance),

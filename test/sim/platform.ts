@@ -1,0 +1,35 @@
+/** What a simulated member does in the respects that its simulator does not model. */
+import { foundingSlots } from '../../src/api/limits.ts';
+import type { Founding, Platform, Reports } from '../../src/node-do/platform.ts';
+
+/** Nodes never change, and any tenant may be created. */
+export const freeFounding: Founding = {
+  mayFound: async () => true,
+  checkFounding: async () => 'allowed',
+  furtherSlots: () => [],
+  founderSlots: () => foundingSlots,
+  isInherited: () => false,
+  witnessSlots: () => [],
+  nodeNameOf: () => undefined,
+};
+
+/** There is no registry, and no operator. */
+export const noReports: Reports = {
+  onMemberStart: () => {},
+  runJobs: () => {},
+  reportUsage: null,
+  reportUse: null,
+  isBackedUp: false,
+  reportUnresponsiveVoter: () => {},
+  beginSpan: () => null,
+  log: () => {},
+  registerGauges: () => null,
+};
+
+/** Nobody sets the clock, and it is always up to date. */
+export const exactClock = {
+  clockSetAt: null,
+  hasOwnClock: false,
+  isClockWrong: null,
+  refreshClock: () => null,
+} satisfies Partial<Platform>;
