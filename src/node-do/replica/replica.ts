@@ -59,7 +59,7 @@ import { RestartBarrier } from './restart-barrier.ts';
 import { firstCheckAt, Schedule } from './schedule.ts';
 import { newBackups, newCore, newVersions } from './setup.ts';
 import { hubHost, watchComponent } from './watching.ts';
-import { guardWrites, nextAttempt, type Predecessor } from './write-guard.ts';
+import { type Predecessor, WriteGuard } from './write-guard.ts';
 
 /**
  * How long to wait for members' replies. Healthy members reply sooner, and dead ones are not worth
@@ -109,15 +109,14 @@ export class Replica implements LocalMember {
   private readonly logMemory: CacheAccount;
   private readonly effects: EffectRunner;
   private readonly leaderTracker: LeaderTracker;
-  private hasStopped = false;
+  private readonly guard: WriteGuard;
+  /** A replica is replaced when the storage has refused a write (write-guard.ts). */
+  private phase: 'running' | 'stopped' | 'replaced' = 'running';
   /** Whether a request has been queued, and the turn for it has not run yet. */
   private isTurnScheduled = false;
   private isCatchingUp = false;
-  private wasReplaced = false;
   /** The configuration in which `mayWriteRules` has already waited its full time. */
   private waitedIn: Configuration | null = null;
-  /** Set if the storage has refused a write in this instance, and no write has succeeded since. */
-  private predecessor: Predecessor | null;
   /** The core's state as of the last turn whose effects were carried out. */
   private continuation: Continuation;
 
@@ -128,9 +127,9 @@ export class Replica implements LocalMember {
     predecessor: Predecessor | null = null,
   ) {
     const { counters, code, tuning } = host;
-    const platform = guardWrites(host.platform, this);
+    this.guard = new WriteGuard(host.platform, this, predecessor);
+    const { platform } = this.guard;
     this.host = host;
-    this.predecessor = predecessor;
     this.platform = platform;
     this.counters = counters;
     this.birth = birth;
@@ -216,10 +215,11 @@ export class Replica implements LocalMember {
       ...(gauges ? [new Gauges(platform, this, gauges, logBytes)] : []),
     ];
     this.schedule = new Schedule(platform, this, this.components, alarms, checks);
+    const { state } = this.guard;
     // The storage has just refused the writes that are due. An event tries them sooner than this timer.
-    if (predecessor && !this.refusal) platform.setTimer(predecessor.retryAt);
+    if (state.kind === 'retrying') platform.setTimer(state.retryAt);
     else this.setTimer();
-    if (predecessor && this.refusal) this.setAlarmForWrites(predecessor);
+    if (state.kind === 'read-only') this.setAlarmForWrites(state.until);
     // An earlier instance may have left rows to delete.
     if (!predecessor && !this.isMute) compactor.afterTurn();
   }
@@ -270,7 +270,7 @@ export class Replica implements LocalMember {
 
   catchUp(): void {
     // A storage that refuses writes would refuse this one too, and stop the next replica.
-    if (this.predecessor || this.core.appliedIndex === this.core.commitIndex) return;
+    if (this.guard.hasRefused || this.core.appliedIndex === this.core.commitIndex) return;
     this.isCatchingUp = true;
     this.runEmptyTurn();
     this.isCatchingUp = false;
@@ -279,7 +279,7 @@ export class Replica implements LocalMember {
   async findLeader(suspectTerm: number, deadline: number): Promise<MemberId | null> {
     this.turn(() => this.core.suspectLeader(suspectTerm, this.platform.now()));
     const found = await this.waitUntil(() => !this.core.isSuspecting, deadline);
-    return found && !this.hasStopped ? this.core.leader : null;
+    return found && !this.isStopped ? this.core.leader : null;
   }
 
   /**
@@ -322,8 +322,8 @@ export class Replica implements LocalMember {
   }
 
   waitUntil(condition: () => boolean, deadline: number): Promise<boolean> {
-    const waiting = this.conditions.wait(() => this.hasStopped || condition(), deadline);
-    if (!this.hasStopped) this.setTimer();
+    const waiting = this.conditions.wait(() => this.isStopped || condition(), deadline);
+    if (!this.isStopped) this.setTimer();
     return waiting.then((done) => done && condition());
   }
 
@@ -341,7 +341,7 @@ export class Replica implements LocalMember {
     Promise.resolve()
       .then(() => {
         this.isTurnScheduled = false;
-        if (this.hasStopped) return;
+        if (this.isStopped) return;
         if (this.batches.isFlushDue) this.runEmptyTurn();
         else this.setTimer();
       })
@@ -353,14 +353,14 @@ export class Replica implements LocalMember {
   afterRequests(): void {
     this.usageReports.afterRequests();
     this.meter.update();
-    if (this.machine.isCrowding && !this.predecessor) this.idleSaver.saveIfDue();
+    if (this.machine.isCrowding && !this.guard.hasRefused) this.idleSaver.saveIfDue();
   }
 
   onTimer(): void {
     const now = this.platform.now();
     this.turn(() => this.core.tick(now));
     this.waiters.sweep(now);
-    if (!this.hasStopped) this.attempt(() => this.scheduleNext());
+    if (!this.isStopped) this.attempt(() => this.scheduleNext());
   }
 
   /**
@@ -371,22 +371,22 @@ export class Replica implements LocalMember {
     // `Slot.resume` is called when the disk has free space again.
     if (this.refusal === 'DiskFull') return false;
     const due = this.alarms.onFired();
-    const { refusal, predecessor } = this;
-    if (refusal && predecessor) this.setAlarmForWrites(predecessor);
+    const { state } = this.guard;
+    if (state.kind === 'read-only') this.setAlarmForWrites(state.until);
     else this.attempt(() => this.removedMembers.onAlarm());
-    if (this.hasStopped) return false;
+    if (this.isStopped) return false;
     this.jobs.onAlarm();
     const isLeader = this.core.role === 'leader';
     if (!isLeader) this.leases.watchdog.onAlarm(due.watch);
     // A follower does not repair because of its own keep-alive alarm, or it would suspect its
     // leader forever.
-    const repairs = due.repair || (due.keepAlive && isLeader) || predecessor !== null;
+    const repairs = due.repair || (due.keepAlive && isLeader) || state.kind !== 'writable';
     this.turn(() => repairs && this.core.repair(this.platform.now(), due.repair));
     return due.repair || this.canPromote;
   }
 
   trimLog(): void {
-    if (!this.hasStopped && !this.refusal) this.attempt(() => this.logCompactor.cutApplied());
+    if (!this.isStopped && !this.refusal) this.attempt(() => this.logCompactor.cutApplied());
   }
 
   get isIdle(): boolean {
@@ -403,19 +403,15 @@ export class Replica implements LocalMember {
   }
 
   get isWritable(): boolean {
-    return this.predecessor === null && this.refusal === null;
+    return this.guard.state.kind === 'writable';
   }
 
   get isStopped(): boolean {
-    return this.hasStopped;
+    return this.phase !== 'running';
   }
 
   get refusal(): WriteRefusal | null {
-    if (this.platform.isDiskFull()) return 'DiskFull';
-    const { predecessor } = this;
-    return predecessor && this.platform.now() < predecessor.readOnlyUntil
-      ? predecessor.refusal
-      : null;
+    return this.guard.refusal;
   }
 
   /**
@@ -442,7 +438,7 @@ export class Replica implements LocalMember {
    */
   get mayRead(): boolean {
     const { core } = this;
-    if (this.hasStopped) return false;
+    if (this.isStopped) return false;
     if (core.role === 'leader') return true;
     return core.role === 'follower' && !core.isSuspecting && core.leaderHint !== null;
   }
@@ -472,7 +468,7 @@ export class Replica implements LocalMember {
 
   /** Returns the messages to `replyTo`; all others are sent. */
   turn(input: () => void, replyTo?: MemberId): Message[] {
-    if (this.hasStopped || this.isMute) return [];
+    if (this.isStopped || this.isMute) return [];
     return this.attempt(() => this.runTurn(input, replyTo)) ?? [];
   }
 
@@ -481,9 +477,9 @@ export class Replica implements LocalMember {
     try {
       return work();
     } catch (error) {
-      if (this.wasReplaced) return undefined;
+      if (this.phase === 'replaced') return undefined;
       // The core may now be ahead of the disk, so its state must not be used or exposed.
-      this.hasStopped = true;
+      this.phase = 'stopped';
       this.platform.noteError(error, true);
       // Without the prefix, the message might match one with which the platform refuses requests
       // (src/group/platform-errors.ts).
@@ -497,28 +493,23 @@ export class Replica implements LocalMember {
    * (write-guard.ts).
    */
   reloadAfterRefusal(refusal: WriteRefusal): void {
-    if (this.predecessor === null) this.platform.log(`storage rejected a write (${refusal})`);
-    this.hasStopped = true;
-    this.wasReplaced = true;
+    if (!this.guard.hasRefused) this.platform.log(`storage rejected a write (${refusal})`);
+    this.phase = 'replaced';
     this.proposals.refuse(this.storage.log.boot().last.index, refusal);
     for (const component of this.components) component.stop?.();
     const { isBootSaved } = this.storage;
-    const attempt = nextAttempt(refusal, this.predecessor, this.platform.now());
+    const attempt = this.guard.nextAttempt(refusal);
     const { continuation: core, restartBarrier } = this;
     const servedTo = restartBarrier.missing ?? core.applied;
-    this.host.reload({ refusal, ...attempt, core, isBootSaved, servedTo });
+    this.host.reload({ ...attempt, core, isBootSaved, servedTo });
   }
 
   stopAsDamaged(reason: string): void {
     this.host.stopAsDamaged(reason);
   }
 
-  wrote(): void {
-    if (!this.refusal) this.predecessor = null;
-  }
-
   /** The unfinished work resumes when writes are retried. */
-  private setAlarmForWrites({ readOnlyUntil }: Predecessor): void {
+  private setAlarmForWrites(readOnlyUntil: number): void {
     const { platform } = this;
     platform.setAlarm(platform.wallTime() + readOnlyUntil - platform.now());
   }
@@ -554,7 +545,7 @@ export class Replica implements LocalMember {
       const isIdle = this.schedule.arrange();
       this.meter.update(isIdle);
       // A refused write would only delay the next one that a client needs.
-      if (isIdle && !this.predecessor) this.idleSaver.saveIfDue();
+      if (isIdle && !this.guard.hasRefused) this.idleSaver.saveIfDue();
     }
   }
 
@@ -579,7 +570,7 @@ export class Replica implements LocalMember {
 
   /** Stops all work, and settles all pending requests. */
   stop(): void {
-    this.hasStopped = true;
+    if (this.phase === 'running') this.phase = 'stopped';
     this.platform.setTimer(null);
     this.platform.setAlarm(null);
     for (const component of this.components) component.stop?.();

@@ -11,8 +11,7 @@ import type { LogIndex } from '../../raft/types.ts';
 import type { Platform } from '../platform.ts';
 import { type WriteRefusal, writeRefusal } from '../write-refusals.ts';
 
-/** The state that a replica passes to the one that replaces it. */
-export interface Predecessor {
+interface Refusal {
   readonly refusal: WriteRefusal;
   /** Nothing is written before this time, by the steady clock. */
   readonly readOnlyUntil: number;
@@ -20,6 +19,10 @@ export interface Predecessor {
   readonly retryAt: number;
   /** The delay between the refusal and `retryAt`. */
   readonly waitMs: number;
+}
+
+/** The state that a replica passes to the one that replaces it. */
+export interface Predecessor extends Refusal {
   /** The core's state as of the last turn whose effects were carried out. */
   readonly core: Continuation;
   readonly isBootSaved: boolean;
@@ -30,57 +33,85 @@ export interface Predecessor {
 const waitFirstMs = 1_000;
 const waitMaxMs = 300_000;
 
-/**
- * Returns when to write again after a refusal. `previous` is the last refusal, unless a write has
- * succeeded since. The delay doubles with each consecutive refusal.
- */
-export function nextAttempt(
-  refusal: WriteRefusal,
-  previous: Predecessor | null,
-  now: number,
-): Pick<Predecessor, 'waitMs' | 'retryAt' | 'readOnlyUntil'> {
-  // A write was attempted before the retry was due.
-  const isEarly = previous !== null && now < previous.retryAt;
-  const longerMs = Math.min(waitMaxMs, Math.max(waitFirstMs, 2 * (previous?.waitMs ?? 0)));
-  const { waitMs, retryAt } = isEarly ? previous : { waitMs: longerMs, retryAt: now + longerMs };
-  // A full object may still accept a write that frees space, so any event tries to write.
-  return { waitMs, retryAt, readOnlyUntil: refusal === 'NoSpace' ? now : retryAt };
-}
+export type StorageState =
+  | { readonly kind: 'writable' | 'disk-full' }
+  /** A write was refused, and none is attempted before `until`. */
+  | { readonly kind: 'read-only'; readonly refusal: WriteRefusal; readonly until: number }
+  /** A write was refused, and the next event tries again. Without an event, a timer does at `retryAt`. */
+  | { readonly kind: 'retrying'; readonly retryAt: number };
+
+const writable: StorageState = { kind: 'writable' };
 
 interface GuardedReplica {
   readonly isStopped: boolean;
-  readonly refusal: WriteRefusal | null;
-  wrote(): void;
   reloadAfterRefusal(refusal: WriteRefusal): void;
 }
 
-/**
- * Wraps the platform for a replica's components, so that `replica` is notified of refused writes.
- */
-export function guardWrites(platform: Platform, replica: GuardedReplica): Platform {
-  const attempt = (write: () => void) => {
-    try {
-      write();
-      replica.wrote();
-    } catch (error) {
-      const refusal = writeRefusal(error);
-      if (refusal && !replica.isStopped) replica.reloadAfterRefusal(refusal);
-      throw error;
-    }
-  };
-  return {
-    ...platform,
-    transaction: (work) => attempt(() => platform.transaction(work)),
-    write: (work) => attempt(() => platform.write(work)),
-    // An alarm is a write too. Every member is woken when there is room again (storage/disk-entrypoint.ts).
-    setAlarm: (at) => {
-      if (!platform.isDiskFull()) platform.setAlarm(at);
-    },
-    // No alarm can be set, so nothing may wait for one.
-    depth: () => (replica.refusal ? 0 : platform.depth()),
-    // A stopped replica must not abort the instance, because its successor continues in it.
-    abort: (reason) => {
-      if (!replica.isStopped) platform.abort(reason);
-    },
-  };
+export class WriteGuard {
+  /** The platform for the replica's components, through which the guard sees their writes. */
+  readonly platform: Platform;
+  /** Null once a write has succeeded. */
+  private lastRefusal: Refusal | null;
+
+  constructor(platform: Platform, replica: GuardedReplica, lastRefusal: Refusal | null) {
+    this.lastRefusal = lastRefusal;
+    const attempt = (write: () => void) => {
+      try {
+        write();
+        if (!this.refusal) this.lastRefusal = null;
+      } catch (error) {
+        const refusal = writeRefusal(error);
+        if (refusal && !replica.isStopped) replica.reloadAfterRefusal(refusal);
+        throw error;
+      }
+    };
+    this.platform = {
+      ...platform,
+      transaction: (work) => attempt(() => platform.transaction(work)),
+      write: (work) => attempt(() => platform.write(work)),
+      // An alarm is a write too. Every member is woken when there is room again (storage/disk-entrypoint.ts).
+      setAlarm: (at) => {
+        if (!platform.isDiskFull()) platform.setAlarm(at);
+      },
+      // No alarm can be set, so nothing may wait for one.
+      depth: () => (this.refusal ? 0 : platform.depth()),
+      // A stopped replica must not abort the instance, because its successor continues in it.
+      abort: (reason) => {
+        if (!replica.isStopped) platform.abort(reason);
+      },
+    };
+  }
+
+  get state(): StorageState {
+    if (this.platform.isDiskFull()) return { kind: 'disk-full' };
+    if (this.lastRefusal === null) return writable;
+    const { refusal, readOnlyUntil: until, retryAt } = this.lastRefusal;
+    return this.platform.now() < until
+      ? { kind: 'read-only', refusal, until }
+      : { kind: 'retrying', retryAt };
+  }
+
+  /** Why no write may be attempted now, or null if one may. */
+  get refusal(): WriteRefusal | null {
+    const { state } = this;
+    if (state.kind === 'disk-full') return 'DiskFull';
+    return state.kind === 'read-only' ? state.refusal : null;
+  }
+
+  /** Whether the last write was refused. A full disk alone does not count, because no write is attempted then. */
+  get hasRefused(): boolean {
+    return this.lastRefusal !== null;
+  }
+
+  /** Returns when to write again. The delay doubles with each consecutive refusal. */
+  nextAttempt(refusal: WriteRefusal): Refusal {
+    const now = this.platform.now();
+    const previous = this.lastRefusal;
+    // A write was attempted before the retry was due.
+    const isEarly = previous !== null && now < previous.retryAt;
+    const longerMs = Math.min(waitMaxMs, Math.max(waitFirstMs, 2 * (previous?.waitMs ?? 0)));
+    const { waitMs, retryAt } = isEarly ? previous : { waitMs: longerMs, retryAt: now + longerMs };
+    // A full object may still accept a write that frees space, so any event tries to write.
+    return { refusal, waitMs, retryAt, readOnlyUntil: refusal === 'NoSpace' ? now : retryAt };
+  }
 }
