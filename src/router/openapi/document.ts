@@ -6,7 +6,8 @@ import type { GenericSchema } from 'valibot';
 import { problems } from '../routing/problems.ts';
 import type { Content, Route } from '../routing/route.ts';
 import { schemaOf } from './fields.ts';
-import { type OperationDoc, operationDocOf } from './operations.ts';
+import type { OperationDoc } from './operations/common.ts';
+import { operationDocOf } from './operations.ts';
 import { everywhere, problemsOf } from './problems.ts';
 import { groups, parameterTexts, whoTexts } from './texts.ts';
 
