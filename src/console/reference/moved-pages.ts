@@ -27,6 +27,16 @@ export const movedPages: Readonly<Record<string, string>> = {
   'running#settings': 'configuration#configuration',
   'running#the-free-plan': 'deploy#free-plan',
   'running#where-members-are': 'deploy#member-locations',
+  'self-hosting#a-certificate-for-each-tenant': 'certificates#a-certificate-for-each-tenant',
+  'self-hosting#clocks': 'managing-nodes#clocks',
+  'self-hosting#flags': 'etcd-flags#supported-flags',
+  'self-hosting#renew-certificates': 'certificates#renew-certificates',
+  'self-hosting#replace-or-add-a-node': 'managing-nodes#replace-or-add-a-node',
+  'self-hosting#shrink-a-cluster': 'managing-nodes#shrink-a-cluster',
+  'self-hosting#tls': 'certificates#tls-and-certificates',
+  'self-hosting#turn-a-standalone-server-into-a-cluster':
+    'managing-nodes#turn-a-standalone-server-into-a-cluster',
+  'self-hosting#when-a-node-fails': 'managing-nodes#when-a-node-fails',
   'tenants#operator-tokens': 'access#operator-tokens',
 };
 

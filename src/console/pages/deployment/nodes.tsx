@@ -43,7 +43,7 @@ export function NodeAdvice(): JSX.Element {
   return (
     <>
       Restart an unreachable node with its data directory, or{' '}
-      <a class="link" href="../docs/#/self-hosting/replace-or-add-a-node">
+      <a class="link" href="../docs/#/managing-nodes/replace-or-add-a-node">
         replace it
       </a>{' '}
       if its data is lost. Until then, its tenants have less redundancy or no quorum.

@@ -1,6 +1,6 @@
 /**
  * GET /v1/nodes: reports whether any single self-hosted node can be stopped safely now
- * (docs/operate/self-hosting.md). With a tenant's token, it checks only that tenant.
+ * (docs/operate/managing-nodes.md). With a tenant's token, it checks only that tenant.
  */
 import { nodeList } from '../../../api/cluster/node-list.ts';
 import { clusterHealthOf } from '../../../control/nodes/health.ts';
