@@ -1,11 +1,12 @@
 /**
  * The Worker. It exports the router, the members' Durable Object class, and the entry points that
- * other nodes and `quorate serve` call.
+ * applications, other nodes and `quorate serve` call.
  */
 import { refuseTunnel } from './router/app.ts';
 import { fetchHandlerAt } from './router/entry.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the classes here
+export { KV } from './kv-entrypoint.ts';
 export { RaftNode } from './member-node.ts';
 export { DiskDoor } from './node-do/storage/disk-entrypoint.ts';
 export { PeerDoor } from './node-entrypoint.ts';

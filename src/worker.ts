@@ -6,6 +6,7 @@
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
 import { tenantPattern } from './api/member.ts';
+import { KV as Namespace } from './kv-entrypoint.ts';
 import { RaftNode as Member } from './member-node.ts';
 import { DiskDoor as Disk } from './node-do/storage/disk-entrypoint.ts';
 import { PeerDoor as Door } from './node-entrypoint.ts';
@@ -28,6 +29,9 @@ export const PeerDoor: new (
 
 /** The entry point for reports about disk space. Only `quorate serve` needs it. */
 export const DiskDoor: typeof PeerDoor = Disk;
+
+/** The entry point that replaces a Workers KV namespace (docs/develop/migrating-from-workers-kv.md). */
+export const KV: typeof PeerDoor = Namespace;
 
 export interface Service {
   fetch(

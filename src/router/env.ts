@@ -27,6 +27,11 @@ export interface RouterEnv extends ControlEnv, MemoryEnv {
   readonly ticketSecret?: string;
   /** Identifies a standalone server's data directory. */
   readonly DIRECTORY_ID?: string;
+  /** The tenants, separated by commas, that bindings to the entry point `KV` may use without a token. */
+  readonly QUORATE_KV_TENANTS?: string;
+  /** The Workers KV namespace that is being moved, and its destination: `TENANT` or `TENANT/PREFIX`. */
+  readonly QUORATE_OLD_KV?: KVNamespace;
+  readonly QUORATE_OLD_KV_TO?: string;
 }
 
 /** The runtime's controls over the lifetime of one request. */

@@ -48,9 +48,9 @@ export class Import {
   written = 0;
   /** The number of written keys whose deadlines could not be corrected. */
   late = 0;
+  readonly file: KeyFile;
   private correctionMs = 0;
   private readonly db: Client;
-  private readonly file: KeyFile;
   private readonly ifDifferent: IfDifferent;
 
   constructor(db: Client, file: KeyFile, ifDifferent: IfDifferent) {

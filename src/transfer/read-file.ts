@@ -16,17 +16,23 @@ export interface ReadOptions {
   readonly format?: Format | undefined;
   /** Replaces the prefix that the file records, or is prepended if it records none. */
   readonly prefix?: Uint8Array | undefined;
+  /** Leaves out the entries that do not fit into a request, instead of failing. */
+  readonly skipLarge?: boolean | undefined;
 }
 
 export interface KeyFile {
   readonly count: number;
   readonly warnings: readonly string[];
+  /** The keys that `skipLarge` has left out. */
+  readonly largeKeys: readonly Uint8Array[];
   /** The first key that has a deadline. */
   readonly expiringKey: Uint8Array | undefined;
   /** Parses the entries again on each call, so that they need not all be in memory. */
   readonly entries: () => Iterable<Entry>;
 }
 
+export const largeAdvice =
+  'keep large values in R2, and import the rest with `quorate import --skip-large`';
 const mistakesMax = 10;
 /** The server's limit, less the second by which metadata outlives its value. */
 const ttlMaxMs = 9e12 - 1_000;
@@ -39,17 +45,19 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
   const { records, prefix = new Uint8Array() } = contentsOf(source, options.format);
   const keys = new Set<string>();
   const mistakes: string[] = [];
+  const largeKeys: Uint8Array[] = [];
   let expiringKey: Uint8Array | undefined;
   for (const { parse, locate } of records()) {
     try {
       const entry = withPrefix(parse(), prefix, options.prefix);
-      checkStorable(entry);
+      checkStorable(entry, options);
       // No valid text starts with a lone surrogate.
       const id = textOf(entry.key) ?? `\udc00${base64(entry.key)}`;
       if (keys.has(id))
         throw new EntryError(`${quoted(entry.key)} appears twice; remove one of them`);
       keys.add(id);
-      if (entry.expiresAtMs !== undefined) expiringKey ??= entry.key;
+      if (isLarge(entry)) largeKeys.push(entry.key);
+      else if (entry.expiresAtMs !== undefined) expiringKey ??= entry.key;
     } catch (error) {
       if (!(error instanceof EntryError)) throw error;
       mistakes.push(mistakes.length < mistakesMax ? locate(error.message) : 'and more');
@@ -58,11 +66,15 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
   }
   if (mistakes.length > 0) throw new Error(mistakes.join('\n'));
   return {
-    count: keys.size,
+    count: keys.size - largeKeys.length,
+    largeKeys,
     expiringKey,
     warnings: [...warnings],
     *entries() {
-      for (const { parse } of records()) yield withPrefix(parse(), prefix, options.prefix);
+      for (const { parse } of records()) {
+        const entry = withPrefix(parse(), prefix, options.prefix);
+        if (largeKeys.length === 0 || !isLarge(entry)) yield entry;
+      }
     },
   };
 }
@@ -90,7 +102,9 @@ function withPrefix(entry: Entry, from: Uint8Array, to: Uint8Array | undefined):
   return to ? { ...entry, key: joinBytes([to, key.subarray(from.length)]) } : entry;
 }
 
-function checkStorable(entry: Entry): void {
+const isLarge = (entry: Entry) => requestBytesOf(entry) > maxRequestBytes;
+
+function checkStorable(entry: Entry, { skipLarge }: ReadOptions): void {
   const { key, expiresAtMs = 0, ttlMs = expiresAtMs - dateMs(), metadata } = entry;
   const name = textOf(key);
   if (name === '') throw new EntryError('the key is empty');
@@ -98,8 +112,10 @@ function checkStorable(entry: Entry): void {
     throw new EntryError(
       `${quoted(key)} is reserved for metadata; create the file with \`quorate export\``,
     );
-  if (requestBytesOf(entry) > maxRequestBytes)
-    throw new EntryError(`${quoted(key)} is too large for a request of ${maxRequestBytes} bytes`);
+  if (!skipLarge && isLarge(entry))
+    throw new EntryError(
+      `${quoted(key)} is too large for a request of ${maxRequestBytes} bytes; ${largeAdvice}`,
+    );
   if (ttlMs > ttlMaxMs)
     throw new EntryError('the expiry is too far in the future; use seconds, not milliseconds');
   if (metadata === undefined) return;

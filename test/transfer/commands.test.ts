@@ -203,3 +203,17 @@ it('exports a lease as a deadline, and keeps the old file if the format cannot',
   await save({ at: `${revision}` });
   expect(output.at(-2)).toContain('an import will skip them');
 });
+
+it('names all large values in a dry run, and skips them on request', {
+  tags: ['long'],
+}, async () => {
+  const items = [...numbered(11, { value: 'x'.repeat(1_572_864) }), { key: 'z', value: '1' }];
+  await expect(load(items)).rejects.toThrow(/"k1000" is too large.*R2.*--skip-large/);
+  await expect(load(items, { dryRun: true })).rejects.toThrow('--skip-large');
+  expect(output.filter((line) => line.includes('too large'))).toHaveLength(11);
+  expect((await load(items, { skipLarge: true })).slice(-2)).toEqual([
+    expect.stringContaining('"k1010" is too large'),
+    '1 created, 11 skipped',
+  ]);
+  expect((await db.list({ prefix: '' })).items).toMatchObject([{ key: 'z' }]);
+});

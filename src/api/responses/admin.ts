@@ -193,6 +193,12 @@ export const adminSchemas = {
   operator: v.strictObject({ scope: v.picklist(['operator', ...operatorScopes]) }),
   operatorToken: v.strictObject(tokenFields),
   newOperatorToken: v.strictObject({ ...tokenFields, token: v.string() }),
+  oldKeys: v.strictObject({
+    tenant: v.string(),
+    prefix: v.string(),
+    keys: v.array(v.strictObject({ name: v.string(), expiration: v.optional(v.number()) })),
+    next_cursor: v.nullable(v.string()),
+  }),
   tokenKeys: v.strictObject({ keys: v.array(keyId), signs: v.nullable(keyId) }),
 };
 

@@ -4,8 +4,9 @@
  *   const kv = kvNamespace(connect(env.QUORATE, { token }));
  *   await kv.put('greeting', 'hello', { expirationTtl: 60 });
  */
+import { cursorOf, positionIn } from '../adapters/kv-cursor.ts';
 import { metadataBytesMax, metadataKeyOf, metadataOf, writesOf } from '../adapters/metadata.ts';
-import type { Client, Item } from '../index.ts';
+import { type Client, type Item, QuorateError } from '../index.ts';
 import { invalid } from '../internal.ts';
 
 /** `cacheTtl` has no effect, because nothing is cached. */
@@ -81,6 +82,7 @@ export interface KvOptions {
 
 const encoder = new TextEncoder();
 const listKeysMax = 1_000;
+const valueBytesMax = 1.5 * 1024 * 1024;
 /** Overrides the client's default. */
 const consistency = 'linearizable';
 
@@ -120,9 +122,12 @@ export function kvNamespace(db: Client, { prefix = '' }: KvOptions = {}): KvName
       if (encoder.encode(json).length > metadataBytesMax)
         throw invalid(`the metadata of ${name} exceeds the limit of ${metadataBytesMax} bytes`);
       const value = await bytesOf(given);
+      if (value.length > valueBytesMax) throw tooLarge(name);
       const expiresInMs = lifetimeOf(options ?? {});
       const then = writesOf({ key, value, metadata: JSON.parse(json), expiresInMs });
-      await db.txn({ then });
+      await db.txn({ then }).catch((error) => {
+        throw error?.status === 413 ? tooLarge(name, error) : error;
+      });
     },
     async delete(name) {
       const keys = [keyOf(name), metadataKeyOf(keyOf(name))];
@@ -131,6 +136,12 @@ export function kvNamespace(db: Client, { prefix = '' }: KvOptions = {}): KvName
     },
     list: (options) => list(db, prefix, options ?? {}),
   };
+}
+
+function tooLarge(name: string, cause?: unknown): QuorateError {
+  const code = 'value-too-large';
+  const message = `${code}: ${name} does not fit into a request (1.5 MiB at most); keep large values in R2`;
+  return new QuorateError({ code, status: 413, message, cause });
 }
 
 const decoders = new Map<string, (item: Item) => unknown>([
@@ -150,8 +161,18 @@ function decode(item: Item | null | undefined, given: As<string> | undefined): u
 
 /** Copies a buffer, because the caller may reuse it before the put has finished. */
 async function bytesOf(value: KvValue): Promise<Uint8Array> {
-  if (value instanceof ReadableStream)
-    return new Uint8Array(await new Response(value).arrayBuffer());
+  if (value instanceof ReadableStream) {
+    // The rest of a value that is too large is not read, because it could exhaust the memory.
+    let size = 0;
+    const limited = new TransformStream({
+      transform(chunk, controller) {
+        controller.enqueue(chunk);
+        size += chunk.byteLength;
+        if (size > valueBytesMax) controller.terminate();
+      },
+    });
+    return new Uint8Array(await new Response(value.pipeThrough(limited)).arrayBuffer());
+  }
   if (value instanceof ArrayBuffer) return new Uint8Array(value).slice();
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
@@ -182,10 +203,12 @@ async function list<M>(db: Client, root: string, options: KvListOptions): Promis
   if (given > listKeysMax) throw invalid(`limit cannot be above ${listKeysMax}`);
   const limit = given > 0 ? given : listKeysMax;
   const prefix = root + (options.prefix ?? '');
-  const start = options.cursor ? `${root}${nameIn(options.cursor)}\x01` : prefix;
+  // No name starts with NUL, so the list need not scan the markers of a move.
+  const first = prefix === root ? `${root}\x01` : prefix;
+  const start = options.cursor ? `${root}${positionIn(options.cursor)[0]}\x01` : first;
   if (!start.startsWith(prefix)) throw invalid('the cursor belongs to a list with another prefix');
   // UTF-8 never contains the byte 0xff.
-  const range = { start: start || '\0', end: Uint8Array.of(...encoder.encode(prefix), 0xff) };
+  const range = { start, end: Uint8Array.of(...encoder.encode(prefix), 0xff) };
   const items: Item[] = [];
   const companions = new Map<string, Item>();
   let cursor: string | undefined;
@@ -196,7 +219,7 @@ async function list<M>(db: Client, root: string, options: KvListOptions): Promis
     const page = await db.list(range, { limit: count, cursor, valueBytes, consistency });
     for (const item of page.items) {
       if (item.key.includes('\0')) companions.set(item.key, item);
-      else if (!item.toJSON().key_encoding && item.key !== root) items.push(item);
+      else if (!item.toJSON().key_encoding) items.push(item);
     }
     cursor = page.cursor ?? undefined;
   } while (cursor && items.length <= limit);
@@ -212,22 +235,7 @@ async function list<M>(db: Client, root: string, options: KvListOptions): Promis
   return {
     keys,
     list_complete: false,
-    cursor: cursorOf(keys.at(-1)?.name ?? ''),
+    cursor: cursorOf([keys.at(-1)?.name ?? '']),
     cacheStatus: null,
   };
-}
-
-/** Applications put cursors into URLs, so these use base64url. */
-function cursorOf(name: string): string {
-  const base64 = btoa(encodeURIComponent(JSON.stringify([name])));
-  return base64.replaceAll('+', '-').replaceAll('=', '');
-}
-
-function nameIn(cursor: string): string {
-  try {
-    const [name] = JSON.parse(decodeURIComponent(atob(cursor.replaceAll('-', '+'))));
-    return name;
-  } catch (cause) {
-    throw invalid('the cursor is invalid; pass the cursor of an earlier list', cause);
-  }
 }

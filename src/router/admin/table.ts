@@ -12,6 +12,7 @@ import { type RequestRuntime, type RouterEnv, trustedEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';
 import { auditQuery } from '../rest/access/audit.ts';
 import { createRouteFinder } from '../routing/find.ts';
+import { text, timeout } from '../routing/params.ts';
 import { problem } from '../routing/problems.ts';
 import { type Route, route } from '../routing/route.ts';
 import { serveTable } from '../routing/serve-table.ts';
@@ -28,6 +29,7 @@ import {
 import { jobsQuery, serveJobs } from './jobs.ts';
 import { listTenants, readTenant, tenantsQuery } from './list.ts';
 import { listNodes } from './nodes.ts';
+import { listOldKeys, readOldValue } from './old-kv.ts';
 import {
   createOperatorToken,
   hasAccess,
@@ -268,6 +270,18 @@ export const adminRoutes: readonly Route[] = [
       },
     },
     serve: ({ call, query }) => readOperatorAudit(call, query),
+  }),
+
+  // The Workers KV namespace that is being moved.
+  route('GET', '/admin/old-kv', 'operator', {
+    query: { cursor: text, timeout },
+    responses: { 200: { 'application/json': adminSchemas.oldKeys } },
+    serve: ({ call, query }) => listOldKeys(call, query.cursor),
+  }),
+  route('GET', '/admin/old-kv/value', 'operator', {
+    query: { name: text, timeout },
+    responses: { 200: { 'application/octet-stream': null }, 204: {} },
+    serve: ({ call, query }) => readOldValue(call, query.name),
   }),
 
   // The keys that sign all tokens.

@@ -324,6 +324,9 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'overview.days':
     'Usage on the last 30 days in UTC, or `null` if it is not recorded or unavailable',
   'tenants.revision': "The revision of the record. In `usage`, the revision of the tenant's data",
+  'old-kv.keys': 'The keys, in byte order',
+  'old-kv.prefix': 'The prefix that the keys get in the tenant',
+  'old-kv.expiration': 'When the key expires, in seconds since the epoch',
   'token-keys.keys': 'The IDs of all signing keys',
   'tokens.prefixes': 'The key prefixes that the token can access. By default, all keys',
 };

@@ -47,6 +47,7 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   min_mod_revision: 'Return only keys that were modified at or after this revision',
   min_revision: 'Wait until the member has this revision, so that you read your own writes',
   only: 'Return only this type of event',
+  name: 'The name of the key',
   order: 'The sort order',
   prefix: 'Select all keys with this prefix. An empty prefix selects every key',
   production: 'Include whether the tenant has the label `production`',

@@ -117,6 +117,7 @@ export const layers: Readonly<Record<string, Layer>> = {
 const entry: Layer = {
   layers: [
     'store.ts',
+    'kv-entrypoint.ts',
     'member-node.ts',
     'node-entrypoint.ts',
     'router',
@@ -127,6 +128,9 @@ const entry: Layer = {
   packages: ['cloudflare:workers'],
   deterministic: false,
 };
+
+/** The entry point for Workers KV applications is a client of the router. */
+const kvEntry: Layer = { ...entry, layers: ['client', 'transfer', 'router', 'api'] };
 
 /** The Durable Object's entry point. None of its layers can reach the router. */
 const memberEntry: Layer = { ...entry, layers: ['control', 'node-do', 'api'] };
@@ -159,7 +163,7 @@ const responseTypeImports = /^import type [^;]*\/api\/responses\/[^;]*;/gm;
 /** Returns a source file's violations. `path` is relative to src, with forward slashes. */
 export function violations(path: string, source: string): string[] {
   const layerName = path.includes('/') ? (path.split('/')[0] ?? '') : null;
-  const topLayer = path === 'member-node.ts' ? memberEntry : entry;
+  const topLayer = { 'member-node.ts': memberEntry, 'kv-entrypoint.ts': kvEntry }[path] ?? entry;
   const layer = layerName === null ? topLayer : layers[layerName];
   if (layer === undefined) return [`${path}: src/${layerName} is not a layer`];
   const checked = layerName === 'console' ? source.replace(responseTypeImports, '') : source;

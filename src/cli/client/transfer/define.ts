@@ -1,4 +1,4 @@
-/** `quorate import` and `quorate export`. Their code loads on demand. */
+/** `quorate import`, `quorate export` and `quorate move-kv`. Their code loads on demand. */
 import { type Command, Option } from 'commander';
 import { formatLabels } from '../../../transfer/formats.ts';
 import { onePrefix } from '../flags.ts';
@@ -6,7 +6,9 @@ import { momentHelp } from '../history.ts';
 import { defineAction } from '../run.ts';
 import type { ExportFlags } from './export.ts';
 import type { ImportFlags } from './import.ts';
+import type { MoveFlags } from './move.ts';
 
+const skipLargeHelp = 'leave out values above 1.5 MiB, and name their keys';
 const formatOption = (help: string) =>
   new Option('--format <format>', help).choices(Object.keys(formatLabels));
 const prefixBytes = (text: string, earlier: unknown) => Buffer.from(onePrefix(text, earlier));
@@ -19,6 +21,7 @@ export function defineTransfer(program: Command): void {
       .addOption(formatOption("file format; by default, detected from the file's name and content"))
       .option('--prefix <text>', 'write the keys under this prefix', prefixBytes)
       .option('--dry-run', 'print what would change, but write nothing')
+      .option('--skip-large', skipLargeHelp)
       .option('--overwrite', 'replace existing keys that differ from the file')
       .addOption(
         new Option('--skip-existing', 'keep existing keys that differ from the file').conflicts(
@@ -40,5 +43,15 @@ export function defineTransfer(program: Command): void {
     'quorate export keys.json --prefix config/',
     async (connection, file: string | undefined, flags: ExportFlags) =>
       (await import('./export.ts')).exportKeys(connection, file ?? '-', flags),
+  );
+  defineAction(
+    program
+      .command('move-kv')
+      .description('finish a move from Workers KV, once the application uses the binding')
+      .option('--dry-run', 'count the keys to copy and name the large ones, but write nothing')
+      .option('--skip-large', skipLargeHelp)
+      .option('--abandon-skipped', 'end the fallback although skipped keys then become unreadable'),
+    'quorate move-kv --dry-run',
+    async (connection, flags: MoveFlags) => (await import('./move.ts')).moveKeys(connection, flags),
   );
 }

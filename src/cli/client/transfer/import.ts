@@ -2,8 +2,14 @@
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { limitYoungGeneration } from '../../../serving/young-generation.ts';
+import { quoted } from '../../../transfer/entry.ts';
 import { type Action, Import } from '../../../transfer/import.ts';
-import { type KeyFile, type ReadOptions, readKeyFile } from '../../../transfer/read-file.ts';
+import {
+  type KeyFile,
+  largeAdvice,
+  type ReadOptions,
+  readKeyFile,
+} from '../../../transfer/read-file.ts';
 import { textOf } from '../arguments.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
@@ -22,11 +28,15 @@ export async function importKeys(
   flags: ImportFlags,
 ): Promise<number> {
   limitYoungGeneration();
+  // A dry run names all large values, where an error would stop after a few.
+  const options = { ...flags, skipLarge: flags.skipLarge || flags.dryRun };
   const file =
     path === '-'
-      ? readKeyFile(await buffer(process.stdin), 'stdin', flags)
-      : readKeyFile(await readFile(path), path, flags);
+      ? readKeyFile(await buffer(process.stdin), 'stdin', options)
+      : readKeyFile(await readFile(path), path, options);
   for (const warning of file.warnings) warn(warning);
+  for (const key of file.largeKeys) warn(`${quoted(key)} is too large to import`);
+  if (file.largeKeys.length > 0 && !flags.skipLarge) throw new Error(largeAdvice);
   const job = new Import(
     db,
     file,
@@ -76,14 +86,14 @@ async function write(job: Import, progress: ProgressLine): Promise<void> {
   if (job.late > 0) warn(`slow requests have postponed the expiry of ${job.late} of the keys`);
 }
 
-function countsOf({ actions }: Import) {
+function countsOf({ actions, file }: Import) {
   const count = (wanted: Action) =>
     actions.reduce((sum, action) => sum + Number(action === wanted), 0);
   return {
     created: count('create'),
     overwritten: count('overwrite'),
     unchanged: count('unchanged'),
-    skipped: count('skip'),
+    skipped: count('skip') + file.largeKeys.length,
     expired: count('expired'),
     conflicts: count('conflict'),
   };

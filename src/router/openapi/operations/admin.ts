@@ -296,6 +296,14 @@ export const adminOperations: Operations = {
     path: '/admin/audit?limit=1',
     response: { entries: [{ ...revoked, subject: operatorToken.id }], before: 3 },
   },
+  'GET /admin/old-kv': {
+    text: 'List the keys of the Workers KV namespace that is being moved, and show its destination',
+    response: { tenant: 'default', prefix: 'users/', keys: [{ name: 'ann' }], next_cursor: null },
+  },
+  'GET /admin/old-kv/value': {
+    text: 'Read a value of that namespace, or get 204 if there is none. The header `kv-metadata` has its metadata as percent-encoded JSON.',
+    path: '/admin/old-kv/value?name=ann',
+  },
   'POST /admin/token-keys': {
     text: 'Add a signing key. The new key signs all tokens from now on.',
     status: 201,

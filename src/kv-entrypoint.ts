@@ -1,0 +1,102 @@
+/**
+ * The entry point `KV`, which replaces an application's Workers KV namespace through a service binding
+ * (docs/develop/migrating-from-workers-kv.md). Each call is a request to the ordinary router.
+ *
+ * A binding can call every method of the class, so its helpers are functions.
+ */
+import { WorkerEntrypoint } from 'cloudflare:workers';
+import { perIsolate } from './api/isolate.ts';
+import { defaultTenant } from './api/member.ts';
+import { RecentMap } from './api/util/recent-map.ts';
+import {
+  type KvListOptions,
+  type KvNamespace,
+  type KvPutOptions,
+  type KvValue,
+  kvNamespace,
+} from './client/entries/kv.ts';
+import { connect } from './client/index.ts';
+import { moveOf } from './router/admin/old-kv.ts';
+import { fetchHandlerAt } from './router/entry.ts';
+import type { RouterEnv } from './router/env.ts';
+import { movingNamespace } from './transfer/move/fallback.ts';
+
+export class KV extends WorkerEntrypoint<RouterEnv> {
+  async get(key: string, type?: 'text') {
+    return (await open(this.env, this.ctx, [key, type])).get(key, type);
+  }
+
+  async getWithMetadata(key: string, type?: 'text') {
+    return (await open(this.env, this.ctx, [key, type])).getWithMetadata(key, type);
+  }
+
+  async put(key: string, value: KvValue, options?: KvPutOptions) {
+    return (await open(this.env, this.ctx, [key, options])).put(key, value, options);
+  }
+
+  async delete(key: string) {
+    return (await open(this.env, this.ctx, [key])).delete(key);
+  }
+
+  async list(options?: KvListOptions) {
+    return (await open(this.env, this.ctx, [options])).list(options);
+  }
+}
+
+let serve: ReturnType<typeof fetchHandlerAt> | undefined;
+const confinedEnvs = new WeakMap<RouterEnv, Map<string, RouterEnv>>();
+const tenantsByToken = /* @__PURE__ */ perIsolate(() => new RecentMap<string, string>(1_000));
+
+async function open(env: RouterEnv, ctx: ExecutionContext, args: unknown[]): Promise<KvNamespace> {
+  refuseLoss(args, new Set());
+  const { token, tenant, prefix = '' } = propsOf(ctx);
+  const name = tenant ?? defaultTenant;
+  const isOpen = !token && env.QUORATE_KV_TENANTS?.split(',').some((one) => one.trim() === name);
+  const routed = isOpen ? confinedEnv(env, name) : env;
+  async function fetch(url: string, init?: object) {
+    serve ??= fetchHandlerAt('');
+    return serve(new Request(url, init), routed, ctx);
+  }
+  const db = connect({ fetch }, { token, tenant });
+  const move = moveOf(env);
+  if (move?.prefix !== prefix) return kvNamespace(db, { prefix });
+  // A token can select its tenant without naming it.
+  if (token && !tenant && !tenantsByToken().has(token))
+    tenantsByToken().set(token, (await db.me()).tenant);
+  const selected = token && !tenant ? tenantsByToken().get(token) : name;
+  if (selected !== move.tenant) return kvNamespace(db, { prefix });
+  // Because the tenant is named, the router checks that the token belongs to it.
+  return movingNamespace({ ...move, db: connect({ fetch }, { token, tenant: move.tenant }) });
+}
+
+/** Admits any caller, but only to this tenant. The router caches by `env`, so the copy is reused. */
+function confinedEnv(env: RouterEnv, tenant: string): RouterEnv {
+  const byTenant = confinedEnvs.get(env) ?? new Map<string, RouterEnv>();
+  const confined = byTenant.get(tenant) ?? { ...env, OPEN_DEFAULT: 'true', onlyTenant: tenant };
+  confinedEnvs.set(env, byTenant.set(tenant, confined));
+  return confined;
+}
+
+/** A misspelled prop would silently select other keys. */
+function propsOf({
+  props,
+}: ExecutionContext): Partial<Record<'token' | 'tenant' | 'prefix', string>> {
+  for (const [name, value] of Object.entries(props ?? {}))
+    if (!['token', 'tenant', 'prefix'].includes(name) || typeof value !== 'string')
+      throw new TypeError(`the prop ${name} is invalid; use the strings token, tenant and prefix`);
+  return props ?? {};
+}
+
+/**
+ * RPC turns a function or a Proxy into a stub, and a Buffer into plain bytes. Their JSON would differ from
+ * what Workers KV stores.
+ */
+function refuseLoss(value: unknown, seen: Set<unknown>): void {
+  if (typeof value === 'function' || value instanceof Uint8Array)
+    throw new TypeError(
+      'options and metadata cannot contain a function, a Proxy or bytes; pass JSON.parse(JSON.stringify(metadata))',
+    );
+  if (typeof value !== 'object' || value === null || seen.has(value)) return;
+  seen.add(value);
+  for (const part of Object.values(value)) refuseLoss(part, seen);
+}

@@ -1,0 +1,313 @@
+/** A move from Workers KV: the binding's fallback and `quorate move-kv`, against the router and a real group. */
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import type { Connection } from '../../src/cli/client/connection.ts';
+import { type MoveFlags, moveKeys } from '../../src/cli/client/transfer/move.ts';
+import { type KvListOptions, type KvNamespace, kvNamespace } from '../../src/client/entries/kv.ts';
+import { type Client, connect } from '../../src/client/index.ts';
+import { callsTo } from '../../src/client/options.ts';
+import { createRouter } from '../../src/router/app.ts';
+import { problem } from '../../src/router/routing/problems.ts';
+import { movingNamespace } from '../../src/transfer/move/fallback.ts';
+import { ManualFleet } from '../sim/manual-fleet.ts';
+import { Random } from '../support/random.ts';
+import { seedsFor } from '../support/seed.ts';
+
+interface Value {
+  readonly value: string;
+  readonly metadata?: unknown;
+  readonly expiration?: number | undefined;
+}
+
+/** A read-only Workers KV. Like Cloudflare's, its pages can be short or empty. */
+class Values extends Map<string, Value> {
+  live(name: string): Value | undefined {
+    const found = this.get(name);
+    return (found?.expiration ?? Infinity) * 1_000 > Date.now() ? found : undefined;
+  }
+
+  names(): string[] {
+    return [...this.keys()].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+  }
+
+  readonly namespace = {
+    get: async (name: string) => this.live(name)?.value ?? null,
+    getWithMetadata: async (name: string, type?: string) => {
+      const { value = null, metadata = null } = this.live(name) ?? {};
+      return { value: type === 'stream' ? new Response(value).body : value, metadata };
+    },
+    list: async ({ prefix, cursor }: KvListOptions) => {
+      const rest = this.names().filter((name) => name.startsWith(prefix ?? ''));
+      const end = Number(cursor ?? 0) + 50;
+      const keys = rest.slice(end - 50, end).flatMap((name) => {
+        const { value, ...details } = this.live(name) ?? { value: null };
+        return value === null ? [] : { name, ...details };
+      });
+      return { keys, list_complete: end >= rest.length, cursor: String(end) };
+    },
+  } as unknown as KVNamespace;
+}
+
+type Hook = (request: string, send: () => Promise<Response>) => Promise<Response>;
+const app = createRouter();
+const prefix = 'ns/';
+const passOn: Hook = (_, send) => send();
+let old: Values;
+let db: Client;
+let kv: KvNamespace;
+let output: string[];
+/** Sees each request of the binding. */
+let onBinding: Hook;
+let serviceFor: (hook: Hook) => { fetch(url: string, init?: RequestInit): Promise<Response> };
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['Date'], now: Math.ceil(Date.now() / 1_000) * 1_000 });
+  [old, output, onBinding] = [new Values(), [], passOn];
+  const vars = {
+    MEMBERS: '1',
+    QUORATE_OLD_KV: old.namespace,
+    QUORATE_OLD_KV_TO: `default/${prefix}`,
+  };
+  const { fake } = new ManualFleet(vars, { isRealTime: true });
+  serviceFor = (hook) => ({
+    fetch: (url, init = {}) =>
+      hook(`${url} ${init.body}`, async () => app.request(url, init, fake.env)),
+  });
+  db = connect(
+    serviceFor((...args) => onBinding(...args)),
+    { token: 'secret' },
+  );
+  kv = movingNamespace({ db, prefix, old: () => old.namespace });
+  for (const method of ['log', 'error'] as const)
+    vi.spyOn(console, method).mockImplementation((line) => void output.push(line));
+  vi.spyOn(process.stderr, 'write').mockImplementation((line) => output.push(String(line)) > 0);
+});
+
+afterEach(() => {
+  vi.restoreAllMocks();
+  vi.useRealTimers();
+});
+
+const move = (flags: MoveFlags = {}, hook = passOn) =>
+  moveKeys({ isJson: false } as Connection, flags, (tenant) => ({
+    calls: callsTo(serviceFor(hook), { token: 'secret', tenant, breaker: false }),
+  }));
+const inSeconds = (seconds: number) => Math.round(Date.now() / 1_000) + seconds;
+const skip = (seconds: number) => vi.setSystemTime(Date.now() + seconds * 1_000);
+const isCopy = (request: string) => request.includes('"copied"');
+const killed = () => problem('permission-denied', 'killed');
+const storedKeys = async () => (await db.list({ prefix })).items.map(({ key }) => key);
+
+/** Returns a hook that runs `work` before the first request that matches. */
+function before(matches: (request: string) => boolean, work: () => unknown): Hook {
+  let done: unknown;
+  return async (request, send) => {
+    if (matches(request) && !done) {
+      done = true;
+      await work();
+    }
+    return send();
+  };
+}
+
+async function listAll(from: KvNamespace, options: KvListOptions = {}): Promise<string[]> {
+  const page = await from.list(options);
+  const rest = page.list_complete ? [] : await listAll(from, { ...options, cursor: page.cursor });
+  if (rest.length > 0) expect(page.keys).toHaveLength(options.limit ?? 1_000);
+  return [...page.keys.map(({ name }) => name), ...rest];
+}
+
+it.each(seedsFor(2))(
+  'loses and revives nothing under puts, deletes and expiry, although it is interrupted twice (seed %i)',
+  { tags: ['long'] },
+  async (seed) => {
+    const random = new Random(seed);
+    const names = Array.from(
+      { length: 180 },
+      (_, i) => `${random.pick(['a', '\uffee', '😀'])}${i}`,
+    );
+    const randomValue = (): Value => ({
+      value: String(random.next()),
+      ...random.pick([{}, { metadata: random.next() }]),
+      ...random.pick([{}, { expiration: inSeconds(random.pick([20, 60, 100, 1_000])) }]),
+    });
+    const model = new Values();
+    for (const name of names.slice(20)) old.set(name, randomValue());
+    for (const entry of old) model.set(...entry);
+
+    async function expectModel(from: KvNamespace, some: string[]) {
+      const wanted = some.map((name) => {
+        const { value, metadata = null } = model.live(name) ?? {};
+        return [name, value === undefined ? null : { value, metadata }] as const;
+      });
+      expect(await from.getWithMetadata(some)).toEqual(new Map(wanted));
+    }
+    async function expectAll(from: KvNamespace) {
+      await expectModel(from, names);
+      const live = model.names().filter((name) => model.live(name));
+      expect(await listAll(from, { limit: random.pick([17, 60, 1_000]) })).toEqual(live);
+    }
+    async function write() {
+      const name = random.pick(names);
+      if (random.next() < 0.5) {
+        model.delete(name);
+        await kv.delete(name);
+      } else {
+        const { value, ...options } = randomValue();
+        model.set(name, { value, ...options });
+        await kv.put(name, value, options);
+      }
+      await expectModel(kv, [name, random.pick(names), random.pick(names)]);
+    }
+    // The application writes between each of the command's reads and the write that depends on it.
+    let writes = Promise.resolve();
+    const busy: Hook = async (request, send) => {
+      const count = request.includes('/admin/') ? Number(random.next() < 0.1) : 2;
+      for (let index = 0; index < count; index += 1) writes = writes.then(write);
+      await writes;
+      return send();
+    };
+
+    for (let count = 0; count < 10; count += 1) await write();
+    for (const isApplied of [true, false]) {
+      let isDead = false;
+      const dying: Hook = (request, send) =>
+        busy(request, async () => {
+          if (isDead || (isCopy(request) && !isApplied)) return killed();
+          const response = await send();
+          const result = await response.clone().text();
+          isDead ||= isCopy(request) && result.includes('"succeeded":true');
+          return isDead ? killed() : response;
+        });
+      await expect(move({}, dying)).rejects.toThrow('killed');
+      await expectAll(kv);
+      skip(40);
+      await expectAll(kv);
+    }
+    const finished = move({}, busy);
+    await expect.poll(() => output, { interval: 10 }).toContain('ending the fallback\n');
+    await writes;
+    skip(35);
+    expect(await finished).toBe(0);
+    old.clear();
+    await expectAll(kv);
+    skip(120);
+    await expectAll(kvNamespace(db, { prefix }));
+    expect((await storedKeys()).filter((key) => key.includes('\0move'))).toEqual([
+      'ns/\0move/ended',
+    ]);
+  },
+);
+
+it('reads a key with the state of the move in one request, and marks it in its write', async () => {
+  old.set('a', { value: 'old' });
+  const requests: string[] = [];
+  onBinding = (request, send) => send().finally(() => requests.push(request));
+  expect(await kv.get('a')).toBe('old');
+  await kv.put('a', 'new', { expirationTtl: 60 });
+  skip(61);
+  expect(await kv.get('a')).toBeNull();
+  expect(requests).toHaveLength(3);
+});
+
+it('a slow run revives nothing after another run has removed the markers', async () => {
+  old.set('a', { value: 'old' });
+  const overtaken = before(isCopy, async () => {
+    expect(await move()).toBe(0);
+    await kv.delete('a');
+  });
+  expect(await move({}, overtaken)).toBe(0);
+  expect(await storedKeys()).toEqual(['ns/\0move/ended']);
+});
+
+it('a write that is slower than the end of the move leaves no marker', async () => {
+  onBinding = before((request) => request.includes('"put"'), move);
+  await kv.put('a', 'new');
+  expect(await storedKeys()).toEqual(['ns/\0move/ended', 'ns/a']);
+});
+
+it('a run removes the markers that an interrupted one has left', async () => {
+  old.set('a', { value: 'old' });
+  const dying: Hook = async (request, send) => (request.includes('start=') ? killed() : send());
+  await expect(move({}, dying)).rejects.toThrow('killed');
+  await kv.delete('a');
+  expect(await kv.get('a')).toBeNull();
+  expect(await move()).toBe(0);
+  expect(await storedKeys()).toEqual(['ns/\0move/ended']);
+});
+
+it('a list misses no key that is copied meanwhile, and its cursor outlasts the move', async () => {
+  for (const name of 'abcd') old.set(name, { value: name });
+  onBinding = async (request, send) => {
+    const response = await send();
+    if (request.includes('/v1/kv?')) await move();
+    return response;
+  };
+  const first = await kv.list({ limit: 2 });
+  onBinding = passOn;
+  expect(first.keys).toEqual([{ name: 'a' }, { name: 'b' }]);
+  const { cursor } = first as { cursor: string };
+  for (const from of [kv, kvNamespace(db, { prefix })])
+    expect(await listAll(from, { cursor })).toEqual(['c', 'd']);
+});
+
+it("keeps another client's value, and copies an old writer's late change", async () => {
+  old.set('a', { value: 'old' }).set('b', { value: 'old' });
+  await db.put('ns/a', 'foreign');
+  const late = before(isCopy, () => old.set('b', { value: 'late' }).set('c', { value: 'late' }));
+  expect(await move({}, late)).toBe(0);
+  expect([...(await kv.get(['a', 'b', 'c'])).values()]).toEqual(['foreign', 'late', 'late']);
+});
+
+it('does not end while the old namespace keeps changing', async () => {
+  const writing: Hook = (request, send) => {
+    if (request.includes('/admin/old-kv?')) old.set('a', { value: String(Math.random()) });
+    return send();
+  };
+  await expect(move({}, writing)).rejects.toThrow('keeps changing');
+  old.set('b', { value: 'old' });
+  expect(await kv.get('b')).toBe('old');
+});
+
+it('corrects a deadline that a slow request has postponed', async () => {
+  const expiration = inSeconds(100);
+  old.set('a', { value: '', expiration });
+  await move(
+    {},
+    before(isCopy, () => skip(3)),
+  );
+  expect((await kv.list()).keys).toEqual([{ name: 'a', expiration }]);
+});
+
+it('waits for a key that is about to expire, instead of copying it', async () => {
+  old.set('a', { value: 'old', expiration: inSeconds(20) });
+  const finished = move();
+  await expect.poll(() => output, { interval: 10 }).toContain('ending the fallback\n');
+  expect([await kv.get('a'), await db.get('ns/a')]).toEqual(['old', null]);
+  skip(20);
+  expect(await finished).toBe(0);
+});
+
+it('in a full tenant, deletes the keys that need no marker, and refuses the others', async () => {
+  old.set('a', { value: 'old' }).set('b', { value: 'old' });
+  await kv.put('a', 'new');
+  const full: Hook = async (request, send) =>
+    request.includes('"put"') ? problem('space-quota', 'full') : send();
+  onBinding = full;
+  await kv.delete('a');
+  await expect(kv.delete('b')).rejects.toThrow('space-quota');
+  await expect(move({}, full)).rejects.toThrow('space-quota');
+  expect([await kv.get('a'), await kv.get('b')]).toEqual([null, 'old']);
+});
+
+it('names large values, and abandons them only on request', { tags: ['long'] }, async () => {
+  const [large, fitting] = ['x'.repeat(1_572_864), 'x'.repeat(1_572_000)];
+  old.set('big', { value: large }).set('fits', { value: fitting }).set('n\0l', { value: '' });
+  expect(await move({ dryRun: true })).toBe(0);
+  expect(output).toEqual(expect.arrayContaining(['skip\tbig', 'dry run: 1 copied, 2 skipped']));
+  expect(await storedKeys()).toEqual([]);
+  await expect(move()).rejects.toThrow('R2');
+  expect(await move({ skipLarge: true })).toBe(1);
+  expect((await kv.get('big'))?.length).toBe(large.length);
+  expect(await move({ abandonSkipped: true })).toBe(0);
+  expect([await kv.get('big'), (await kv.get('fits'))?.length]).toEqual([null, fitting.length]);
+});
