@@ -25,6 +25,8 @@ export interface TenantUsage extends TokenReport {
   readonly index?: number;
   /** The reporting member does not lead, so its view of the members may be outdated. */
   readonly isFromFollower?: true;
+  /** A follower's report of a change, in case the leader's is lost. It only brings the stored time and revision up to date. */
+  readonly isReminder?: true;
   /** The size of the database without the log. The quota applies to this. */
   readonly bytes: number;
   /** Present if the tenant is nearly full and reclaims space by itself: about how much its live data takes. */

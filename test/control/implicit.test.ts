@@ -252,3 +252,42 @@ describe.for(['registered', 'implicit', 'default'])('the last write to %s is bac
     },
   );
 });
+
+describe.for(['registered', 'implicit', 'new'])('the idle leader of a %s tenant', (name) => {
+  test('is lost with its report, and its last write is still backed up', {
+    tags: 'long',
+  }, async () => {
+    const bucket = new Bucket();
+    const site = new Deployment(bucket, { OPEN_TENANTS: 'true', MEMBERS: '3' });
+    if (name === 'registered') await site.must('PUT', `/admin/tenants/${name}`, {});
+    if (name === 'new') await site.call('GET', `/t/${name}/v1/kv/order`);
+    else await write(site, name);
+    await site.backUp();
+    await site.world.pass(4 * hour);
+
+    site.group('_system').refuse = () => true;
+    const { revision } = await site.must('PUT', `/t/${name}/v1/kv/order`, 'shipped');
+    await site.world.pass(5_000);
+    const group = site.group(name);
+    const leader = group.leader() as number;
+    group.refuse = ({ from, to }) => from === leader || to === leader;
+    group.wipe(leader);
+    await site.world.pass(2 * minute);
+    site.group('_system').refuse = () => false;
+    await site.world.pass(2 * hour);
+    expect(bucket.names(`${name}/`).at(-1)).toContain(`.r${revision}.`);
+  });
+});
+
+test("a follower's reminder does not keep an idle tenant busy", { tags: 'long' }, async () => {
+  const site = new Deployment(new Bucket(), { OPEN_TENANTS: 'true', MEMBERS: '3' });
+  await write(site, 'acme');
+  await site.backUp();
+  await site.world.pass(10 * minute);
+  await write(site, 'acme');
+  await site.world.pass(7 * hour);
+  let calls = 0;
+  site.group('acme').refuse = () => ++calls < 0;
+  await site.world.pass(6 * hour);
+  expect(calls).toBe(0);
+});

@@ -70,20 +70,19 @@ export async function saveReport(
   const row = await readRow(context, key);
   if (!registered && (await readRow(context, retiredKey(name))) !== null) return;
   const previous = lastReport(row);
-  // The conflict may have been with a later report.
-  if (isRetry && previous !== null && previous.atMs > report.atMs) return;
-  if (previous !== null && isOutdated(report, previous)) return;
-  const merged = withTokensInUse(
-    withLimit(withLeadersMembers(report, previous), previous),
-    previous,
-  );
+  // The member may now stay silent for an hour, and backups count on a report that is not much older.
+  const isAging = previous !== null && report.atMs - previous.atMs >= usageEveryMs / 2;
+  if (previous !== null) {
+    if (report.isReminder ? !isAging && previous.id === id : isOutdated(report, previous)) return;
+    // The conflict may have been with a later report.
+    if (isRetry && !previous.isReminder && previous.atMs > report.atMs) return;
+  }
+  const merged = mergedReport(report, previous);
   const record = registered ?? implicitRecordOf(merged);
   const usage = await withRegions(env, record, merged, previous);
   const next = registered
     ? withRepair(env, await recordAfter(context, record, previous, usage), usage)
     : record;
-  // The member may now stay silent for an hour, and backups count on a report that is not much older.
-  const isAging = previous !== null && usage.atMs - previous.atMs >= usageEveryMs / 2;
   if (next === record && !isWorthStoring(previous, usage) && !(isAging && env.BACKUP_EVERY)) return;
   const { modRevision } = record;
   const nowMs = dateMs();
@@ -102,6 +101,15 @@ export async function saveReport(
   ] as const;
   if (next === record) await commit(context, { unchanged, put, drop: [] });
   else await writeRecord(context, record, next, { put, unchanged });
+}
+
+function mergedReport(report: TenantUsage, previous: TenantUsage | null): TenantUsage {
+  const { atMs, revision, isReminder } = report;
+  if (isReminder && previous?.id === report.id) {
+    const newest = Math.max(revision, previous.revision);
+    return { ...previous, atMs, revision: newest, isFromFollower: true, isReminder };
+  }
+  return withTokensInUse(withLimit(withLeadersMembers(report, previous), previous), previous);
 }
 
 /** Objects never move, so a voter is queried only until it has responded once. */

@@ -15,7 +15,7 @@ import { lastReportTable } from '../storage/schema.ts';
 const retryFirstMs = 15_000;
 const retryMaxMs = 600_000;
 
-interface Report {
+export interface Report {
   readonly usage: TenantUsage;
   readonly term: number;
   /** The revision of the tenant's settings, or '' if it has none. */
@@ -63,11 +63,16 @@ export class ReportOutbox {
     return leftMs <= 0 || leftMs > 2 * retryMaxMs;
   }
 
-  send(report: Report): void {
+  /** Sets the time at which a retry is due. */
+  sendLater(report: Report): void {
     const factor = this.isRetryDue ? 2 : 1;
     const waitMs = Math.min(retryMaxMs, factor * (this.sent?.retry?.waitMs ?? retryFirstMs));
-    const sent = { ...report, retry: { at: this.platform.wallTime() + waitMs, waitMs } };
-    this.sent = sent;
+    this.sent = { ...report, retry: { at: this.platform.wallTime() + waitMs, waitMs } };
+  }
+
+  send(report: Report): void {
+    this.sendLater(report);
+    const { sent } = this;
     this.platform
       .reportUsage?.(report.usage)
       .then((isAccepted) => {

@@ -8,6 +8,9 @@
  *
  * A change of members is reported at once. So are problems: the leader reports rate-limited
  * requests and expiring tokens, and each member reports a missing leader.
+ *
+ * The leader may be lost before the registry has its report, and an idle group elects no other. So if backups are
+ * configured, followers send a reminder of a change, also at most once an hour.
  */
 
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
@@ -22,7 +25,7 @@ import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { neededBytesOf } from './history-policy.ts';
 import { quotaBytesOf } from './quota.ts';
-import { ReportOutbox, type ReportSender } from './report-outbox.ts';
+import { type Report, ReportOutbox, type ReportSender } from './report-outbox.ts';
 import { ReportedHealth } from './reported-health.ts';
 import type { TokenUse } from './token-use.ts';
 
@@ -82,7 +85,10 @@ export class UsageReports implements Component {
   afterTurn(): void {
     if (!this.platform.reportUsage) return;
     this.reportIfDue();
-    if (this.platform.isBackedUp && !this.hasAnnounced) this.announce();
+    if (this.platform.isBackedUp) {
+      if (this.member.core.role !== 'leader') this.scheduleReminder();
+      else if (!this.hasAnnounced) this.announce();
+    }
     this.outbox.save();
   }
 
@@ -92,11 +98,19 @@ export class UsageReports implements Component {
    */
   private announce(): void {
     const { core, machine } = this.member;
-    if (core.role !== 'leader') return;
     this.hasAnnounced = true;
     const { last, retryAt } = this.outbox;
     const isImplicit = this.platform.tenant !== systemTenant && !machine.settings.current;
     if (isImplicit && last?.term === core.term && retryAt === null) this.outbox.send(last);
+  }
+
+  /** The reminder waits, so that the leader's report usually makes it redundant. */
+  private scheduleReminder(): void {
+    if (!this.hasDataChanged) return;
+    this.revision = this.member.machine.revision;
+    this.records = this.recordChanges;
+    if (this.isCovered || this.outbox.retryAt !== null || !this.name) return;
+    this.outbox.sendLater(this.build(true));
   }
 
   private reportIfDue(): void {
@@ -105,18 +119,21 @@ export class UsageReports implements Component {
     const { isRetryDue } = this.outbox;
     if (!isRetryDue && !hasHealthChanged && !this.isChangeDue) return;
     const { core, machine } = this.member;
+    const isReminder =
+      isRetryDue &&
+      !hasHealthChanged &&
+      core.role !== 'leader' &&
+      this.outbox.last?.usage.isReminder;
     this.hasConsidered = true;
     this.revision = machine.revision;
     this.configuration = core.configuration;
     this.records = this.recordChanges;
     this.term = core.term;
-    const { name } = this;
-    if (!name) {
+    if (!this.name) {
       this.outbox.cancel();
       return;
     }
-    const settings = String(machine.settings.current?.revision ?? '');
-    const report = { usage: this.build(name), term: core.term, settings };
+    const report = this.build(isReminder === true);
     if (isRetryDue || this.isNews(report)) this.outbox.send(report);
   }
 
@@ -126,17 +143,21 @@ export class UsageReports implements Component {
     return machine.recordChanges + machine.leaseChanges;
   }
 
+  private get hasDataChanged(): boolean {
+    return this.member.machine.revision !== this.revision || this.recordChanges !== this.records;
+  }
+
+  private get isCovered(): boolean {
+    const { last } = this.outbox;
+    return last !== null && Math.abs(this.platform.wallTime() - last.usage.atMs) < usageEveryMs;
+  }
+
   private get isChangeDue(): boolean {
     const { core, machine } = this.member;
     if (core.role !== 'leader' && !this.health.isLeaderless) return false;
     const isReconfigured = core.configuration !== this.configuration;
-    const isSame =
-      machine.revision === this.revision &&
-      this.recordChanges === this.records &&
-      core.term === this.term;
-    if (isSame && !isReconfigured) return false;
-    const { last } = this.outbox;
-    const isCovered = last && Math.abs(this.platform.wallTime() - last.usage.atMs) < usageEveryMs;
+    if (!this.hasDataChanged && core.term === this.term && !isReconfigured) return false;
+    const { isCovered } = this;
     // A change of members may never settle, and writes continue meanwhile.
     if (!core.isConfigurationSettled) return !isCovered && machine.revision !== this.revision;
     return !isCovered || isReconfigured || !this.hasConsidered || this.member.isIdle;
@@ -152,16 +173,16 @@ export class UsageReports implements Component {
   }
 
   /** Another leader may have reported since, and a change of settings may have moved the registry's row. */
-  private isNews({ usage, term, settings }: NonNullable<ReportOutbox['last']>): boolean {
+  private isNews({ usage, term, settings }: Report): boolean {
     const { last } = this.outbox;
     return last?.term !== term || last.settings !== settings || isWorthStoring(last.usage, usage);
   }
 
-  private build(name: string): TenantUsage {
+  private build(isReminder: boolean): Report {
     const { core, machine } = this.member;
     const { configuration } = core;
-    return {
-      name,
+    const usage: TenantUsage = {
+      name: this.name,
       id: this.platform.tenant,
       atMs: this.platform.wallTime(),
       members: allMembers(configuration)
@@ -178,7 +199,9 @@ export class UsageReports implements Component {
       alarms: [...new Set(machine.alarms.raised.map(({ alarm }) => AlarmType[alarm]))],
       silent: core.unresponsiveFollowers.map(slotOf).sort((a, b) => a - b),
       ...(core.role !== 'leader' && { isFromFollower: true }),
+      ...(isReminder && { isReminder }),
       ...this.health.report,
     };
+    return { usage, term: core.term, settings: String(machine.settings.current?.revision ?? '') };
   }
 }
