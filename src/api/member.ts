@@ -223,8 +223,9 @@ export interface MemberStatus {
    * the member runs older code.
    */
   readonly metrics?: MemberMetrics;
-  /** Present if the request had `withHistory`. Older members omit it. */
+  /** These two are present if the request had `withHistory`. Older members omit them. */
   readonly history?: HistoryStatus;
+  readonly settingsRevision?: number;
 }
 
 export interface Damage {

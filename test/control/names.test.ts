@@ -357,6 +357,24 @@ describe('rule 19: a group that survives the loss of the registry', { tags: 'lon
     expect((await site.must('GET', tenant)).id === id).toBe(!replace);
   });
 
+  it.each(['default', 'acme'])('is replaced although %s looks unregistered', async (name) => {
+    const [tenant, k] = [`/admin/tenants/${name}`, `/t/${name}/v1/kv/k`];
+    const site = new Deployment(new Bucket(), open);
+    await site.must('PUT', k, 'saved');
+    await site.world.pass(minute);
+    await site.backUp();
+    if (name !== 'default') await site.must('PUT', tenant, { adopt: true });
+    for (const rate of [100, 200]) await site.must('PATCH', tenant, { requests_per_second: rate });
+    await site.must('PUT', k, 'later');
+    site.group('_system').wipe(1);
+    beginIsolate();
+    expect((await site.restore({ replace: true })).incomplete).toBe(false);
+    expect(site.group(name).status(1).isDeleted).toBe(true);
+    beginIsolate();
+    await site.call('GET', k);
+    expect(await site.must('GET', k)).toBe('saved');
+  });
+
   it.each([false, true])('is not skipped while unreachable (successor: %s)', async (isLater) => {
     const { site, id, router } = await loseRegistry('generated', isLater);
     site.group(id).refuse = () => true;

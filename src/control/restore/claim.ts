@@ -4,7 +4,7 @@
  */
 
 import { dateMs } from '../../api/clock.ts';
-import { defaultTenant, type TenantId } from '../../api/member.ts';
+import type { TenantId } from '../../api/member.ts';
 import { groupStatus, witnessesOf } from '../../group/status.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { moveGroup } from '../members/group-move.ts';
@@ -131,9 +131,7 @@ export class Claim {
     // A tenant without a record may have the name, unless the name's first group is closed.
     const first = witnessesOf(await groupStatus(env, firstIdOf(name)));
     const isFirstClosed = first.some(({ isDeleted }) => isDeleted);
-    // The survivor's own reports make it look like one, although its settings need a record's revision.
-    const isSurvivor = id === name && name !== defaultTenant && env.OPEN_TENANTS !== 'true';
-    if (!isFirstClosed && !isSurvivor && (await replaceableRecord(this.context, name))) return;
+    if (!isFirstClosed && (await replaceableRecord(this.context, name))) return;
     const saved = restoredRecord(env, record ?? defaultRecord(env, name, id, dateMs()));
     // A successor may belong to another customer, so it does not accept the backup's certificates.
     const origin = { id, is_first: false };

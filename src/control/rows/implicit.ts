@@ -19,7 +19,7 @@ import {
   readRow,
   tenantKey,
 } from '../registry.ts';
-import { parseRecord, retiredKey, type TenantRecord, usageKey } from './record.ts';
+import { parseRecord, retiredKey, type Tenant, type TenantRecord, usageKey } from './record.ts';
 import { readRecord } from './records.ts';
 import { lastReport, usageOf } from './reports.ts';
 
@@ -36,20 +36,23 @@ export async function isReachedByName(context: ControlContext, name: string): Pr
   return (await readRow(context, implicitKey(name))) !== null;
 }
 
-export function implicitRecordOf(usage: TenantUsage): TenantRecord {
-  const size = votersOf(usage).length;
-  const tenant = {
-    name: usage.name,
-    id: usage.id as TenantId,
+export function unwrittenRecord(name: string, size: number, known: Partial<Tenant>): TenantRecord {
+  const tenant: Tenant = {
+    name,
+    id: name as TenantId,
     revision: 1,
     state: 'active',
     ...settingsFrom({ size }),
     // Its creation time was never recorded.
     created_at: new Date(0).toISOString(),
-    implicit: true,
-  } as const;
+    ...known,
+  };
   const flags = { isResizing: false, growsWithNodes: size === 1, stateBefore: null };
-  return { tenant, due: null, ...flags, usage, modRevision: 0n };
+  return { tenant, due: null, ...flags, modRevision: 0n };
+}
+
+export function implicitRecordOf(usage: TenantUsage): TenantRecord {
+  return { ...unwrittenRecord(usage.name, votersOf(usage).length, { implicit: true }), usage };
 }
 
 /** Throws InvalidRow. */

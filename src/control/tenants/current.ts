@@ -4,13 +4,12 @@
  */
 
 import { defaultTenant, withHistory } from '../../api/member.ts';
-import { settingsFrom } from '../../api/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
-import { groupStatus } from '../../group/status.ts';
+import { groupStatus, newestOf } from '../../group/status.ts';
 import { fullSize } from '../nodes/sizes.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
-import { isReachedByName } from '../rows/implicit.ts';
-import { retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
+import { isReachedByName, unwrittenRecord } from '../rows/implicit.ts';
+import { retiredKey, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { votersIn } from './create.ts';
 import { TenantError } from './errors.ts';
@@ -46,16 +45,9 @@ async function recordOf(
   const voters = votersIn(status);
   if (voters === 0 && !isDefault) return null;
   const size = voters ? await fullSize(context, id, voters) : groupSize(context.env);
-  const tenant: Tenant = {
-    name,
-    id,
-    revision: 1,
-    state: 'active',
-    ...settingsFrom({ size }),
-    ...(voters === 0 ? historyOfNewTenant(context.env) : historyOfGroup(status)),
-    // Its creation time was never recorded.
-    created_at: new Date(0).toISOString(),
-  };
-  const flags = { isResizing: false, growsWithNodes: size === 1, stateBefore: null };
-  return { tenant, due: null, ...flags, modRevision: 0n };
+  const history = voters === 0 ? historyOfNewTenant(context.env) : historyOfGroup(status);
+  // A group that has outlived its registry ignores settings that are not newer than its own. A closed one must stay so.
+  const newest = newestOf(status);
+  const revision = (!newest?.isDeleted && newest?.settingsRevision) || 1;
+  return unwrittenRecord(name, size, { revision, ...history });
 }

@@ -357,7 +357,11 @@ export class Slot {
           }
         : {};
     const { replica } = this.state;
-    const history = withHistory && replica && { history: historyStatus(replica, this.platform) };
+    const history = withHistory &&
+      replica && {
+        history: historyStatus(replica, this.platform),
+        settingsRevision: Number(replica.machine.settings.current?.revision ?? 0),
+      };
     const status = memberStatus(
       this.platform,
       this.code,
