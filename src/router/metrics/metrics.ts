@@ -37,18 +37,19 @@ export async function serveMetrics(
   if (request.method !== 'GET' && request.method !== 'HEAD') return getOnly();
   const target = new URLSearchParams(rawQuery(request.url)).get('place');
   if (target === 'none') return metricsResponse(request, routerMetrics(tenant));
-  if (target === 'tenants' && isDefaultId(tenant)) {
+  const seesDeployment = isDefaultId(tenant) && env.onlyTenant === undefined;
+  if (target === 'tenants' && seesDeployment) {
     const text = await tenantMetrics(env).catch(ignoreRegistryError);
     return text === null
       ? plainText('the tenant registry is unavailable\n', 503)
       : metricsResponse(request, text);
   }
-  if (target === 'node' && isDefaultId(tenant))
+  if (target === 'node' && seesDeployment)
     return env.SERVING_TIME
       ? metricsResponse(request, await nodeMetrics(env, env.SERVING_TIME, keepGoing))
       : plainText('place=node is available only under quorate serve\n', 400);
   if (target === null) {
-    const registryText = isDefaultId(tenant) ? tenantMetrics(env).catch(ignoreRegistryError) : null;
+    const registryText = seesDeployment ? tenantMetrics(env).catch(ignoreRegistryError) : null;
     const groupText = await groupMetrics(env, tenant);
     return metricsResponse(
       request,

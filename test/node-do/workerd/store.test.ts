@@ -227,6 +227,15 @@ it('a tenant service reaches only the tenant that the application chose', async 
   );
 });
 
+it("a tenant service for default does not show the deployment's metrics", async () => {
+  const get = (query: string) =>
+    tenantServiceAt('').fetch('default', new Request(`http://app/metrics${query}`), env);
+  const text = await (await get('')).text();
+  expect(text).toContain('quorate_member_up');
+  expect(text).not.toContain('quorate_tenants_unwell');
+  expect((await get('?place=tenants')).status).toBe(400);
+});
+
 it('a ticket from the store is signed with API_TOKEN, and never with a public key', async () => {
   const statusWith = async (API_TOKEN: string, atService = API_TOKEN) => {
     const closed = { ...env, API_TOKEN, OPEN_DEFAULT: 'false' };
