@@ -44,6 +44,30 @@ const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
     find: 'keys.clockCheck.consult()',
     replace: "'agreed' as string",
   },
+  {
+    bug: 'a read trusts a disputed clock',
+    within: 'KeyExpiry.expireFor',
+    find: 'if (refused)',
+    replace: 'if (false)',
+  },
+  {
+    bug: 'a write without a time may set a deadline',
+    within: 'flushProposals',
+    find: "verdict === 'disputed'",
+    replace: 'false',
+  },
+  {
+    bug: "a clone's only voter trusts its own clock",
+    within: 'ClockCheck.compare',
+    find: 'voters.length === 1',
+    replace: 'false',
+  },
+  {
+    bug: "a limiter stores its caller's time",
+    within: 'serviceTime',
+    find: "navigator?.userAgent === 'Cloudflare-Workers'",
+    replace: 'true',
+  },
 ];
 
 export const yearMutants: readonly Mutant[] = bugs.map((mutant) => ({
