@@ -39,7 +39,7 @@ export class Markers {
     }
   }
 
-  /** What became of a tenant after its newest backup. A backup after a deletion means that it was undeleted. */
+  /** A tenant's fate after its newest backup. A backup after a deletion means that it was undeleted. */
   fateAfter({ name, group, atMs }: Backup): Fate | 'unknown' {
     const all = this.byFolder.get(name.slice(0, name.indexOf('/'))) ?? [];
     const own = all.filter((marker) => group === undefined || marker.group === group);

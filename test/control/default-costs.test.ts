@@ -1,5 +1,5 @@
 // @module-tag long
-/** What its record adds to the cost of `default` without backups, at the prices in docs/reference/costs.md. */
+/** The cost that a record adds to `default` without backups, at the prices in docs/reference/costs.md. */
 import { afterEach, expect, test } from 'vitest';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import { Fleet } from '../sim/fleet.ts';

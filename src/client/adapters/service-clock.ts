@@ -11,7 +11,7 @@ const refreshMs = 300_000;
 const probeTtlMs = 1_000;
 
 interface Comparison {
-  /** What to add to the wall clock. */
+  /** The offset to add to the wall clock. */
   readonly correctionMs: number;
   /** How far the wall clock was ahead of the monotonic clock. This changes when the wall clock is set. */
   readonly wallOffsetMs: number;

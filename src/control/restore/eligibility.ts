@@ -44,7 +44,7 @@ interface Restored {
   readonly kind: 'restored';
   readonly origin: RestoreOrigin;
   /**
-   * What has become of it since:
+   * Its state since then:
    *
    * - `current`: it is still there, in the state of its backup.
    * - `changed`: it was deleted, undeleted or replaced, or another tenant has its name.

@@ -198,7 +198,7 @@ function isOlder(storedAt: number, ageMs: number, time: number): boolean {
   return Math.abs(time - storedAt) >= ageMs;
 }
 
-/** What the leader needs to know about the space that the records take. */
+/** The space that the records take, for the leader's quota check. */
 export class StoredResponses {
   private readonly store: Store;
   private measured = { range: '', bytes: 0 };

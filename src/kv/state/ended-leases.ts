@@ -1,4 +1,4 @@
-/** What the history shows about fixed leases that have ended (docs/decisions/deadlines.md). */
+/** The history's records of fixed leases that have ended (docs/decisions/deadlines.md). */
 import { deadlineOf, isFixedLeaseIdOf, markFixed, serialOf } from '../../api/fixed-leases.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
 import { deadlineRulesVersion } from '../common/batch.ts';

@@ -9,7 +9,7 @@ const sampledPagesMax = 64;
 const keptMsPerPage = 20;
 const firstKey = new Uint8Array();
 
-/** What a key and its lease take in the database, apart from the key and the value. */
+/** The bytes that a key and its lease take in the database, apart from the key and the value. */
 const overheadBytes = { key: 32, lease: 128 };
 /** Pages are not completely filled. */
 const storedPerByte = 1.1;

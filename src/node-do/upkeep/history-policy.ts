@@ -51,7 +51,7 @@ export function leaderAlarms({ machine }: LocalMember): AlarmMember[] {
     .filter(({ memberID }) => memberID >= 2n ** 16n && memberID < 2n ** 64n - 1n);
 }
 
-/** What a tenant reclaims by itself must not make it look full. */
+/** Space that a tenant reclaims by itself must not make it look full. */
 export function neededBytesOf(member: Member, platform: Platform): { neededBytes?: number } {
   const { stateBytes, machine } = member;
   const hasRoom = stateBytes <= fitShare * quotaBytesOf(member, platform);
