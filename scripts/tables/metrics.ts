@@ -1,41 +1,93 @@
-/** The tables of metrics, with the help text that a scrape returns. */
+/**
+ * The tables of metrics, with the help text that a scrape returns. A scrape leaves out metrics that
+ * have no samples, so each view gets fake data in which every metric has one.
+ */
+import { registerMember } from '../../src/api/cluster/local-members.ts';
+import type { TenantId } from '../../src/api/member.ts';
 import { Metrics } from '../../src/bridge/metrics.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { createRouter } from '../../src/router/app.ts';
+import { clusterMetrics, snapshotMetrics } from '../../src/router/metrics/cluster-metrics.ts';
+import { nodeMetrics } from '../../src/router/metrics/node-metrics.ts';
+import { processMetrics } from '../../src/serving/process-metrics.ts';
 import { fakeMembers, success } from '../../test/router/support/members.ts';
 import { memberStatusOf } from '../../test/router/support/metrics.ts';
 import { code, prose, table } from './markdown.ts';
 
-/** `part` is `members`, `routers` or `bridge`. */
-export async function metricTable(part: string): Promise<string> {
-  const helps = await (part === 'bridge' ? bridgeMetrics() : serviceMetrics(part));
-  const rows = [...helps]
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, help]) => [code(name), prose(help)]);
-  return table(['Metric', 'Description'], rows);
+const views = {
+  bridge: () => new Metrics(() => 0).registry.metrics(),
+  members: () => scrape(''),
+  nodes: scrapeNode,
+  registry: scrapeRegistry,
+  routers: async () => (await scrape('?place=none')) + (await scrape('?place=tenants')),
+};
+type View = keyof typeof views;
+
+/** A view includes these others, which have tables of their own. */
+const includes: Partial<Record<View, readonly View[]>> = {
+  members: ['routers'],
+  nodes: ['routers', 'registry'],
+};
+
+/** The pages explain these labels once, and the others in the table. */
+const commonLabels = /^(tenant|id|place|isolate|le|grpc_.*)$/;
+
+export async function metricTable(view: string): Promise<string> {
+  const metrics = metricsIn(await views[view as View]());
+  for (const other of includes[view as View] ?? [])
+    for (const name of metricsIn(await views[other]()).keys()) metrics.delete(name);
+  const rows = [...metrics].sort(([a], [b]) => (a < b ? -1 : 1));
+  return table(
+    ['Metric', 'Description'],
+    rows.map(([name, description]) => [code(name), description]),
+  );
 }
 
-async function bridgeMetrics(): Promise<Map<string, string>> {
-  return helpsIn(await new Metrics(() => 0).registry.metrics());
+/** Maps each name to its description. */
+function metricsIn(page: string): Map<string, string> {
+  const families = [...page.matchAll(/^# HELP (\S+) (.+)\n.+\n(?:\w+\{(.*)\})?/gm)];
+  return new Map(
+    families.map(([, name = '', help = '', pairs = '']) => {
+      const labels = (pairs.match(/\w+(?==")/g) ?? []).filter((label) => !commonLabels.test(label));
+      const by = labels.length > 0 ? ` By ${labels.map(code).join(' and ')}.` : '';
+      return [name, prose(help) + by];
+    }),
+  );
 }
 
-async function serviceMetrics(part: string): Promise<Map<string, string>> {
+async function scrape(query: string): Promise<string> {
   const fake = fakeMembers(success);
   fake.onOtherRequest = (name) => Response.json(memberStatusOf(name, newCounters()));
   const app = createRouter();
-  const scrape = async (query: string) =>
-    helpsIn(await (await app.request(`/metrics${query}`, {}, fake.env)).text());
-  // A metric without samples is left out, so there must have been a call.
   await app.request('/v3/kv/range', { method: 'POST', body: '{"key":"YQ=="}' }, fake.env);
-  const ofRouters = new Map([
-    ...(await scrape('?place=none')),
-    ...(await scrape('?place=tenants')),
-  ]);
-  if (part === 'routers') return ofRouters;
-  return new Map([...(await scrape(''))].filter(([name]) => !ofRouters.has(name)));
+  return (await app.request(`/metrics${query}`, {}, fake.env)).text();
 }
 
-function helpsIn(page: string): Map<string, string> {
-  const lines = [...page.matchAll(/^# HELP (\S+) (.+)$/gm)];
-  return new Map(lines.map(([, name = '', help = '']) => [name, help]));
+function scrapeNode(): Promise<string> {
+  const gauges = registerMember('metric-tables' as TenantId, 1, newCounters());
+  Object.assign(gauges, { name: 'a', sizeBytes: 0, alarms: ['NOSPACE'] });
+  const node = {
+    workerdPid: process.pid,
+    dataDirectory: '.',
+    certificateFiles: { 'cert-file': '' },
+    loaded: { client: null, peer: null },
+  };
+  const nodes = [{ number: 1, name: 'a', url: '' }];
+  const NODES = JSON.stringify({ version: 1, next: 2, ring: [{ node: 1, since: 1 }], nodes });
+  const env = { ...fakeMembers(success).env, NODES, NODE: '1' };
+  const server = { fetch: async () => new Response(await processMetrics(node)) };
+  return nodeMetrics(env, server, () => {}).finally(() => {
+    gauges.hasStopped = true;
+  });
+}
+
+async function scrapeRegistry(): Promise<string> {
+  const { env } = fakeMembers(success);
+  const snapshot = {
+    records: [{ tenant: { name: 'a', id: 'a', state: 'deleted' } }],
+    reports: new Map(),
+    notes: new Map([['a', { last: { atMs: 1 }, fault: { times: 9 } }]]),
+    backupsDueMs: 0,
+  };
+  return (await clusterMetrics(env, null, () => {})) + snapshotMetrics(env, snapshot as never, []);
 }

@@ -76,7 +76,7 @@ export async function clusterMetrics(
     gauge('backup_interval_seconds', 'BACKUP_EVERY. 0 if no backups are scheduled.', [
       [{}, schedule === 'off' ? 0 : schedule.everyMs / 1_000],
     ]),
-    snapshot === null ? '' : format(env, snapshot, await implicitTenants(env, snapshot)),
+    snapshot === null ? '' : snapshotMetrics(env, snapshot, await implicitTenants(env, snapshot)),
   ].join('');
 }
 
@@ -141,7 +141,11 @@ async function implicitTenants(env: RouterEnv, { records, retired }: Snapshot): 
   return [defaultTenant, ...implicit].filter((name) => !registered.has(name) && !retired.has(name));
 }
 
-function format(env: RouterEnv, snapshot: Snapshot, implicit: readonly string[]): string {
+export function snapshotMetrics(
+  env: RouterEnv,
+  snapshot: Snapshot,
+  implicit: readonly string[],
+): string {
   const { records, reports, notes: backupStatuses, backupsDueMs } = snapshot;
   const nowMs = dateMs();
   const tenants = [
