@@ -12,6 +12,8 @@ export const memberPaths = {
   client: 'http://member/client',
   /** Router to member, in a batch: MemberRequests -> MemberReplies (batch.proto). */
   clients: 'http://member/clients',
+  /** Like `client`, but a slot without a running member returns 404, as older code does, and founds no group. */
+  ifFounded: 'http://member/if-founded',
   /** Member to member: Envelope -> Envelope (peer.proto). */
   peer: 'http://member/peer',
   /** Slot 1, a leader or the control plane to a slot: BirthQuestion -> BirthAnswer (peer.proto). */

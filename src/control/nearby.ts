@@ -8,15 +8,14 @@ import { steadyMs } from '../api/clock.ts';
 import { RangeRequestSchema, RangeResponseSchema } from '../api/gen/rpc_pb.js';
 import { foundingSlots } from '../api/limits.ts';
 import { replicaSlots } from '../api/location-hints.ts';
-import { systemTenant } from '../api/member.ts';
+import { memberPaths, systemTenant } from '../api/member.ts';
 import { operator } from '../group/credentials.ts';
-import { remainingMs, startDeadline, withTimeout } from '../group/deadline.ts';
+import { remainingMs, startDeadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
 import { groupOf, unresponsiveAfterMs } from '../group/group.ts';
 import { layoutOf } from '../group/layout.ts';
 import { sendToMember } from '../group/nearby-reads.ts';
-import { avoidMember, nearestMember } from '../group/nearest.ts';
-import { isInitialized, memberStatus } from '../group/status.ts';
+import { nearestMember } from '../group/nearest.ts';
 import { type ControlEnv, registryReplicas } from './env.ts';
 import { type Row, rowOf } from './registry.ts';
 
@@ -76,9 +75,13 @@ async function read(
   };
   // A replica that has been replaced names the current members, so the second attempt finds its successor.
   for (let attempt = 0; attempt < 2 && remainingMs(deadline) > 0; attempt++) {
-    const slot = await nearestSlot(env, remainingMs(deadline));
+    const slot = nearestSlot(env);
     if (slot === null) return null;
-    const reply = await sendToMember(request, groupOf(systemTenant), slot, remainingMs(deadline));
+    const group = groupOf(systemTenant);
+    // An ordinary read at the first slot would create the registry if there is none.
+    const mayFound = slot === foundingSlots[0] && group.hint === null;
+    const path = mayFound ? memberPaths.ifFounded : memberPaths.client;
+    const reply = await sendToMember({ ...request, path }, group, slot, remainingMs(deadline));
     if (reply === 'use-leader') continue;
     if (!reply.ok) return null;
     const ageMs = serializable
@@ -90,20 +93,12 @@ async function read(
   return null;
 }
 
-async function nearestSlot(env: ControlEnv, withinMs: number): Promise<number | null> {
-  const group = groupOf(systemTenant);
-  const layout = layoutOf(group);
+function nearestSlot(env: ControlEnv): number | null {
+  const layout = layoutOf(groupOf(systemTenant));
   if (layout.slots.length === 0) {
     const replicas = registryReplicas(env).flatMap((region) => replicaSlots(region).slice(0, 1));
     layout.slots = [...foundingSlots.slice(0, groupSize(env)), ...replicas];
   }
   const choice = nearestMember(env, systemTenant);
-  if (!choice?.isLocated) return null;
-  const { slot } = choice;
-  if (slot !== foundingSlots[0] || group.hint !== null) return slot;
-  // A read at the first slot would create the registry if there is none.
-  const status = () => memberStatus(env, systemTenant, slot, {});
-  if (await withTimeout(withinMs, status).then(isInitialized, () => false)) return slot;
-  avoidMember(systemTenant, slot);
-  return null;
+  return choice?.isLocated ? choice.slot : null;
 }

@@ -4,6 +4,7 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { dateMs, steadyMs } from '../api/clock.ts';
+import { nodeList } from '../api/cluster/node-list.ts';
 import { checkNewTxn } from '../api/etcd/checks.ts';
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
 import {
@@ -29,6 +30,7 @@ import { groupSize } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
 import { type Refused, refused } from '../group/result.ts';
+import { readIfFounded } from '../group/send.ts';
 import { sendPrepared } from '../group/send-prepared.ts';
 import { findInRegions, groupStatus, isInitialized, memberStatus } from '../group/status.ts';
 import type { ControlEnv } from './env.ts';
@@ -95,6 +97,8 @@ const detailLengthMax = 4_096;
 const cache = perIsolate(() => ({
   /** This isolate has seen that the registry exists, and a registry is never deleted. */
   isKnownToExist: false,
+  /** Slot 1 has not served a read that was sent before the registry was known to exist. */
+  hasEarlyReadFailed: false,
   /** Keys that were recently missing, each with the time at which that result expires. */
   missing: new RecentMap<string, number>(missingMax),
   /** Counts this isolate's writes. */
@@ -115,7 +119,7 @@ export async function registryExists({ env }: ControlContext): Promise<boolean> 
   let { members } = await groupStatus(env, systemTenant);
   if (members.every((member) => 'error' in member) && (await findInRegions(env, systemTenant)))
     ({ members } = await groupStatus(env, systemTenant));
-  cache().isKnownToExist = members.some((member) => 'born' in member && member.born);
+  cache().isKnownToExist ||= members.some((member) => 'born' in member && member.born);
   if (!cache().isKnownToExist && members.every(({ isLost }) => isLost))
     throw new RegistryError(refused('DataLost', false, ''));
   if (!cache().isKnownToExist && members.some((member) => 'error' in member))
@@ -135,6 +139,29 @@ async function hasFoundingMember(env: ControlEnv): Promise<boolean> {
     return isInitialized(status) || Promise.reject(status);
   });
   return Promise.any(checks).catch(() => false);
+}
+
+/**
+ * Returns null if there is no registry, which only `registryExists` can establish. A new isolate sends the read during
+ * that check, to save a round trip. The router of a self-hosted cluster lives too long to gain from this.
+ */
+async function readRegistry(
+  context: ControlContext,
+  prepared: PreparedRequest,
+): Promise<Uint8Array | null> {
+  const { env, deadline } = context;
+  const known = cache();
+  const exists = registryExists(context);
+  if (!known.isKnownToExist && !known.hasEarlyReadFailed && nodeList(env) === null) {
+    // If the read succeeds, nothing waits for the check.
+    exists.catch(() => {});
+    const caller = { env, deadline, tenant: systemTenant, credentials: operator };
+    const early = await sendPrepared(caller, prepared, {}, readIfFounded);
+    known.isKnownToExist ||= early.ok;
+    if (early.ok) return early.response;
+    known.hasEarlyReadFailed = true;
+  }
+  return (await exists) ? sendToRegistry(context, prepared) : null;
 }
 
 export async function readRow(context: ControlContext, key: string): Promise<Row | null> {
@@ -162,11 +189,11 @@ export async function readRowWithMissCache(
 
 /** Reads all keys in one request, so a row that moves between them is found. */
 async function readFirstOf(context: ControlContext, keys: readonly string[]): Promise<Row | null> {
-  if (!(await registryExists(context))) return null;
   const success = keys.map((key) => ({
     request: { case: 'requestRange' as const, value: { key: encoder.encode(key) } },
   }));
-  const reply = await sendToRegistry(context, prepareTxn(create(TxnRequestSchema, { success })));
+  const reply = await readRegistry(context, prepareTxn(create(TxnRequestSchema, { success })));
+  if (reply === null) return null;
   const [found] = fromBinary(TxnResponseSchema, reply).responses.flatMap(({ response }) =>
     response.case === 'responseRange' ? response.value.kvs : [],
   );
@@ -201,7 +228,6 @@ export async function readPage(
   limit: number,
   { revision = 0, keysOnly = false }: ReadOptions = {},
 ): Promise<{ readonly rows: Row[]; readonly revision: number }> {
-  if (!(await registryExists(context))) return { rows: [], revision: 0 };
   const request = create(RangeRequestSchema, {
     key: encoder.encode(from),
     rangeEnd: encoder.encode(end),
@@ -209,10 +235,9 @@ export async function readPage(
     revision: BigInt(revision),
     keysOnly,
   });
-  const { kvs, header } = fromBinary(
-    RangeResponseSchema,
-    await sendToRegistry(context, prepareRange(request)),
-  );
+  const reply = await readRegistry(context, prepareRange(request));
+  if (reply === null) return { rows: [], revision: 0 };
+  const { kvs, header } = fromBinary(RangeResponseSchema, reply);
   return { rows: kvs.map(rowOf), revision: Number(header?.revision ?? 0) };
 }
 

@@ -75,6 +75,8 @@ export interface MemberCall {
   readonly keepBatch?: KeepAlive | null;
   /** If set, the request shares a call with the other parts of its client request instead. */
   readonly callBatch?: CallBatch | null;
+  /** Replaces `memberPaths.client` in an unbatched call. */
+  readonly path?: string;
   /** A read with a larger reply fails with ReplyTooLarge. */
   readonly replyBytesMax?: number;
   /** A range returns a KeyList whose values are truncated to this many bytes. */
@@ -170,7 +172,7 @@ export function send(call: RoutedCall, slot: number, timeoutMs: number): Promise
   try {
     const body = encode(call, timeoutMs);
     if (callBatch) return callBatch.send(to, batchKind, body).then(readReply, faultOf);
-    if (!keepBatch) return postRequest(to, body).then(readReply, faultOf);
+    if (!keepBatch) return postRequest(to, body, call.path).then(readReply, faultOf);
     // A promise made by `new Promise` loses the context of its request when another one resolves it.
     const { promise, resolve } = Promise.withResolvers<MemberResult>();
     const waiting = {

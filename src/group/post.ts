@@ -73,8 +73,12 @@ function withHeader(init: RequestInit | undefined, name: string, value: string):
  * Sends an encoded MemberRequest and returns the encoded MemberReply. Throws the errors of
  * `stub.fetch`.
  */
-export function postRequest(to: Address, request: Uint8Array): Promise<Uint8Array> {
-  return post(to, memberPaths.client, request);
+export function postRequest(
+  to: Address,
+  request: Uint8Array,
+  path: string = memberPaths.client,
+): Promise<Uint8Array> {
+  return post(to, path, request);
 }
 
 /** Like `postRequest`, for several requests whose replies are small. */

@@ -11,9 +11,10 @@ import { nodeList } from '../api/cluster/node-list.ts';
 import { pingTimeoutMs } from '../api/cluster/nodes.ts';
 import type { EtcdErrorName } from '../api/errors.ts';
 import type { Server } from '../api/gen/member_pb.js';
+import { memberPaths } from '../api/member.ts';
 import { rateBucketOf } from '../api/rate-buckets.ts';
 import { abortAfter } from '../api/util/abort-after.ts';
-import { type MemberResult, send } from './call.ts';
+import { callMember, type MemberResult, send } from './call.ts';
 import { counters } from './counters.ts';
 import { isCutOff, wasCutOff } from './cut-off.ts';
 import { type Deadline, isExpired, remainingMs } from './deadline.ts';
@@ -69,6 +70,21 @@ export async function sendToLeader(request: GroupRequest): Promise<GroupResult> 
     : awaitReplyUntilDeadline(timer, deadline, pendingReply);
   if (span) void reply.then((received) => span.finish(received));
   return sendToGroup(request, { hint, startedMs, reply });
+}
+
+const foundedTimeoutMs = 2_000;
+
+/**
+ * Tries an unbatched read at slot 1, without founding the group. A refusal does not show whether the group exists.
+ */
+export async function readIfFounded(request: GroupRequest): Promise<GroupResult> {
+  const startedMs = steadyMs();
+  const timeoutMs = Math.min(foundedTimeoutMs, remainingMs(request.deadline) / 2);
+  const reply = await callMember({ ...request, slot: 1, timeoutMs, path: memberPaths.ifFounded });
+  if (reply.kind !== 'response') return refused('NoLeader', false, '');
+  // The search records the leader.
+  const hint = { slot: 1, term: 0n, slots: [], suspect: false };
+  return sendToGroup(request, { hint, startedMs, reply: Promise.resolve(reply) });
 }
 
 function canSendDirectly(request: GroupRequest, group: Group, hint: LeaderHint) {

@@ -174,6 +174,9 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     switch (memberPathOf(request)) {
       case memberPaths.client:
         return await serveClientCall(request, this.host, this.onClient);
+      case memberPaths.ifFounded:
+        if (this.member.isRunning) return await serveClientCall(request, this.host, this.onClient);
+        break;
       case memberPaths.clients:
         return await serveClientCall(request, this.host, this.onClients);
       case memberPaths.peer:

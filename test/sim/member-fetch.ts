@@ -12,6 +12,8 @@ export async function respondTo(
   switch (url) {
     case memberPaths.client:
       return bytes(await member.onClient(body));
+    case memberPaths.ifFounded:
+      return bytes(member.isRunning ? await member.onClient(body) : null);
     case memberPaths.clients:
       return bytes(await member.onClients(body));
     case memberPaths.birth:

@@ -402,6 +402,10 @@ export class Slot {
     return this.state.note();
   }
 
+  get isRunning(): boolean {
+    return this.state.service !== null;
+  }
+
   get isGone(): boolean {
     return this.state.isGone;
   }
