@@ -1,10 +1,21 @@
 import type { ConversionError, ConversionStatus } from '../api/conversion.ts';
 import type { CreateToken, TenantSettings } from '../api/gen/tenant_pb.js';
-import { applyCommands, canApplyRuns, type EntryResults } from './commands/apply.ts';
+import {
+  type Applied,
+  applyCommands,
+  canApplyRuns,
+  type EntryResults,
+  readAheadOf,
+  type Unfinished,
+} from './commands/apply.ts';
 import { noteUnmigrated } from './commands/audit.ts';
-import { fastPathCommandOf } from './commands/fast-path.ts';
-import { readAhead } from './commands/run.ts';
-import { currentRulesVersion, type DecodedBatch, decodeBatch } from './common/batch.ts';
+import { sweepResponses } from './commands/once.ts';
+import {
+  currentRulesVersion,
+  type DecodedBatch,
+  decodeBatch,
+  replayRulesVersion,
+} from './common/batch.ts';
 import type { Sql } from './common/sql.ts';
 import { SetSql } from './common/table-sets.ts';
 import { newestOf } from './reads/newest.ts';
@@ -44,29 +55,15 @@ import { Garbage } from './upkeep/garbage.ts';
 export type { CommandResponse, CommandResult } from './commands/result.ts';
 export type { Lease, LeaseChanges, UnsavedGrant } from './state/leases.ts';
 export type { RangeResult } from './state-reader.ts';
-export type Applied =
-  | ({
-      readonly ok: true;
-      /**
-       * The work of this call: rows read in ranges, plus ten per row written. It varies by member.
-       */
-      readonly work: number;
-    } & EntryResults)
-  /** The entry needs newer code. It was not applied, and no later entry may be. */
-  | { readonly ok: false; readonly unknownVersion: number };
-
-/** `applyPart` has not finished the entry, and nothing of it is visible. */
-export interface Unfinished {
-  readonly ok: 'unfinished';
-  /** The work of this call, as in `Applied`. */
-  readonly work: number;
-}
 
 /** Rewriting a packed row takes as long as deleting this many other rows. */
 const rowsPerPackedRow = 16;
 
 /** An entry that reads more keys of leases takes too long to be applied again after a restart. */
 const replayedKeysMax = 64;
+/** Limits the replay of large transactions, and of commands that change no key, such as refused increments. */
+const replayedWorkMax = 10_000;
+const workPerCommand = 10;
 
 /** Each open snapshot uses one slot, which is a row of kv_snapshot. */
 const memberSlot = 1;
@@ -83,6 +80,8 @@ export class StateMachine extends StateReader {
   private saved: Progress;
   /** An entry has written rows or read many, so it must not be applied again after a restart. */
   private isSaveRequired = false;
+  /** The work that a restart would repeat. */
+  private unsavedWork = 0;
   /** The rest of the entry that is being applied. */
   private applying: Generator<void, EntryResults> | null = null;
   /** Called in the transaction in which these leases get their rows. */
@@ -186,15 +185,7 @@ export class StateMachine extends StateReader {
 
   /** Prefetches the keys of the entries that are applied next, which is faster in bulk. */
   readAhead(entries: readonly Uint8Array[]): void {
-    const commands = entries
-      .map(decodeBatch)
-      .flatMap(({ commands, rulesVersion }) =>
-        commands.map((data) => fastPathCommandOf(data, rulesVersion)),
-      );
-    readAhead(
-      this.store,
-      commands.filter((command) => command !== null),
-    );
+    readAheadOf(this.store, entries.map(decodeBatch));
   }
 
   /**
@@ -229,7 +220,7 @@ export class StateMachine extends StateReader {
   private *applySteps(index: number, batch: DecodedBatch | null): Generator<void, EntryResults> {
     if (!batch) return { results: [], bytes: 0 };
     const { progress, stamp, sql, attachments } = this.store;
-    const { writes } = sql;
+    const { writes, work } = sql;
     const { keysRead } = attachments;
     noteUnmigrated(this.store, batch.rulesVersion, index);
     progress.rulesVersion = batch.rulesVersion;
@@ -238,6 +229,7 @@ export class StateMachine extends StateReader {
     stamp.time = batch.timeMs > 0 ? progress.timeMs : null;
     this.store.fixed.entryTime = batch.timeMs || progress.timeMs;
     const results = yield* applyCommands(this.store, batch, index);
+    this.unsavedWork += sql.work - work + batch.commands.length * workPerCommand;
     this.isSaveRequired ||=
       sql.writes !== writes || attachments.keysRead - keysRead > replayedKeysMax;
     return results;
@@ -249,7 +241,9 @@ export class StateMachine extends StateReader {
     if (!hasProgressChanged(this.saved, progress)) return;
     versions.save(progress);
     storeProgress(sql.common, progress);
+    sweepResponses(this.store, progress.onceLast - this.saved.onceLast);
     this.saved = { ...progress };
+    this.unsavedWork = 0;
     this.isSaveRequired = false;
     // An unfinished change may seem to have deleted a key, and be rolled back.
     if (!this.applying)
@@ -276,8 +270,12 @@ export class StateMachine extends StateReader {
 
   /** Whether enough changes are unsaved that `saveProgress` should be called. */
   get isSavingDue(): boolean {
-    const { versions, leases, fixed, limits } = this.store;
+    const { versions, leases, fixed, limits, progress } = this.store;
     return (
+      // Older code must find these rules in the tables, or it would serve the state before the unsaved entries.
+      (progress.rulesVersion >= replayRulesVersion &&
+        this.saved.rulesVersion < replayRulesVersion) ||
+      this.unsavedWork >= replayedWorkMax ||
       versions.isSavingDue ||
       Math.max(leases.unsaved, fixed.unsavedCount / 2) >= limits.packed.unsavedMax
     );
@@ -463,6 +461,7 @@ export class StateMachine extends StateReader {
     this.store.recent.clear();
     this.store.hashed.history = null;
     this.saved = { ...this.store.progress };
+    this.unsavedWork = 0;
     this.isSaveRequired = false;
     this.findGarbage();
   }

@@ -9,8 +9,10 @@ import { CommandSchema, OnceSchema } from '../../src/api/gen/command_pb.js';
 import { maxRequestBytes, onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import type { CommandResult } from '../../src/kv/state-machine.ts';
+import { Random } from '../support/random.ts';
+import { testSeed } from '../support/seed.ts';
 import { scaled } from '../support/settings.ts';
-import { bytes, Machine, set } from './support.ts';
+import { bytes, Machine, MemberMachine, set } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';
 
 type Op = MessageInitShape<typeof CommandSchema>['op'];
@@ -417,4 +419,18 @@ test('any sequence of idempotent commands matches a naive model', {
     }),
     { numRuns: scaled(150) },
   );
+});
+
+test('unsaved idempotent commands have the same results when they are applied again', () => {
+  const random = new Random(testSeed);
+  const [eager, lazy] = [new Machine({ onceRecords: 5 }), new MemberMachine({ onceRecords: 5 })];
+  for (let n = 0, time = start; n < 300; n += 1) {
+    time += random.pick([0, 0, onceRepeatedMs, onceRepeatedMs, 2 * onceKeptMs]);
+    const entry = encodeBatch([once({ key: random.pick([...'abcdefgh']), time })]);
+    expect(lazy.applyEntry(entry)).toEqual(eager.applyEntry(entry));
+    if (random.next() < 0.15) lazy.reopen();
+    expect(lazy.hash()).toBe(eager.hash());
+  }
+  lazy.machine.saveProgress();
+  expect(lazy.sql.first('SELECT count(*) FROM kv_once')?.[0]).toBeLessThanOrEqual(5);
 });

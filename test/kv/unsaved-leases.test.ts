@@ -44,8 +44,10 @@ test('a member that saves and restarts at random agrees with one that saves ever
 
 test('a lease that expires before the next save writes no row', () => {
   const machine = new MemberMachine();
+  // The entry that adopts the rules is saved.
+  machine.apply();
   const before = machine.sql.counters.rowsWritten;
-  for (const command of [grant(7n), attached('a', 7n), expire(7n, 1)]) machine.apply(command);
+  for (const command of [grant(7n), attached('a', 7n), expire(7n, 2)]) machine.apply(command);
   expect([machine.machine.revision, machine.contents()]).toEqual([3, []]);
   expect(machine.sql.counters.rowsWritten).toBe(before);
   machine.machine.saveProgress();

@@ -28,7 +28,7 @@ import { auditEntryOf, writeAudit } from './audit.ts';
 import { expireAccessed } from './expiry.ts';
 import { fastPathCommandOf } from './fast-path.ts';
 import type { CommandResult } from './result.ts';
-import { applyRun, type PermittedCommand } from './run.ts';
+import { applyRun, type PermittedCommand, readAhead } from './run.ts';
 import { applyPermitted, lookUp, rulesOf } from './table.ts';
 import { type EntryBudget, visitLimitError } from './write.ts';
 
@@ -45,6 +45,24 @@ export interface EntryResults {
   readonly results: readonly CommandResult[];
   /** Size of all results together, as ReplyBudget charges it. */
   readonly bytes: number;
+}
+
+export type Applied =
+  | ({
+      readonly ok: true;
+      /**
+       * The work of this call: rows read in ranges, plus ten per row written. It varies by member.
+       */
+      readonly work: number;
+    } & EntryResults)
+  /** The entry needs newer code. It was not applied, and no later entry may be. */
+  | { readonly ok: false; readonly unknownVersion: number };
+
+/** `applyPart` has not finished the entry, and nothing of it is visible. */
+export interface Unfinished {
+  readonly ok: 'unfinished';
+  /** The work of this call, as in `Applied`. */
+  readonly work: number;
 }
 
 /** `index` is the entry's log index. The batch contains encoded Command messages. */
@@ -82,6 +100,14 @@ export function* applyCommands(
     }
   }
   return { results, bytes: limits.entryReplyBytes - entry.replyBytesLeft };
+}
+
+/** Prefetches the keys of these entries' fast-path commands. */
+export function readAheadOf(store: Store, batches: readonly DecodedBatch[]): void {
+  const commands = batches.flatMap(({ commands, rulesVersion }) =>
+    commands.flatMap((data) => fastPathCommandOf(data, rulesVersion) ?? []),
+  );
+  readAhead(store, commands);
 }
 
 /** Fast-path commands are applied together only if no setting or alarm refuses them. */

@@ -14,7 +14,12 @@ import {
   fastPathTxn,
 } from '../../api/wire/fast-path-txn.ts';
 import { unwrap } from '../access/caller-envelope.ts';
-import { deadlineRulesVersion, decodeBatch, identityRulesVersion } from '../common/batch.ts';
+import {
+  deadlineRulesVersion,
+  decodeBatch,
+  identityRulesVersion,
+  replayRulesVersion,
+} from '../common/batch.ts';
 import { maxTtlMs } from '../state/key-leases.ts';
 
 /**
@@ -54,7 +59,8 @@ const [expireTag, ttlPutTag] = [tagOf(expire), tagOf(ttlPut)];
 
 /**
  * Whether an entry has only fast-path commands, lease commands and single increments, from any caller. These
- * change nothing but memory, so a member can apply them again after a restart.
+ * change nothing but memory, so a member can apply them again after a restart. From rules 18 on, it may also
+ * have any transaction or idempotent command. Version 0.4.0 would stop its replay there.
  */
 export function hasOnlyReplayableCommands(data: Uint8Array): boolean {
   const { rulesVersion, commands } = decodeBatch(data);
@@ -62,6 +68,7 @@ export function hasOnlyReplayableCommands(data: Uint8Array): boolean {
     rulesVersion > 0 &&
     commands.every((outer) => {
       const command = unwrap(outer)?.command ?? outer;
+      if (rulesVersion >= replayRulesVersion && isTransaction(command)) return true;
       return (
         isLeaseCommand(command) || isSingleIncrement(command) || fastPathCommandIn(command) !== null
       );
@@ -71,6 +78,17 @@ export function hasOnlyReplayableCommands(data: Uint8Array): boolean {
 
 const incrementTags = [CommandSchema.field.increment, CommandSchema.field.update].map(tagOf);
 const incrementsTag = tagOf(IncrementsSchema.field.increments);
+
+const transactionTags = [...incrementTags, tagOf(txn), tagOf(CommandSchema.field.once)];
+
+/** The state machine decides by their work whether transactions are small enough to stay unsaved. */
+function isTransaction(command: Uint8Array): boolean {
+  const { value: tag, end } = readVarint(command, 0);
+  const op = transactionTags.includes(tag)
+    ? fieldAt(command, end - 1, command[end - 1] ?? 0)
+    : null;
+  return op?.end === command.length;
+}
 
 function isSingleIncrement(command: Uint8Array): boolean {
   // The tag takes two bytes, and `fieldAt` begins at the second.

@@ -7,6 +7,9 @@
  * a client or router may still retry is never evicted to make room: the new command is refused
  * instead.
  *
+ * A record's row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
+ * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.
+ *
  * Commands carry a timestamp from the router's clock, which only determines a record's age. With a
  * wrong clock, records may be evicted too early or too late, but all members still agree.
  */
@@ -32,7 +35,7 @@ const hashBytes = 16;
  * shrinks.
  */
 const evictedMax = 4;
-/** The most rows of evicted records that one command deletes. */
+/** The most rows of evicted records that are deleted for each new one. */
 const sweptMax = 16;
 /** The most records that one eviction for space removes. It also stops at an eighth of them. */
 const evictedForSpaceMax = 500;
@@ -40,7 +43,8 @@ const evictedForSpaceMax = 500;
 // Without the `+`, SQLite compiles the statement again at each call.
 const selectByKey = perSet(
   ({ once }) => `
-  SELECT request, time, result FROM ${once} WHERE key = +? AND seq >= ? ORDER BY seq DESC LIMIT 1`,
+  SELECT request, time, result FROM ${once} WHERE key = +? AND seq BETWEEN ? AND ?
+  ORDER BY seq DESC LIMIT 1`,
 );
 const selectOldest = perSet(
   ({ once }) => `SELECT time FROM ${once} WHERE seq >= ? ORDER BY seq LIMIT ?`,
@@ -48,6 +52,7 @@ const selectOldest = perSet(
 const selectFirstRow = perSet(({ once }) => `SELECT seq, time FROM ${once} ORDER BY seq LIMIT 1`);
 // The hashes and the index take about 80 bytes.
 const selectBytes = perSet(({ once }) => `SELECT total(length(result) + 80) FROM ${once}`);
+const findRecord = perSet(({ once }) => `SELECT 1 FROM ${once} WHERE seq = ?`);
 const insertRecord = perSet(({ once }) => `INSERT INTO ${once} VALUES (?, ?, ?, ?, ?)`);
 const selectPage = perSet(
   ({ once }) => `
@@ -81,8 +86,7 @@ export function* applyOnce(
   const { command, keyHash, requestHash, timeMs } = once;
   if (!isWellFormed(once) || !command) return failure('NotCapable');
   const time = Number(timeMs);
-  const [request, storedAt, storedResult] =
-    store.sql.first(selectByKey, keyHash, store.progress.onceFirst) ?? [];
+  const [request, storedAt, storedResult] = recordOf(store, keyHash);
   if (request && time - (storedAt as number) <= onceKeptMs) {
     if (compareBytes(request as Uint8Array, requestHash) !== 0)
       return failure('IdempotencyMismatch');
@@ -101,9 +105,13 @@ export function* applyOnce(
 /**
  * Whether this command's result is stored. If it is, a retry changes nothing and needs no space.
  */
-export function hasStoredResult({ sql, progress }: Store, { keyHash, timeMs }: Once): boolean {
-  const [, storedAt] = sql.first(selectByKey, keyHash, progress.onceFirst) ?? [];
+export function hasStoredResult(store: Store, { keyHash, timeMs }: Once): boolean {
+  const [, storedAt] = recordOf(store, keyHash);
   return storedAt !== undefined && Number(timeMs) - (storedAt as number) <= onceKeptMs;
+}
+
+function recordOf({ sql, progress }: Store, keyHash: Uint8Array) {
+  return sql.first(selectByKey, keyHash, progress.onceFirst, progress.onceLast) ?? [];
 }
 
 /** Whether the command has the form that Quorate's router creates. */
@@ -154,17 +162,24 @@ function isFull({ sql, progress, limits }: Store, time: number): boolean {
 }
 
 function storeResult(store: Store, { key, request, time, result }: Omit<OnceRecord, 'seq'>): void {
-  const { sql, progress, limits, snapshots } = store;
+  const { sql, progress, limits } = store;
   for (const [storedAt] of sql.all(selectOldest, progress.onceFirst, evictedMax)) {
     const count = progress.onceLast - progress.onceFirst + 1;
+    if (count === 0) break;
     if (count < limits.onceRecords && time - (storedAt as number) <= onceKeptMs) break;
     progress.onceFirst += 1;
   }
   progress.onceLast += 1;
-  sql.run(insertRecord, progress.onceLast, key, request, time, result);
+  // An entry that is applied again must not write, because the storage may refuse that.
+  if (!sql.first(findRecord, progress.onceLast))
+    sql.runIdempotent(insertRecord, progress.onceLast, key, request, time, result);
+}
+
+/** Must be called in the transaction that saves the progress. `added` records were stored since the last one. */
+export function sweepResponses({ sql, progress, snapshots }: Store, added: number): void {
   // An open snapshot may still have to read the removed records.
-  if (progress.onceFirst > 1 && !snapshots.isAnyOpen)
-    sql.run(sweepRows, progress.onceFirst, sweptMax);
+  if (added > 0 && progress.onceFirst > 1 && !snapshots.isAnyOpen)
+    sql.runIdempotent(sweepRows, progress.onceFirst, added * sweptMax);
 }
 
 /**

@@ -92,6 +92,9 @@ export const deadlineRulesVersion = 17;
 /** The first rules that reclaim everything but live data. A group adopts them only when it needs them. */
 export const reclaimRulesVersion = 18;
 
+/** Code that knows these rules replays transactions and idempotent commands after a restart. */
+export const replayRulesVersion = 18;
+
 const rulesVersionTag = 0x08;
 const commandTag = 0x12;
 const timeTag = 0x18;

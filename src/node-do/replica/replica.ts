@@ -447,6 +447,10 @@ export class Replica implements LocalMember {
     return this.versions.inUse(this.core.configuration, this.self, this.storage.rulesFloor);
   }
 
+  get hasHeardAll(): boolean {
+    return this.versions.hasHeardAll(this.core.configuration, this.self);
+  }
+
   /**
    * A leader that has just woken assumes that each member runs old code, until that member replies.
    * It waits only once for an unreachable member, which would otherwise delay every put with a TTL.
@@ -457,7 +461,7 @@ export class Replica implements LocalMember {
     const soon = Math.min(deadline, this.platform.now() + replyWaitMs);
     const isSupported = () =>
       this.rules >= version || versions.supported(this.core.configuration, self) >= version;
-    const isKnown = () => isSupported() || versions.hasHeardAll(this.core.configuration, self);
+    const isKnown = () => isSupported() || this.hasHeardAll;
     if (!isKnown()) this.turn(() => this.core.wakeLearners(this.platform.now()));
     const { configuration } = this.core;
     if (!isKnown() && this.waitedIn !== configuration) await this.waitUntil(isKnown, soon);

@@ -28,6 +28,7 @@ import type { Platform } from '../platform.ts';
 import type { Reclaimer } from '../replica/reclaimer.ts';
 import { mayForgetDefault } from '../upkeep/history-policy.ts';
 import { readInPages } from './reads.ts';
+import { ReplayRules } from './replay-rules.ts';
 import { failure, type Replies } from './replies.ts';
 import { type RequestTimings, recordCommandTimings, waitForQuorum } from './timings.ts';
 import { CounterWindows, incrementsIn, onceTag } from './windows.ts';
@@ -49,6 +50,7 @@ export class WriteService {
   private readonly leases: Leases;
   private readonly replies: Replies;
   private readonly gate: WriteGate;
+  private readonly replayRules: ReplayRules;
 
   constructor(
     platform: Platform,
@@ -63,6 +65,7 @@ export class WriteService {
     this.replies = replies;
     this.windows = new CounterWindows(platform, member, leases);
     this.gate = new WriteGate(platform, member, reclaimer);
+    this.replayRules = new ReplayRules(platform, member);
   }
 
   async write(
@@ -104,6 +107,7 @@ export class WriteService {
       outcome.type === 'applied' && outcome.result.ok ? outcome.result.response : null;
     if (response?.case === 'tenant' && response.value.result.case === 'token')
       this.member.tokenUse.changed(response.value.result.value);
+    if (response && increments) this.replayRules.adoptFor(increments);
     const isCompacted = response?.case === 'compact';
     // An open snapshot retains compacted rows, so an idle compactor does not mean that they are
     // gone.

@@ -274,6 +274,9 @@ export class MemberStorage {
     if (hardState || truncateFrom !== null || chunks.length > 0) return false;
     if (effects.abandonReception || effects.closeSnapshot || effects.cleared) return false;
     if (append.some(({ payload }) => payload.type === 'configuration')) return false;
+    // The first entry of newer rules may write a record.
+    if (committed.some((entry) => rulesVersionOf(dataOf(entry)) > this.machine.rulesVersion))
+      return false;
     const [first] = committed;
     return !first || (first.index > this.lastSlowPathIndex && this.machine.canSkipTransaction);
   }

@@ -7,6 +7,7 @@ import { historyMutants } from './history.ts';
 import type { Mutant } from './mutant.ts';
 import { nameMutants } from './names.ts';
 import { readLeaseMutants } from './read-leases.ts';
+import { replayMutants } from './replay.ts';
 import { yearMutants } from './year.ts';
 
 export const mutants: readonly Mutant[] = [
@@ -414,5 +415,6 @@ export const mutants: readonly Mutant[] = [
   },
   ...featureMutants,
   ...deploymentMutants,
+  ...replayMutants,
   ...yearMutants,
 ];

@@ -16,6 +16,7 @@ import {
   txn,
 } from '../../../src/cli/linearizability/history.ts';
 import { Random } from '../../support/random.ts';
+import { regressions } from '../regressions.ts';
 import type { Client } from './clients.ts';
 import type { Simulation } from './simulation.ts';
 
@@ -31,6 +32,8 @@ interface Increment {
 
 export class Counters {
   readonly areUsed: boolean;
+  /** Like a rate limiter's. The group then adopts rules 18, and leaves all its transactions unsaved. */
+  private readonly areInTransactions: boolean;
   private readonly simulation: Simulation;
   private readonly increments = new Map<Call, Increment>();
 
@@ -38,7 +41,10 @@ export class Counters {
     this.simulation = simulation;
     // With this salt, the seeds that were in regressions.ts before counters existed run as they
     // did.
-    this.areUsed = new Random(seed + 0xc000_17ed).next() < 1 / 8;
+    const draw = new Random(seed + 0xc000_17ed).next();
+    const isRegression = regressions.some((regression) => regression.seed === seed);
+    this.areInTransactions = draw >= 3 / 4 && !isRegression;
+    this.areUsed = draw < 1 / 8 || this.areInTransactions;
   }
 
   async increment(client: Client): Promise<void> {
@@ -51,8 +57,7 @@ export class Counters {
     increments.set(call, increment);
     const pending = simulation.history.begin(client.number, call);
     const { generations } = simulation;
-    const value = { increments: [{ key: new TextEncoder().encode(key), by }] };
-    const command = create(CommandSchema, { op: { case: 'increment', value } });
+    const command = create(CommandSchema, { op: this.opOf(new TextEncoder().encode(key), by) });
     const outcome = await client.write({
       case: 'command',
       value: toBinary(CommandSchema, command),
@@ -69,6 +74,13 @@ export class Counters {
       succeeded: true,
       answers: [{ kind: 'put' }],
     });
+  }
+
+  private opOf(key: Uint8Array, by: bigint) {
+    const increments = [{ key, by }];
+    if (!this.areInTransactions) return { case: 'increment', value: { increments } } as const;
+    const txn = { success: [{ request: { case: 'requestPut' as const, value: { key } } }] };
+    return { case: 'update', value: { increments, txn, allOrNothing: true } } as const;
   }
 
   /** The same history, with each increment as a conditional put. */

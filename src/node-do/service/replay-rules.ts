@@ -1,0 +1,45 @@
+/**
+ * Adopts the rules under which transactions stay unsaved (docs/decisions/storage.md). That saves rows but
+ * prevents a rollback, so only the transactions of rate limiters and `kvNamespace` cause it, and no request waits for it.
+ */
+import type { Increments } from '../../api/gen/increment_pb.js';
+import { replayRulesVersion } from '../../kv/common/batch.ts';
+import { encodeCommand } from '../commands.ts';
+import type { LocalMember } from '../local-member.ts';
+import type { Platform } from '../platform.ts';
+
+/** Healthy members reply sooner. */
+const waitMs = 1_000;
+
+export class ReplayRules {
+  private readonly platform: Platform;
+  private readonly member: LocalMember;
+  private isAdopting = false;
+
+  constructor(platform: Platform, member: LocalMember) {
+    this.platform = platform;
+    this.member = member;
+  }
+
+  /** Called when this command has been applied. A put with a TTL and a condition is a transaction too, but doesn't count. */
+  adoptFor({ txn, increments }: Increments): void {
+    if (!txn || this.isAdopting || this.member.rules >= replayRulesVersion) return;
+    const writes = txn.success.filter(({ request }) => request.case !== 'requestRange');
+    if (increments.length === 0 && writes.length < 2) return;
+    // A turn that throws has already aborted the object and logged why.
+    this.adopt().catch(() => {});
+  }
+
+  private async adopt(): Promise<void> {
+    const { member } = this;
+    const deadline = this.platform.now() + waitMs;
+    this.isAdopting = true;
+    // The birth record is not enough, because a founder may have been rolled back since.
+    const isKnown =
+      member.hasHeardAll || (await member.waitUntil(() => member.hasHeardAll, deadline));
+    // The empty sweep puts the rules into the log, because this instance may get no further write.
+    if (isKnown && (await member.mayWriteRules(replayRulesVersion, deadline)))
+      await member.propose(encodeCommand({ case: 'expire', value: {} }), deadline + waitMs);
+    this.isAdopting = false;
+  }
+}

@@ -1,0 +1,240 @@
+// @module-tag long
+/** The transactions of the rate limiter and of `kvNamespace` stay unsaved, through the real client and router. */
+import { describe, expect, it } from 'vitest';
+import { kvNamespace } from '../../src/client/entries/kv.ts';
+import {
+  fixedWindow,
+  rateLimiter,
+  slidingWindow,
+  tokenBucket,
+} from '../../src/client/entries/rate-limit.ts';
+import { connect, QuorateError } from '../../src/client/index.ts';
+import { drain } from '../../src/kv/reads/range.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
+import { thisCode } from '../../src/node-do/platform.ts';
+import { dataOf } from '../../src/node-do/storage/entries.ts';
+import { LogRows } from '../../src/node-do/storage/log-rows.ts';
+import { openMachine } from '../../src/node-do/storage/open-machine.ts';
+import { Machine } from '../kv/support.ts';
+import type { Cluster, ClusterOptions } from '../sim/cluster.ts';
+import { Fleet } from '../sim/fleet.ts';
+import { dailyLimit, refuseAfter } from '../sim/storage-refusals.ts';
+import { hashAt, machineAt } from '../sim/support.ts';
+import { beginIsolate } from '../support/isolate.ts';
+
+const slots = [1, 2, 3];
+const rate = { limit: 20, per: '10m' } as const;
+const algorithms = Object.entries({ fixedWindow, slidingWindow, tokenBucket });
+const oldCode = { ...thisCode, rules: 17 };
+/** The limiter remembers keys across tests. */
+let deployments = 0;
+
+async function start(groups: ClusterOptions = {}) {
+  beginIsolate();
+  const fleet = new Fleet(1, {}, { groups });
+  const { world } = fleet;
+  const fetch = (url: string, init: object = {}) => fleet.stream(new Request(url, init));
+  const db = connect({ fetch }, { token: 'secret' });
+  const group = fleet.group('default');
+  const prefix = `rate${++deployments}/`;
+  const limiterOf = (limit = fixedWindow(rate)) =>
+    rateLimiter(db, { limits: { limit }, prefix, timeout: '20s' });
+  /** Runs the work, and waits until all members are idle. */
+  const run = async <T>(work: Promise<T>) => {
+    const result = await world.settle(work);
+    await world.pass(1_500);
+    return result;
+  };
+  await run(db.put('first', '1'));
+  return { fleet, world, db, group, limiterOf, run, kv: kvNamespace(db) };
+}
+
+/** The state without the log. */
+const savedAt = (group: Cluster, slot: number) => StateMachine.open(group.sql(slot));
+const unsavedEntries = (group: Cluster, slot: number) =>
+  group.status(slot).appliedIndex - savedAt(group, slot).appliedIndex;
+const rulesOf = (group: Cluster) => slots.map((slot) => savedAt(group, slot).rulesVersion);
+const rowsOf = (group: Cluster) =>
+  slots.reduce((sum, at) => sum + group.sql(at).counters.rowsWritten, 0);
+
+/** Applies the member's whole log to an empty store, without a restart, and saves after each entry. */
+function expectedHash(group: Cluster, slot: number): string {
+  const reference = new Machine();
+  const all = Number.MAX_SAFE_INTEGER;
+  const log = new LogRows(group.sql(slot), 0);
+  for (const entry of log.entries(1, group.status(slot).appliedIndex, all, all))
+    reference.applyEntry(dataOf(entry));
+  return reference.hash();
+}
+
+function nullIfUnavailable(error: unknown): null {
+  if (error instanceof QuorateError && (error.retryable || error.outcome === 'unknown'))
+    return null;
+  throw error;
+}
+
+describe('adopting rules 18', () => {
+  it.each(algorithms)('%s leaves its checks and guarded writes unsaved', async (_, algorithm) => {
+    const { group, limiterOf, run } = await start();
+    const limiter = limiterOf(algorithm(rate));
+    await run(limiter.consume('ann'));
+    expect(rulesOf(group)).toEqual([18, 18, 18]);
+    const savedIndexes = () => slots.map((slot) => savedAt(group, slot).appliedIndex);
+    const before = savedIndexes();
+    await run(limiter.guard('ann').put('s', 1, { ttl: '30m' }));
+    expect((await run(limiter.guard('ann').get('s'))).result?.text()).toBe('1');
+    await run(limiter.guard('ann').delete('s'));
+    expect(savedIndexes()).toEqual(before);
+  });
+
+  it('an expiring kvNamespace.put writes at most five rows, with or without metadata', async () => {
+    const { group, kv, run } = await start();
+    await run(kv.put('adopts', 'v', { expirationTtl: 1_800 }));
+    const before = rowsOf(group);
+    for (let n = 0; n < 200; n += 1)
+      await run(kv.put(`k${n}`, 'v', { expirationTtl: 1_800, metadata: n % 2 ? { n } : null }));
+    expect((rowsOf(group) - before) / 200).toBeLessThan(4);
+  });
+
+  it('a tenant with only gets, puts and single increments can still be rolled back', async () => {
+    const { fleet, group, db, run } = await start();
+    const { revision } = await run(db.put('a', '1', { ttl: '1h' }));
+    await run(db.put('a', '2', { ttl: '1h', ifRevision: revision }));
+    await run(db.put('b', '1', { ttl: '1h', once: true }));
+    await run(db.touch('b', { ttl: '2h' }));
+    await run(db.increment('n', { ttl: '1h', once: true }));
+    await run(db.delete('a'));
+    await run(fleet.request('PUT', '/admin/tenants/acme', {}));
+    expect(machineAt(group, 1).rulesVersion).toBe(17);
+    expect(machineAt(fleet.group('_system'), 1).rulesVersion).toBeLessThan(18);
+  });
+
+  it('saves each transaction until every member is upgraded', async () => {
+    let oldSlot = 0;
+    const codeOf = (slot: number) => (slot === oldSlot ? oldCode : thisCode);
+    const { group, db, limiterOf, run } = await start({ codeOf });
+    await run(db.put('a', '1', { ttl: '1h' }));
+    const check = async () => {
+      // Each request finds a leader that has just woken.
+      group.stopAll();
+      return (await run(limiterOf().consume('ann'))).remaining;
+    };
+    // The birth record says that this founder supports rules 18.
+    oldSlot = 3;
+    for (const remaining of [19, 18]) {
+      expect(await check()).toBe(remaining);
+      expect(rulesOf(group)).toEqual([17, 17, 17]);
+      expect(slots.map((slot) => unsavedEntries(group, slot))).toEqual([0, 0, 0]);
+    }
+    oldSlot = 0;
+    expect([await check(), await check()]).toEqual([17, 16]);
+    expect(rulesOf(group)).toEqual([18, 18, 18]);
+    expect(unsavedEntries(group, 3)).toBe(1);
+
+    // A member that is rolled back too late stops applying, and loses nothing.
+    oldSlot = 3;
+    expect(await check()).toBe(15);
+    expect(group.status(3).appliedIndex).toBeLessThan(group.status(1).appliedIndex);
+    oldSlot = 0;
+    expect(await check()).toBe(14);
+    expect(hashAt(group, 3)).toBe(expectedHash(group, 1));
+  });
+
+  it('delays no request while a member is down', async () => {
+    const { world, group, db, limiterOf, run } = await start();
+    await run(db.put('a', '1', { ttl: '1h' }));
+    group.stopAll();
+    group.refuse = ({ to }) => to === 3;
+    const startedAt = world.now;
+    for (let n = 0; n < 3; n += 1) await world.settle(limiterOf().consume('ann'));
+    expect(world.now - startedAt).toBeLessThan(200);
+    await world.pass(5_000);
+    expect(machineAt(group, 1).rulesVersion).toBe(17);
+  });
+});
+
+describe('unsaved transactions', () => {
+  it('leave little to replay, although refusals change no key', async () => {
+    const { group, db, run } = await start({ size: 1 });
+    const then = [{ type: 'increment', key: 'n', max: 0 }] as const;
+    const refuse = () => db.txn({ then, all_or_nothing: true });
+    await run(refuse());
+    const adoptedAt = savedAt(group, 1).appliedIndex;
+    for (let n = 0; n < 11; n += 1) await run(Promise.all(Array.from({ length: 100 }, refuse)));
+    expect(savedAt(group, 1).appliedIndex).toBeGreaterThan(adoptedAt);
+  });
+
+  it('stay readable after a restart while the storage refuses writes', async () => {
+    const { group, db, limiterOf, run } = await start();
+    await run(limiterOf().consume('ann'));
+    await run(db.increment('n', { once: true }));
+    refuseAfter(group, 0, slots, dailyLimit);
+    const machine = openMachine(group.sql(1), {}, undefined, group.status(1).appliedIndex);
+    expect(drain(machine.logicalHash())).toBe(expectedHash(group, 1));
+  });
+
+  it('survive a crash at any step, while keys expire and the quota forces compactions', async () => {
+    let hasCrashed = true;
+    for (let point = 0; hasCrashed; point += 1) {
+      const { world, group, db, kv, limiterOf, run } = await start({
+        settings: { quotaBytes: 200_000 },
+      });
+      for (let n = 0; n < 4; n += 1) await world.settle(db.put('filler', 'x'.repeat(30_000)));
+      let stepsLeft = point;
+      hasCrashed = false;
+      group.onStep = (slot) => {
+        if (stepsLeft-- !== 0) return;
+        hasCrashed = true;
+        for (const each of point % 2 ? slots : [slot]) group.stop(each, 'crash');
+      };
+      const attempt = <T>(work: Promise<T>) => world.settle(work.catch(nullIfUnavailable));
+      const stored: string[] = [];
+      for (const [name, algorithm] of algorithms) {
+        const guard = limiterOf(algorithm({ limit: 5, per: '1s' })).guard('ann');
+        if ((await attempt(guard.put(name, 1, { ttl: '1h' })))?.allowed) stored.push(name);
+        await attempt(kv.put('brief', 'x'.repeat(30_000), { expirationTtl: 0.4, metadata: name }));
+        const then = [{ type: 'increment', key: 'n' }] as const;
+        await world.settle(db.txn({ then }, { once: true }));
+        await world.pass(450);
+      }
+      await attempt(kv.delete('filler'));
+      await world.pass(2_000);
+      group.onStep = () => {};
+      group.stopAll();
+      await run(db.put('last', '1', { once: true }));
+
+      const items = await world.settle(db.getMany(['n', 'brief', ...stored]));
+      const values = items.map((item) => item?.text());
+      expect(values, `step ${point}`).toEqual(['3', undefined, ...stored.map(() => '1')]);
+      const hash = expectedHash(group, 1);
+      expect(slots.map((slot) => hashAt(group, slot))).toEqual([hash, hash, hash]);
+      expect(group.aborts).toEqual([]);
+      if (!hasCrashed) expect(machineAt(group, 1).compactRevision).toBeGreaterThan(0);
+    }
+  }, 120_000);
+
+  it.each(algorithms)('keep %s exact with 64 callers and a leader crash', async (_, algorithm) => {
+    for (const crashAfterMs of [0, 3, 6]) {
+      const { world, group, db, limiterOf, run } = await start();
+      const limiter = limiterOf(algorithm({ limit: 100, per: '1000h' }));
+      await run(limiter.consume('adopts'));
+      const admitted: string[] = [];
+      for (const round of [0, 1, 2]) {
+        if (round === 1) world.schedule(crashAfterMs, () => group.stop(1, 'crash'));
+        const calls = Array.from({ length: 64 }, async (_, caller) => {
+          const key = `sessions/${round}/${caller}`;
+          const put = limiter.guard('ann').put(key, 1, { ttl: '1h' });
+          if ((await put.catch(nullIfUnavailable))?.allowed) admitted.push(key);
+        });
+        await run(Promise.all(calls));
+        if (round > 0) continue;
+        await run(limiter.consume('bob'));
+        expect(unsavedEntries(group, 1)).toBeGreaterThan(0);
+      }
+      // A call with an unknown outcome has either used the budget and written its key, or done neither.
+      const { items } = await world.settle(db.list({ prefix: 'sessions/' }));
+      expect(items).toHaveLength(100);
+      expect(items.map(({ key }) => key)).toEqual(expect.arrayContaining(admitted));
+    }
+  });
+});
