@@ -85,6 +85,30 @@ async function writeCache(built: CachedBuild): Promise<void> {
   await rename(`${cache}.${process.pid}`, cache);
 }
 
+/**
+ * Writes `quorate/worker` to `directory`. A bundler keeps most of any module that it uses, but leaves
+ * out unused modules (`sideEffects` in package.json). So all that an embedded store needs is in one
+ * module, the rest of the router is in another, and index.js has no code of its own.
+ */
+export async function buildWorkerModules(directory: string, footer = ''): Promise<void> {
+  await build({
+    ...workerBuild,
+    entryPoints: { embedded: 'src/embedded.ts', service: 'src/worker.ts' },
+    outdir: directory,
+    splitting: true,
+    chunkNames: 'store',
+    // Unlike full minification, this keeps the names in stack traces.
+    minifySyntax: true,
+    footer: { js: footer },
+    write: true,
+  });
+  const index = `export * from './service.js';
+export { default } from './service.js';
+export { openStore, RaftNode, StoreError } from './embedded.js';
+`;
+  await writeFile(join(directory, 'index.js'), index);
+}
+
 /** Stops esbuild's child process, which would otherwise keep 70 MB until this process exits. */
 export const stopBuilding = stop;
 

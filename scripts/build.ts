@@ -4,7 +4,8 @@
  *
  * - quorate.js, quorate-grpc.js: the programs, for Node 20 and later. Their dependencies are not
  *   bundled.
- * - worker.js, *.d.ts: the Worker with its dependencies, and its types
+ * - worker.js, *.d.ts: the Worker with its dependencies as one module for workerd, and its types
+ * - worker/: the same Worker as `quorate/worker`, in modules that a bundler can leave out
  * - build.json: the version, and the Worker's compatibility settings for workerd
  * - tenants.schema.json: the JSON Schema of the files that `quorate apply` reads
  * - LICENSES.txt: the licenses of the packages in worker.js
@@ -27,7 +28,7 @@ import { basename, join, posix, relative, sep } from 'node:path';
 import { build, type Plugin } from 'esbuild';
 import { tenantFileSchema } from '../src/router/openapi/tenant-file.ts';
 import { buildConsole } from './build-console.ts';
-import { readCompatibility, workerBuild } from './build-worker.ts';
+import { buildWorkerModules, readCompatibility, workerBuild } from './build-worker.ts';
 
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
@@ -67,6 +68,7 @@ async function buildPackagedWorker(): Promise<void> {
     write: true,
     metafile: true,
   });
+  await buildWorkerModules(join(scratch, 'worker'), emptyMap);
   const packages = new Set(
     Object.keys({ ...page.inputs, ...metafile.inputs }).flatMap((path) => {
       const [, name] = /node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path) ?? [];

@@ -8,14 +8,16 @@
 
 import * as runtime from 'cloudflare:workers';
 import { configureClock } from './api/clock.ts';
+import { perIsolate } from './api/isolate.ts';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
 import type { Variables } from './api/settings.ts';
+import { namespaceIdOf } from './api/stubs.ts';
 import { trimmedEnv } from './api/trim-settings.ts';
-import { registeredIdOf } from './control/tenants/names.ts';
+import { idOf, registeredIdOf } from './control/tenants/names.ts';
 import { ownIdOf } from './control/tenants/own.ts';
-import { createRouter, type RouterApp } from './router/app.ts';
-import { type RouterEnv, trustedEnv } from './router/env.ts';
-import { rawPath, rawQuery } from './router/http/path.ts';
+import { serveAdmin } from './router/admin/table.ts';
+import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from './router/env.ts';
+import { type NamedSite, rawPath, rawQuery, siteOf } from './router/http/path.ts';
 import { serveRest } from './router/rest/serve.ts';
 import { problem } from './router/routing/problems.ts';
 import { Attempt } from './router/successor.ts';
@@ -243,6 +245,11 @@ export interface StoreOptions {
    * whenever the name comes from a request. Default: true.
    */
   readonly create?: boolean | undefined;
+  /**
+   * With false, no call is sent by another request. Use that in a Durable Object, whose output gate
+   * holds back only the calls that it sends itself. Default: true.
+   */
+  readonly batch?: boolean | undefined;
 }
 
 export class StoreError extends Error {
@@ -279,9 +286,12 @@ function ownRequest(url: string, init: RequestInit = {}): Request {
 
 /** Older runtimes do not export `waitUntil`, so a named import of it would fail to load. */
 const keepGoing = (work: Promise<unknown>) => runtime.waitUntil?.(work);
-const lifetime = { keepGoing, keepBatch: null, abort: () => {} };
+const unshared = { keepGoing, keepBatch: null, abort: () => {} };
+/** Without `waitUntil`, a cancelled request would take the batch that it sends with it. */
+const canBatch = typeof runtime.waitUntil === 'function' && hasCrossRequestPromises;
+const batched = { ...unshared, keepBatch: keepGoing };
 
-let router: RouterApp | undefined;
+const cacheOwner = perIsolate(() => ({}));
 
 /**
  * Opens a tenant's store with the permissions of the deployment's API token. Your code must
@@ -292,7 +302,7 @@ export function openStore(
   tenant: string = defaultTenant,
   options: StoreOptions = {},
 ): OwnStore {
-  const { create = true } = options;
+  const { create = true, batch = true } = options;
   const onCreate = () => {
     if (options.create === undefined && env.OPEN_TENANTS !== 'true') warnOfCreation(tenant);
   };
@@ -302,35 +312,53 @@ export function openStore(
   const trimmed = trimmedEnv(env);
   const ownEnv = { ...trimmed, API_TOKEN: ownSecret, ticketSecret: trimmed.API_TOKEN ?? '' };
 
+  const envFor = (request: Request, init?: RequestInit) =>
+    init?.cf ? trustedEnv(ownEnv, request) : ownEnv;
+
   async function serveOwn(url: string, init?: RequestInit): Promise<Response> {
     const request = ownRequest(url, init);
-    return send(request, url, init?.cf ? trustedEnv(ownEnv, request) : ownEnv, true);
+    const site = {
+      name: tenant,
+      path: rawPath(url),
+      query: rawQuery(url),
+      base: '',
+      namedBy: 'path',
+    } as const;
+    const located = envFor(request, init);
+    const lookUp = () =>
+      create ? ownIdOf(located, tenant, onCreate) : registeredIdOf(located, tenant);
+    return send(request, site, located, lookUp, true);
   }
 
+  /** Serves `connectAdmin` without the router, which would add the console and etcd's API to the bundle. */
   async function serveDeployment(url: string, init?: RequestInit): Promise<Response> {
-    router ??= createRouter();
-    return router.fetch(ownRequest(url, init), ownEnv, {
-      waitUntil: keepGoing,
-    } as ExecutionContext);
+    const request = ownRequest(url, init);
+    const site = siteOf(url, '', undefined);
+    const located = envFor(request, init);
+    if (site.namedBy === null)
+      return catchRegistryError(restCalls, serveAdmin(request, located, site, unshared));
+    if (!tenantPattern.test(site.name)) return restCalls.noSuchTenant(site.name);
+    return send(request, site, located, async () => idOf(located, site.name), true);
   }
 
   async function send(
     request: Request,
-    url: string,
+    site: NamedSite,
     located: RouterEnv,
+    lookUp: () => Promise<TenantId | null>,
     isFirst: boolean,
   ): Promise<Response> {
-    const site = { name: tenant, path: rawPath(url), query: rawQuery(url), base: '' };
-    const attempt = new Attempt(request, { ...site, namedBy: 'path' }, isFirst);
+    const attempt = new Attempt(request, site, isFirst);
+    // A watch would share its socket, and an application may end a request without closing its watch.
+    const isBatched = batch && canBatch && !site.path.startsWith('/v1/watch');
     const serve = (id: TenantId | null) => {
-      if (id === null) return problem('tenant-not-found', `tenant ${tenant} does not exist`);
+      if (id === null) return problem('tenant-not-found', `tenant ${site.name} does not exist`);
       attempt.setTenant(id);
-      return serveRest(request, located, id, site, lifetime);
+      return serveRest(request, located, id, site, isBatched ? batched : unshared);
     };
-    const id = create ? ownIdOf(located, tenant, onCreate) : registeredIdOf(located, tenant);
-    const served = await catchRegistryError(restCalls, id.then(serve));
+    const served = await catchRegistryError(restCalls, lookUp().then(serve));
     if (attempt.isFinal(served)) return served;
-    const repeat = (copy: Request) => send(copy, url, located, false);
+    const repeat = (copy: Request) => send(copy, site, located, lookUp, false);
     return attempt.retryAtSuccessor(restCalls, located, served, repeat);
   }
 
@@ -383,7 +411,7 @@ export function openStore(
   // The client library reads these. They are not enumerable, so a copy of the store, such as one that
   // is passed to another Worker, reaches only its own tenant.
   return Object.defineProperties(store, {
-    cacheKey: { value: [env.RAFT_NODE, `${create}/${tenant}`] },
+    cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(ownEnv)}/${create}/${tenant}`] },
     deployment: { value: { fetch: serveDeployment } },
   });
 }

@@ -79,6 +79,11 @@ function idOf({ RAFT_NODE }: NodesEnv, objects: DurableObjectNamespace, name: st
   return id;
 }
 
+/** Identifies the namespace, even if instrumentation wraps its binding anew for each request. */
+export function namespaceIdOf(env: NodesEnv): string {
+  return String(idOf(env, env.RAFT_NODE, 'deployment'));
+}
+
 function remoteStub(
   env: NodesEnv,
   number: number,

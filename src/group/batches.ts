@@ -8,6 +8,7 @@
  * it.
  */
 import { steadyMs } from '../api/clock.ts';
+import { namespaceIdOf } from '../api/stubs.ts';
 import type { KeepAlive } from './env.ts';
 import { type Group, groupOf } from './group.ts';
 import { InFlightCounter } from './in-flight.ts';
@@ -95,7 +96,12 @@ export class Batches {
   add(request: BatchedRequest, keepAlive: KeepAlive): void {
     const { open } = this;
     const { length: bytes } = request.body;
-    if (open && !open.isSent && open.bytes + bytes <= callBytesMax) {
+    if (
+      open &&
+      !open.isSent &&
+      open.bytes + bytes <= callBytesMax &&
+      isSameNamespace(open, request)
+    ) {
       open.requests.push(request);
       open.bytes += bytes;
       if (this.isFull(open) || (open.isGathering && (this.isComplete(open) || isOverdue(open))))
@@ -191,6 +197,12 @@ export class Batches {
       this.open?.wake?.();
     }
   }
+}
+
+/** A Worker may embed two stores, whose tenants have the same names. */
+function isSameNamespace({ requests }: Batch, { to: { env } }: BatchedRequest): boolean {
+  const first = (requests[0] as BatchedRequest).to.env;
+  return first.RAFT_NODE === env.RAFT_NODE || namespaceIdOf(first) === namespaceIdOf(env);
 }
 
 function isOverdue({ openedMs }: Batch): boolean {

@@ -28,7 +28,7 @@ import { isAuthorized } from './auth/gate.ts';
 import { presentedCredentials, tokenOf } from './auth/token-format.ts';
 import { serveChaos } from './chaos.ts';
 import { hasConsole, isBrowser, type PageName, redirectToPage, servePage } from './console.ts';
-import { locatedEnv, type RequestRuntime, type RouterEnv } from './env.ts';
+import { hasCrossRequestPromises, locatedEnv, type RequestRuntime, type RouterEnv } from './env.ts';
 import { batchPath } from './etcd/batch.ts';
 import { gatewayError } from './etcd/errors.ts';
 import { isGatewayPath, serveGateway } from './etcd/gateway.ts';
@@ -303,14 +303,6 @@ function executionContextOf(c: Ctx): ExecutionContext | undefined {
     return undefined;
   }
 }
-
-/**
- * A request may settle the promises of other requests. They are resumed only with this runtime
- * flag, which a Worker with an early compatibility date lacks.
- */
-const flags = (globalThis as { Cloudflare?: Cloudflare }).Cloudflare?.compatibilityFlags;
-const hasCrossRequestPromises =
-  flags === undefined || flags.handle_cross_request_promise_resolution;
 
 /**
  * Without an ExecutionContext, background work is never canceled and a request cannot be aborted.

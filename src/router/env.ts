@@ -46,6 +46,14 @@ export interface RequestRuntime {
   readonly abort: (reason: string) => void;
 }
 
+const flags = (globalThis as { Cloudflare?: Cloudflare }).Cloudflare?.compatibilityFlags;
+/**
+ * A request may settle the promises of other requests. They are resumed only with this runtime
+ * flag, which a Worker with an early compatibility date lacks.
+ */
+export const hasCrossRequestPromises =
+  flags === undefined || flags.handle_cross_request_promise_resolution;
+
 const locatedEnvs = new WeakMap<RouterEnv, Map<string, RouterEnv>>();
 
 /**

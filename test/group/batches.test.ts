@@ -15,7 +15,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-const to = {} as Address;
+const to = { env: {} } as Address;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 

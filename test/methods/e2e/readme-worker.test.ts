@@ -1,38 +1,61 @@
-/** Runs the README's Worker from the source. package.test.ts runs it from the installed package. */
-import { readFileSync } from 'node:fs';
+/**
+ * Runs Workers that embed Quorate, bundled as wrangler bundles them. package.test.ts also runs the
+ * README's Worker from the installed package.
+ */
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { build } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
-import { expect, it, onTestFinished } from 'vitest';
-import { workerBuild } from '../../../scripts/build-worker.ts';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { buildWorkerModules, workerBuild } from '../../../scripts/build-worker.ts';
 
-async function startReadmeWorker(): Promise<Miniflare> {
-  const readme = readFileSync('README.md', 'utf8');
-  const [, contents = ''] = /`worker\.ts`:\s+```ts\n(.*?)```/s.exec(readme) ?? [];
+/** A copy of the package, which imports itself by name. */
+const directory = mkdtempSync(join(tmpdir(), 'quorate-embedded-'));
+beforeAll(async () => {
+  copyFileSync('package.json', join(directory, 'package.json'));
+  await buildWorkerModules(join(directory, 'dist', 'worker'));
+});
+afterAll(() => rmSync(directory, { recursive: true }));
+
+async function bundle(contents: string): Promise<string> {
   const { outputFiles } = await build({
     ...workerBuild,
-    stdin: { contents, loader: 'ts', resolveDir: workerBuild.absWorkingDir },
+    stdin: { contents, loader: 'ts', resolveDir: directory },
+    keepNames: true,
     alias: {
       'quorate/client': './src/client/index.ts',
       'quorate/client/rate-limit': './src/client/entries/rate-limit.ts',
-      'quorate/worker': './src/worker.ts',
     },
   });
-  const worker = new Miniflare(
-    convertV4MiniflareOptions({
-      modules: true,
-      script: outputFiles[0]?.text ?? '',
-      compatibilityDate: '2026-10-15',
-      compatibilityFlags: ['enable_request_signal', 'global_fetch_strictly_public'],
-      cf: false,
-      durableObjects: { RAFT_NODE: { className: 'RaftNode', useSQLite: true } },
-    }),
-  );
-  onTestFinished(() => worker.dispose());
-  return worker;
+  return outputFiles[0]?.text ?? '';
 }
 
-it('the Worker of the README keeps a session, and limits each visitor', async () => {
-  const worker = await startReadmeWorker();
+function start(script: string, compatibilityDate = '2026-10-15'): Miniflare {
+  const hasOther = script.includes('OtherNode');
+  return new Miniflare(
+    convertV4MiniflareOptions({
+      name: 'app',
+      modules: true,
+      script,
+      compatibilityDate,
+      compatibilityFlags: ['enable_request_signal', 'global_fetch_strictly_public'],
+      cf: false,
+      serviceBindings: { SELF: 'app' },
+      durableObjects: {
+        RAFT_NODE: { className: 'RaftNode', useSQLite: true },
+        ...(hasOther && { OTHER: { className: 'OtherNode', useSQLite: true } }),
+      },
+    }),
+  );
+}
+
+it('the Worker of the README is small, keeps a session, and limits each visitor', async () => {
+  const readme = readFileSync('README.md', 'utf8');
+  const script = await bundle(/`worker\.ts`:\s+```ts\n(.*?)```/s.exec(readme)?.[1] ?? '');
+  expect(Buffer.byteLength(script)).toBeLessThan(2_800_000);
+  const worker = start(script);
+  onTestFinished(() => worker.dispose());
   const url = await worker.ready;
   async function visit(ip: string, method: string, session = '') {
     const headers = { 'cf-connecting-ip': ip, 'x-session': session };
@@ -50,4 +73,67 @@ it('the Worker of the README keeps a session, and limits each visitor', async ()
     expect(await visit(ann, 'GET', session)).toMatchObject({ status: 401 });
   expect(await visit(ann, 'GET', session)).toMatchObject({ status: 429 });
   expect(await visit('192.0.2.3', 'POST')).toMatchObject({ status: 200 });
+});
+
+it('a Worker can import all that the source exports', { tags: 'long' }, async () => {
+  const namesOf = async (path: string) => {
+    const { metafile } = await build({ ...workerBuild, entryPoints: [path], metafile: true });
+    return Object.values(metafile.outputs)[0]?.exports.toSorted();
+  };
+  const names = await namesOf(join(directory, 'dist', 'worker', 'index.js'));
+  expect(names).toEqual(await namesOf('src/worker.ts'));
+  expect(names).toEqual(expect.arrayContaining(['default', 'serviceAt', 'StoreError']));
+});
+
+describe('concurrent calls of openStore', { tags: 'long' }, () => {
+  const source = readFileSync(join(import.meta.dirname, 'batching-worker.js'), 'utf8');
+  async function run(worker: Miniflare, scenario: string): Promise<unknown> {
+    const response = await fetch(new URL(scenario, await worker.ready));
+    if (!response.ok) throw new Error(await response.text());
+    return response.json();
+  }
+  let script: string;
+  let worker: Miniflare;
+  beforeAll(async () => {
+    script = await bundle(source);
+    worker = start(script);
+  });
+  afterAll(() => worker.dispose());
+
+  it('share a call, which survives the cancellation of the request that sends it', async () => {
+    expect(await run(worker, 'cancel')).toEqual({ isShared: true, failed: 0, versions: [1] });
+  });
+
+  it('all have an unknown outcome if the reply is lost, and are not sent again', async () => {
+    expect(await run(worker, 'lose')).toEqual({ outcomes: ['unknown'], versions: [1] });
+  });
+
+  it('see a write that was acknowledged while another read was in flight', async () => {
+    expect(await run(worker, 'overtake')).toEqual(['old', 'new']);
+  });
+
+  it('never reach the store of another binding', async () => {
+    expect(await run(worker, 'twoStores')).toEqual([['first'], ['second']]);
+  });
+
+  it('are not sent for a visitor who has just been refused', async () => {
+    // A stall adds one call for each second.
+    const calls = expect.toSatisfy((count: number) => count >= 2 && count < 15);
+    expect(await run(worker, 'flood')).toEqual({ admitted: 1, calls });
+  });
+
+  const unshared = { isShared: false, failed: 0, versions: [1] };
+
+  it('share nothing with batch: false', async () => {
+    expect(await run(worker, 'cancel?unbatched')).toEqual(unshared);
+  });
+
+  it.each([
+    ['with an old compatibility date', () => start(script, '2024-09-02')],
+    ['without waitUntil', () => start(script.replace(/\bruntime\d*\.waitUntil\b/g, 'undefined'))],
+  ])('share nothing %s', async (_, startOld) => {
+    const old = startOld();
+    onTestFinished(() => old.dispose());
+    expect(await run(old, 'cancel')).toEqual(unshared);
+  });
 });
