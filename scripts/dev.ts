@@ -61,6 +61,7 @@ const variables = {
   AUTO_COMPACTION_MODE: process.env.AUTO_COMPACTION_MODE ?? '',
   AUTO_COMPACTION_RETENTION: process.env.AUTO_COMPACTION_RETENTION ?? '',
   PACKED_ROWS: process.env.PACKED_ROWS ?? '',
+  QUORATE_OWN_BINDINGS: 'true',
   SERVING_SINCE: String(Date.now()),
 };
 

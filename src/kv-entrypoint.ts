@@ -4,7 +4,9 @@
  *
  * A binding can call every method of the class, so its helpers are functions.
  */
+
 import { WorkerEntrypoint } from 'cloudflare:workers';
+import { configOf, ownEnv } from './api/config.ts';
 import { perIsolate } from './api/isolate.ts';
 import { defaultTenant } from './api/member.ts';
 import { RecentMap } from './api/util/recent-map.ts';
@@ -18,7 +20,7 @@ import {
 import { connect } from './client/index.ts';
 import { moveOf } from './router/admin/old-kv.ts';
 import { fetchHandlerAt } from './router/entry.ts';
-import type { RouterEnv } from './router/env.ts';
+import { confinedEnv, type RouterEnv } from './router/env.ts';
 import { movingNamespace } from './transfer/move/fallback.ts';
 
 export class KV extends WorkerEntrypoint<RouterEnv> {
@@ -44,14 +46,18 @@ export class KV extends WorkerEntrypoint<RouterEnv> {
 }
 
 let serve: ReturnType<typeof fetchHandlerAt> | undefined;
-const confinedEnvs = new WeakMap<RouterEnv, Map<string, RouterEnv>>();
 const tenantsByToken = /* @__PURE__ */ perIsolate(() => new RecentMap<string, string>(1_000));
 
-async function open(env: RouterEnv, ctx: ExecutionContext, args: unknown[]): Promise<KvNamespace> {
+async function open(
+  bound: RouterEnv,
+  ctx: ExecutionContext,
+  args: unknown[],
+): Promise<KvNamespace> {
+  const env = ownEnv(bound);
   refuseLoss(args, new Set());
   const { token, tenant, prefix = '' } = propsOf(ctx);
   const name = tenant ?? defaultTenant;
-  const isOpen = !token && env.QUORATE_KV_TENANTS?.split(',').some((one) => one.trim() === name);
+  const isOpen = !token && configOf(env).kvTenants.includes(name);
   const routed = isOpen ? confinedEnv(env, name) : env;
   async function fetch(url: string, init?: object) {
     serve ??= fetchHandlerAt('');
@@ -67,14 +73,6 @@ async function open(env: RouterEnv, ctx: ExecutionContext, args: unknown[]): Pro
   if (selected !== move.tenant) return kvNamespace(db, { prefix });
   // Because the tenant is named, the router checks that the token belongs to it.
   return movingNamespace({ ...move, db: connect({ fetch }, { token, tenant: move.tenant }) });
-}
-
-/** Admits any caller, but only to this tenant. The router caches by `env`, so the copy is reused. */
-function confinedEnv(env: RouterEnv, tenant: string): RouterEnv {
-  const byTenant = confinedEnvs.get(env) ?? new Map<string, RouterEnv>();
-  const confined = byTenant.get(tenant) ?? { ...env, OPEN_DEFAULT: 'true', onlyTenant: tenant };
-  confinedEnvs.set(env, byTenant.set(tenant, confined));
-  return confined;
 }
 
 /** A misspelled prop would silently select other keys. */

@@ -5,6 +5,7 @@
 
 import * as runtime from 'cloudflare:workers';
 import { recordLocalTenant } from './api/cluster/local-tenants.ts';
+import { configOf, withConfig } from './api/config.ts';
 import { hintsAround } from './api/location-hints.ts';
 import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from './api/member.ts';
 import { platform } from './api/tracing/spans.ts';
@@ -31,18 +32,17 @@ export class RaftNode extends Node {
   /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
   private controlEnv(): ControlEnv {
     const env = this.env as ControlEnv;
-    if (env.SERVING_SINCE || env.LOCATION_HINTS) return env;
+    if (configOf(env).isSelfHosted || configOf(env).locationHints) return env;
     const ownHints = () => hintsAround(this.ownRegion());
     let hints: string | undefined;
-    return {
-      ...env,
+    return withConfig(env, {
       hasDefaultHints: true,
       // Most instances never make such a call, and need not read their region.
-      get LOCATION_HINTS() {
+      get locationHints() {
         hints ??= ownHints();
         return hints;
       },
-    };
+    });
   }
 
   protected override onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {

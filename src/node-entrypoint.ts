@@ -3,7 +3,9 @@
  * secret here, and only the router can look up whether that node is expected, so this file joins
  * the two.
  */
+
 import type { CopyVerdict } from './api/cluster/nodes.ts';
+import { ownEnv } from './api/config.ts';
 import type { TenantId } from './api/member.ts';
 import { copyVerdictOf } from './control/nodes/copies.ts';
 import { PeerDoor as Door } from './node-do/peers/peer-entrypoint.ts';
@@ -11,6 +13,10 @@ import { admitNode } from './router/admin/admit-node.ts';
 import type { RouterEnv } from './router/env.ts';
 
 export class PeerDoor extends Door<RouterEnv> {
+  constructor(ctx: ExecutionContext, env: RouterEnv) {
+    super(ctx, ownEnv(env));
+  }
+
   protected override admit(request: Request): Promise<Response> {
     return admitNode(request, this.env);
   }

@@ -8,11 +8,11 @@
 
 import * as runtime from 'cloudflare:workers';
 import { configureClock } from './api/clock.ts';
+import { configOf, ownEnv, perEnv, withConfig } from './api/config.ts';
 import { perIsolate } from './api/isolate.ts';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
-import type { Variables } from './api/settings.ts';
+import type { SettingName } from './api/settings.ts';
 import { namespaceIdOf } from './api/stubs.ts';
-import { trimmedEnv } from './api/trim-settings.ts';
 import { idOf, registeredIdOf } from './control/tenants/names.ts';
 import { ownIdOf } from './control/tenants/own.ts';
 import { serveAdmin } from './router/admin/table.ts';
@@ -23,24 +23,22 @@ import { problem } from './router/routing/problems.ts';
 import { Attempt } from './router/successor.ts';
 import { catchRegistryError, restCalls } from './router/surfaces.ts';
 
-/** Bindings and variables. See docs/reference/configuration.md for the meaning of each variable. */
-export interface QuorateEnv extends Variables {
+type Jurisdiction = 'EU' | 'US' | 'FEDRAMP';
+type AwsName = 'ACCESS_KEY_ID' | 'SECRET_ACCESS_KEY' | 'REGION' | 'ENDPOINT_URL';
+type BackupName = `BACKUP_TO_${Jurisdiction}` | 'BACKUP_OUTSIDE_JURISDICTION' | `AWS_${AwsName}`;
+type Named<Name extends string, Value> = {
+  readonly [Key in Name | `QUORATE_${Exclude<Name, `QUORATE_${string}`>}`]?: Value;
+};
+
+/** Bindings and variables. See configuration.md for the meaning of each variable. */
+export interface QuorateEnv
+  extends Named<SettingName | BackupName, string>,
+    Named<'BACKUPS' | `BACKUPS_${Jurisdiction}`, R2Bucket> {
   /** The binding of the `RaftNode` class. */
   // biome-ignore lint/suspicious/noExplicitAny: to TypeScript 5, no one parameter takes what `wrangler types` writes
   readonly RAFT_NODE: DurableObjectNamespace<any>;
-  readonly BACKUPS?: R2Bucket;
-  /** The destinations for tenants with a jurisdiction (docs/operate/backups.md). */
-  readonly BACKUPS_EU?: R2Bucket;
-  readonly BACKUPS_US?: R2Bucket;
-  readonly BACKUPS_FEDRAMP?: R2Bucket;
-  readonly BACKUP_TO_EU?: string;
-  readonly BACKUP_TO_US?: string;
-  readonly BACKUP_TO_FEDRAMP?: string;
-  readonly BACKUP_OUTSIDE_JURISDICTION?: string;
-  readonly AWS_ACCESS_KEY_ID?: string;
-  readonly AWS_SECRET_ACCESS_KEY?: string;
-  readonly AWS_REGION?: string;
-  readonly AWS_ENDPOINT_URL?: string;
+  /** With "true", Quorate ignores the names without the prefix `QUORATE_`, except `RAFT_NODE`. */
+  readonly QUORATE_PREFIXED_ONLY?: string;
 }
 
 export interface Item {
@@ -278,6 +276,11 @@ export class StoreError extends Error {
  */
 const ownSecret = 'store.ts';
 
+const storeEnvOf = perEnv((env: QuorateEnv) => ({
+  ...withConfig(ownEnv(env), { apiToken: ownSecret }),
+  ticketSecret: configOf(ownEnv(env)).apiToken,
+}));
+
 function ownRequest(url: string, init: RequestInit = {}): Request {
   const request = new Request(url, init);
   request.headers.set('authorization', `Bearer ${ownSecret}`);
@@ -304,16 +307,15 @@ export function openStore(
 ): OwnStore {
   const { create = true, batch = true } = options;
   const onCreate = () => {
-    if (options.create === undefined && env.OPEN_TENANTS !== 'true') warnOfCreation(tenant);
+    if (options.create === undefined && !configOf(storeEnv).openTenants) warnOfCreation(tenant);
   };
   if (create && !tenantPattern.test(tenant))
     throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
-  configureClock(env);
-  const trimmed = trimmedEnv(env);
-  const ownEnv = { ...trimmed, API_TOKEN: ownSecret, ticketSecret: trimmed.API_TOKEN ?? '' };
+  const storeEnv = storeEnvOf(env);
+  configureClock(configOf(storeEnv));
 
   const envFor = (request: Request, init?: RequestInit) =>
-    init?.cf ? trustedEnv(ownEnv, request) : ownEnv;
+    init?.cf ? trustedEnv(storeEnv, request) : storeEnv;
 
   async function serveOwn(url: string, init?: RequestInit): Promise<Response> {
     const request = ownRequest(url, init);

@@ -12,6 +12,7 @@ import { DiskDoor as Disk } from './node-do/storage/disk-entrypoint.ts';
 import { PeerDoor as Door } from './node-entrypoint.ts';
 import { refuseTunnel } from './router/app.ts';
 import { fetchHandlerAt } from './router/entry.ts';
+import { confinedEnv } from './router/env.ts';
 import type { QuorateEnv } from './store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
@@ -60,7 +61,7 @@ export function tenantServiceAt(prefix: string): TenantService {
     fetch(tenant, request, env, ctx) {
       if (typeof tenant !== 'string' || !tenantPattern.test(tenant))
         throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
-      return serve(request, { ...env, OPEN_DEFAULT: 'true', onlyTenant: tenant }, ctx);
+      return serve(request, confinedEnv(env, tenant), ctx);
     },
   };
 }

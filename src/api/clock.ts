@@ -22,9 +22,9 @@ const toleratedStepMs = 1_000;
 
 let isOnCloudflare = false;
 
-/** Each entry point of the Worker calls this first. Only self-hosted nodes have SERVING_SINCE. */
-export function configureClock(env: object | undefined): void {
-  isOnCloudflare = !(env as { readonly SERVING_SINCE?: string } | undefined)?.SERVING_SINCE;
+/** Each entry point of the Worker calls this first. */
+export function configureClock(config: { readonly isSelfHosted?: boolean }): void {
+  isOnCloudflare = !config.isSelfHosted;
 }
 
 export const hasCloudflareClock = (): boolean => isOnCloudflare;

@@ -59,8 +59,8 @@ export function assignedRegion(foundingRegions: readonly string[], slot: number)
 }
 
 /** Reads `PREFERRED_LEADERS`: "2,1,3". */
-export function preferredSlots(list: string | undefined): number[] {
-  return (list ?? '')
+export function preferredSlots(list: string): number[] {
+  return list
     .split(',')
     .map(Number)
     .filter((slot) => Number.isInteger(slot) && slot > 0);

@@ -1,256 +1,290 @@
 /**
- * Declares every setting: its type in the Worker's `env`, its syntax, its line in
- * `quorate serve --help`, and how `serve` passes it to workerd. See also docs/reference/configuration.md.
+ * The table of settings: each one's variable, its typed value and its syntax. Only config.ts applies
+ * it to a Worker's `env`. To add a setting, add a row here and describe it in configuration.md. If
+ * `quorate serve` supports it, put the row in `plain`, and add a line of help to cli/settings.ts.
  *
  * The package ships this file's declarations, so they must not refer to another file.
  */
-import { maxRequestBytes } from './limits.ts';
-import { budgetBytesMin, selfHostedBudgetBytes } from './memory/budget.ts';
-import { parseReplaceAfter } from './replace-after.ts';
+import { maxQuotaBytes, maxRequestBytes } from './limits.ts';
+import { isLocationHint, preferredSlots } from './location-hints.ts';
+import { budgetBytesMin } from './memory/budget.ts';
+import { durationMs } from './util/parse-time.ts';
 
-/** Validates a non-empty value and returns its canonical form. Throws an error that starts with `name`. */
-type Parser = (name: string, value: string) => string;
+type TextOf = (name: string) => string;
 
-export interface Setting {
-  /**
-   * How `serve` passes the setting to the Worker:
-   * - `text`: as a text binding, if it has a value.
-   * - `custom`: through code of its own in serving/workerd-config.ts, because it is a secret or
-   *   depends on other settings.
-   * - `cloudflare`: not at all, because it applies only on Cloudflare.
-   * - `none`: not at all, because only `serve` itself reads it.
-   */
-  readonly binding: 'text' | 'custom' | 'cloudflare' | 'none';
-  /** If omitted, `--help` does not list the setting. */
-  readonly help?: string;
-  /** Settings that are validated together have no parser here (cli/settings.ts). */
-  readonly parse?: Parser;
-  /** The value that `serve` uses if the variable is unset or empty. */
-  readonly fallback?: string;
+interface Syntax {
+  readonly expected?: string;
+  /** Called only for a value that is not empty. */
+  readonly isValid?: (text: string, textOf: TextOf) => boolean;
+  /** What happens while the value is invalid, if that is worse than a default. */
+  readonly effect?: string;
+  /** The value is validated only if this other variable is set. */
+  readonly needs?: string;
+  /** Wrangler's variables can be any JSON value. Without this, only a string counts. */
+  readonly takesJson?: true;
 }
 
-function setting<Binding extends Setting['binding']>(
-  binding: Binding,
-  help: string,
-  rest: Pick<Setting, 'parse' | 'fallback'> = {},
-): Setting & { readonly binding: Binding } {
-  return { binding, help, ...rest };
+export interface Setting<Name = string, Value = unknown> extends Syntax {
+  readonly name: Name;
+  /** Also decides the effect of an invalid value, which must stay as released. */
+  readonly read: (text: string, value: unknown, textOf: TextOf) => Value;
 }
 
-function expecting(expected: string, isValid: (value: string) => boolean): Parser {
-  return (name, value) => {
-    if (!isValid(value)) throw new Error(`${name}=${value} is invalid: expected ${expected}`);
-    return value;
-  };
+function setting<Name extends string, Value>(
+  name: Name,
+  read: Setting<Name, Value>['read'],
+  syntax: Syntax = {},
+): Setting<Name, Value> {
+  return { name, read, ...syntax };
 }
 
-const oneOf = (...values: string[]) => expecting(values.join(' or '), (v) => values.includes(v));
-const boolean = oneOf('true', 'false');
+const asIs = (text: string) => text;
+const listOf = (text: string) => text.split(',').map((entry) => entry.trim());
+const syntax = (expected: string, isValid: NonNullable<Syntax['isValid']>, rest?: Syntax) => ({
+  expected,
+  isValid,
+  ...rest,
+});
+const oneOf = (...values: string[]) => syntax(values.join(' or '), (text) => values.includes(text));
+const json = { takesJson: true } as const;
+const flag = <Name extends string>(name: Name) =>
+  setting(name, (text) => text === 'true', oneOf('true', 'false'));
+/** Returns 0 unless the text is a positive integer. */
+const count = (text: string) => (/^\d{1,15}$/.test(text) ? Number(text) : 0);
+const isInteger =
+  (min: number, max = Number.POSITIVE_INFINITY) =>
+  (text: string) =>
+    Number.isInteger(Number(text)) && Number(text) >= min && Number(text) <= max;
+const isDays = (text: string) => /^\d{1,3}$/.test(text) && Number(text) <= 365;
+const isHttpUrl = (text: string) => URL.canParse(text) && /^https?:$/.test(new URL(text).protocol);
+const isOrigin = (text: string) =>
+  /^\*?$/.test(text) || (URL.canParse(text) && new URL(text).origin === text);
+const hourMs = 3_600_000;
 
-function integer(expected: string, isInRange: (value: number) => boolean): Parser {
-  const check = expecting(expected, (v) => Number.isInteger(Number(v)) && isInRange(Number(v)));
-  return (name, value) => String(Number(check(name, value)));
+/** The default is long enough for a reboot or a short outage, neither of which is worth copying a tenant's data. */
+function replaceAfterMs(text: string): number | 'off' {
+  if (text === '') return hourMs;
+  return durationMs(text) >= 1_000 ? durationMs(text) : 'off';
 }
 
-function origins(name: string, list: string): string {
-  for (const entry of list.split(',').map((part) => part.trim()))
-    if (entry !== '' && entry !== '*' && !(URL.canParse(entry) && new URL(entry).origin === entry))
-      throw new Error(
-        `${name} has the invalid entry ${entry}: expected * or an origin such as https://app.example:8443`,
-      );
-  return list;
+/** How much history is kept. */
+export type AutoCompaction =
+  | { readonly mode: 'revision'; readonly revisions: number }
+  | { readonly mode: 'periodic'; readonly retentionMs: number };
+
+function autoCompaction(text: string, given: string): AutoCompaction | null {
+  const mode = given || 'periodic';
+  if (mode === 'revision') return count(text) ? { mode, revisions: count(text) } : null;
+  const retentionMs = Math.min(count(text) * hourMs || durationMs(text), Number.MAX_SAFE_INTEGER);
+  return mode === 'periodic' && retentionMs >= 1_000 ? { mode, retentionMs } : null;
 }
 
-const general = {
-  PORT: setting('none', 'port to listen on; 0 picks a free port (default: 2379)', {
-    parse: integer('0 to 65535', (port) => port >= 0 && port < 65_536),
-    fallback: '2379',
+function backupEveryMs(text: string): number | 'off' {
+  const ms = durationMs(text.trim());
+  return ms >= 60_000 && ms < 10_000 * 24 * hourMs ? ms : 'off';
+}
+
+export type Period = 'hourly' | 'daily' | 'weekly' | 'monthly';
+export type Rule = readonly (readonly [count: number, period: Period])[];
+
+/** Parses a rule for the backups to keep, such as `24 hourly, 7 daily`. */
+export function parseRule(text: string): Rule | 'invalid' {
+  const rule = listOf(text).map((part) => {
+    const [, kept, period] = /^(\d{1,4})\s+(hourly|daily|weekly|monthly)$/.exec(part) ?? [];
+    return [Number(kept), period as Period] as const;
+  });
+  return rule.every(([kept]) => kept > 0) ? rule : 'invalid';
+}
+
+function isKeySet(text: string): boolean {
+  try {
+    return Array.isArray(JSON.parse(text)?.keys);
+  } catch {
+    return false;
+  }
+}
+
+const modeIn = (textOf: TextOf) => textOf('AUTO_COMPACTION_MODE');
+const keepsHistory = { ...json, effect: 'History is not compacted until you correct it' };
+
+/** `quorate serve` passes these to the Worker as they are. */
+const plain = {
+  preferredSlots: setting(
+    'PREFERRED_LEADERS',
+    preferredSlots,
+    syntax('a list of member IDs such as 2,1,3', (text) =>
+      /^[1-9]\d{0,2}(,[1-9]\d{0,2})*$/.test(text),
+    ),
+  ),
+  replaceAfterMs: setting('REPLACE_AFTER', replaceAfterMs, {
+    ...json,
+    expected: 'a duration such as 30m or 1h, or off',
+    isValid: (text) => /^(off|false|0)$/.test(text) || replaceAfterMs(text) !== 'off',
+    effect: 'No member is replaced until you correct it',
   }),
-  HOST: setting('none', 'address to listen on (default: 127.0.0.1)'),
-  DATA_DIR: setting('none', 'directory to store data in (default: .quorate)'),
-  MEMBERS: setting(
-    'custom',
-    'members per new tenant: 1, 3 or 5 (default: 1 on a standalone server,\n3 with three or four nodes, 5 with five or more)',
-    { parse: integer('1, 3 or 5', (members) => [1, 3, 5].includes(members)) },
-  ),
-  PREFERRED_LEADERS: setting(
-    'text',
-    'member IDs to prefer as the leader, in order, such as 2,1,3',
+  hasConsole: setting('CONSOLE', (text) => text !== 'off', oneOf('on', 'off')),
+  memoryBudgetBytes: setting(
+    'MEMORY_BUDGET_BYTES',
+    (text) => (+text >= budgetBytesMin ? +text : null),
     {
-      parse: expecting('a list of member IDs such as 2,1,3', (list) =>
-        /^[1-9][0-9]{0,2}(,[1-9][0-9]{0,2})*$/.test(list),
-      ),
+      ...json,
+      expected: `a number of bytes, at least ${budgetBytesMin} (32 MiB)`,
+      isValid: isInteger(budgetBytesMin),
     },
   ),
-  REPLACE_AFTER: setting(
-    'text',
-    'how long a member may be unavailable before it is replaced, or off (default: 1h)',
-    {
-      parse: expecting(
-        'a duration such as 30m or 1h, or off',
-        (v) => parseReplaceAfter(v) !== 'invalid',
-      ),
-    },
-  ),
-  CONSOLE: setting('text', 'serve the web console at /console/: on or off (default: on)', {
-    parse: oneOf('on', 'off'),
-    fallback: 'on',
+  corsOrigins: setting('CORS_ORIGINS', (text) => (text ? listOf(text) : null), {
+    expected: '* or origins such as https://app.example:8443',
+    isValid: (text) => listOf(text).every(isOrigin),
   }),
-  EVICT_IDLE: setting(
-    'none',
-    'unload idle tenants from memory, as Cloudflare does (default: true)',
-    { parse: boolean },
-  ),
-  MEMORY_BUDGET_BYTES: setting(
-    'text',
-    `memory for the caches, requests and watches of all tenants (default: ${selfHostedBudgetBytes})`,
-    {
-      parse: integer(
-        `a number of bytes, at least ${budgetBytesMin} (32 MiB)`,
-        (bytes) => bytes >= budgetBytesMin,
-      ),
-      fallback: String(selfHostedBudgetBytes),
-    },
-  ),
-  CHAOS: setting('custom', 'enable fault injection routes, for tests only (default: false)', {
-    parse: boolean,
+  jwtKeys: setting('JWT_KEYS', asIs, {
+    expected: 'an http or https URL, or a JWKS such as {"keys":[…]}',
+    isValid: (text) => isHttpUrl(text) || isKeySet(text),
   }),
-  /** The region in which each slot's Durable Object is created: "1=weur,2=enam". */
-  LOCATION_HINTS: { binding: 'cloudflare' },
-  /** The regions in which the registry has read replicas: "wnam,apac,oc". */
-  REGISTRY_REPLICAS: { binding: 'cloudflare' },
-} satisfies Record<string, Setting>;
-
-const access = {
-  API_TOKEN: setting('custom', 'secret that clients must send as a bearer token'),
-  OPEN_DEFAULT: setting(
-    'custom',
-    'allow access to all tenants without a token (default: true unless API_TOKEN is set)',
-    { parse: boolean },
+  jwtIssuer: setting(
+    'JWT_ISSUER',
+    (text, value) => (Array.isArray(value) ? (value as string[]) : text),
+    json,
   ),
-  CORS_ORIGINS: setting(
-    'text',
-    'comma-separated origins that may call /v1 from a browser, or * for all',
-    { parse: origins },
-  ),
-  /** JWTs are accepted only if JWT_KEYS, JWT_ISSUER and JWT_AUDIENCE are all set. */
-  JWT_KEYS: setting(
-    'text',
-    'your identity provider’s public keys (a JWKS or its URL), to accept its JWTs',
-  ),
-  JWT_ISSUER: setting('text', 'the iss claim that those tokens must have'),
-  JWT_AUDIENCE: setting('text', 'the aud claim that those tokens must have'),
-  JWT_CLAIM: setting(
-    'text',
-    'claim that holds the permissions, such as custom.quorate (default: quorate)',
-  ),
-};
-
-const tenants = {
-  OPEN_TENANTS: setting('text', 'create a tenant when /t/{name}/ is first used (default: true)', {
-    parse: boolean,
-    fallback: 'true',
+  jwtAudience: setting('JWT_AUDIENCE', asIs),
+  jwtClaim: setting('JWT_CLAIM', (text, value) => (value ? text : 'quorate'), json),
+  openTenants: flag('OPEN_TENANTS'),
+  tenantHost: setting('TENANT_HOST', asIs, {
+    expected: 'a domain such as kv.example.com',
+    isValid: (text) => /^[a-z0-9-]+(\.[a-z0-9-]+)*$/i.test(text),
   }),
-  TENANT_HOST: setting(
-    'text',
-    'domain under which each tenant gets a subdomain, such as kv.example.com',
+  keepDeletedDays: setting(
+    'KEEP_DELETED_DAYS',
+    (text) => (isDays(text) ? +text : 7),
+    syntax('0 to 365', isDays, json),
+  ),
+  /** The default is etcd's. */
+  quotaBytes: setting('QUOTA_BYTES', (text) => Math.min(count(text) || 2 ** 31, maxQuotaBytes), {
+    ...json,
+    expected: `a number from 1 to ${maxQuotaBytes}`,
+    isValid: (text) => count(text) > 0 && count(text) <= maxQuotaBytes,
+  }),
+  requestBytesMax: setting(
+    'MAX_REQUEST_BYTES',
+    (_, value) => (Number(value) > 0 ? Math.min(Number(value), maxRequestBytes) : null),
     {
-      parse: expecting('a domain such as kv.example.com', (v) =>
-        /^[a-z0-9-]+(\.[a-z0-9-]+)*$/i.test(v),
-      ),
+      ...json,
+      expected: `1 to ${maxRequestBytes} (1.5 MiB). That is the platform’s limit, because a write and its metadata must fit into one 2 MB row of a Durable Object`,
+      isValid: isInteger(1, maxRequestBytes),
     },
   ),
-  KEEP_DELETED_DAYS: setting(
-    'text',
-    'days for which a deleted tenant can be undeleted, 0 to 365 (default: 7)',
+  compactionMode: setting('AUTO_COMPACTION_MODE', asIs, {
+    ...oneOf('periodic', 'revision'),
+    ...keepsHistory,
+  }),
+  autoCompaction: setting(
+    'AUTO_COMPACTION_RETENTION',
+    (text, _, textOf) => autoCompaction(text, modeIn(textOf)),
     {
-      parse: integer('0 to 365', (days) => days >= 0 && days <= 365),
-      fallback: '7',
+      ...keepsHistory,
+      expected:
+        'a duration of at least 1s, such as 30m, 1h or 30d, or a number of hours or revisions',
+      isValid: (text, textOf) =>
+        text === '0' ||
+        autoCompaction(text, modeIn(textOf) === 'revision' ? 'revision' : '') !== null,
     },
   ),
-  QUOTA_BYTES: setting(
-    'text',
-    'size limit of each tenant’s database, up to 4 GiB (default: 2147483648)',
-  ),
-  MAX_REQUEST_BYTES: setting(
-    'text',
-    `size limit of a write request (default and maximum: ${maxRequestBytes})`,
-    {
-      parse: integer(
-        `1 to ${maxRequestBytes} (1.5 MiB). That is the platform’s limit, because a write and its metadata must fit into one 2 MB row of a Durable Object`,
-        (bytes) => bytes > 0 && bytes <= maxRequestBytes,
-      ),
-    },
-  ),
-  AUTO_COMPACTION_MODE: setting('text', 'periodic or revision, as in etcd (default: periodic)'),
-  AUTO_COMPACTION_RETENTION: setting(
-    'text',
-    'history to keep, such as 1h, or 1000 in revision mode\n(default: as much as fits the quota for new tenants, all for others)',
-  ),
+  /** An invalid retention counts as a choice. 0 does not, because wrangler.toml contains it. */
+  hasRetention: setting('AUTO_COMPACTION_RETENTION', (text) => !/^0?$/.test(text), json),
   /** Accepted for deployments of version 0.1.0. It has no effect. */
-  PACKED_ROWS: { binding: 'text' },
-} satisfies Record<string, Setting>;
-
-const backups = {
-  BACKUP_EVERY: setting(
-    'custom',
-    'how often to back up tenants that have changed, such as 30m, 1h or 1d',
+  packedRows: setting('PACKED_ROWS', asIs, oneOf('true', 'false')),
+  alertUrl: setting('ALERT_URL', asIs, syntax('an http or https URL', isHttpUrl)),
+  slowRequestMs: setting(
+    'SLOW_REQUEST_MS',
+    (_, value) => (value === undefined ? null : Number(value)),
+    syntax('a number of milliseconds', isInteger(0), json),
   ),
-  /** If unset, backups go to the R2 binding BACKUPS. */
-  BACKUP_TO: setting('custom', 'a directory, or s3://bucket/prefix with the usual AWS_* variables'),
-  BACKUP_SECRET: setting(
-    'custom',
-    'secret that encrypts API tokens in backups; if unset, backups omit them',
-  ),
-  BACKUP_KEEP: setting(
-    'custom',
-    'backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)',
-  ),
-  AWS_CA_BUNDLE: setting('none', 'PEM file with the private CA of the S3 endpoint'),
 };
 
-const monitoring = {
-  ALERT_URL: setting('text', 'webhook to notify when a tenant needs attention'),
-  ALERT_SECRET: setting('custom', 'key for signing webhook requests: whsec_ followed by base64'),
-  ALERT_FORMAT: setting(
-    'custom',
-    'set to "text" to send only the message, for Mattermost and Google Chat',
+const forAlerts = { needs: 'ALERT_URL' };
+const forTraces = { ...json, needs: 'OTEL_TRACES_EXPORTER' };
+
+export const settings = {
+  ...plain,
+  members: setting(
+    'MEMBERS',
+    (text) => ([1, 3, 5] as const).find((size) => text === `${size}`),
+    syntax('1, 3 or 5', (text) => /^[135]$/.test(text)),
   ),
-  SLOW_REQUEST_MS: setting(
-    'text',
-    'log requests that fail or take at least this many milliseconds',
+  chaos: flag('CHAOS'),
+  apiToken: setting('API_TOKEN', asIs),
+  openDefault: flag('OPEN_DEFAULT'),
+  locationHints: setting('LOCATION_HINTS', asIs, {
+    expected: 'member IDs with regions, such as 1=weur,2=enam',
+    isValid: (text) =>
+      listOf(text).every((hint) => !hint || isLocationHint(/^[1-9]\d*=(.*)/.exec(hint)?.[1] ?? '')),
+  }),
+  registryReplicas: setting('REGISTRY_REPLICAS', (text) => (text ? listOf(text) : null), {
+    expected: 'regions such as wnam,apac,oc',
+    isValid: (text) => listOf(text).filter(Boolean).every(isLocationHint),
+  }),
+  /** The tenants that bindings to the entry point `KV` may use without a token. */
+  kvTenants: setting('QUORATE_KV_TENANTS', (text) => listOf(text).filter(Boolean)),
+  /** The destination of the namespace QUORATE_OLD_KV: `TENANT` or `TENANT/PREFIX`. */
+  oldKvTo: setting('QUORATE_OLD_KV_TO', asIs),
+  backupEvery: setting('BACKUP_EVERY', asIs),
+  backupEveryMs: setting('BACKUP_EVERY', backupEveryMs, {
+    expected: 'a duration of at least 1m, such as 30m, 1h or 1d',
+    isValid: (text) => backupEveryMs(text) !== 'off',
+    effect: 'No backups are taken until you correct it',
+  }),
+  backupKeep: setting('BACKUP_KEEP', asIs, {
+    expected: 'a rule such as "24 hourly, 7 daily"',
+    isValid: (text) => parseRule(text) !== 'invalid',
+    effect: 'All backups are kept until you correct it',
+  }),
+  backupTo: setting('BACKUP_TO', (text) => text.trim()),
+  backupSecret: setting('BACKUP_SECRET', (text) => text.trim()),
+  alertSecret: setting('ALERT_SECRET', (text, value) => (value ? text : ''), {
+    ...json,
+    ...forAlerts,
+    expected: 'whsec_ followed by base64, such as whsec_$(openssl rand -base64 32)',
+    isValid: (text) => /^(whsec_)?[\w+/]{16,}={0,2}\s*$/.test(text),
+  }),
+  isAlertText: setting(
+    'ALERT_FORMAT',
+    (text) => text.trim() === 'text',
+    syntax('text, or no value', (text) => text === 'text', forAlerts),
+  ),
+  tracesExporter: setting(
+    'OTEL_TRACES_EXPORTER',
+    (text, value) => (value === undefined ? null : text === 'cloudflare' ? text : 'otlp'),
     {
-      parse: integer('a number of milliseconds', (ms) => ms >= 0),
+      ...json,
+      ...oneOf('cloudflare', 'otlp'),
+      effect: 'It counts as otlp; remove it to turn tracing off',
     },
   ),
-  OTEL_EXPORTER_OTLP_ENDPOINT: setting(
-    'custom',
-    'OpenTelemetry collector to send traces to, such as http://127.0.0.1:4318',
+  otlpEndpoint: setting(
+    'OTEL_EXPORTER_OTLP_ENDPOINT',
+    asIs,
+    syntax('an http or https URL', isHttpUrl, forTraces),
   ),
-  /** `cloudflare`, or `otlp` with the other OTEL_ variables (docs/operate/tracing.md). */
-  OTEL_TRACES_EXPORTER: { binding: 'custom' },
-  /** `name=value,name=value`, with percent-encoded values. */
-  OTEL_EXPORTER_OTLP_HEADERS: { binding: 'custom' },
-  OTEL_SERVICE_NAME: { binding: 'custom' },
-  /** One of OpenTelemetry's sampler names. The default is parentbased_always_on. */
-  OTEL_TRACES_SAMPLER: { binding: 'custom' },
-  OTEL_TRACES_SAMPLER_ARG: { binding: 'custom' },
-} satisfies Record<string, Setting>;
-
-/** The settings, by their heading in `--help`. */
-export const settingSections: Record<string, Record<string, Setting>> = {
-  'Environment variables': general,
-  Access: access,
-  'Tenants and storage': tenants,
-  Backups: backups,
-  Monitoring: monitoring,
+  otlpHeaders: setting('OTEL_EXPORTER_OTLP_HEADERS', asIs),
+  serviceName: setting('OTEL_SERVICE_NAME', (text) => text || 'quorate', json),
+  sampler: setting(
+    'OTEL_TRACES_SAMPLER',
+    (text, value) => (value === undefined ? 'parentbased_always_on' : text),
+    {
+      ...forTraces,
+      expected: 'always_on, always_off or traceidratio, with or without the prefix parentbased_',
+      isValid: (text) => /^(parentbased_)?(always_on|always_off|traceidratio)$/.test(text),
+    },
+  ),
+  sampledShare: setting(
+    'OTEL_TRACES_SAMPLER_ARG',
+    (_, value) => Number(value || 1),
+    syntax('a number from 0 to 1', (text) => +text >= 0 && +text <= 1, forTraces),
+  ),
 };
 
-export const allSettings = Object.values(settingSections).flatMap((rows) => Object.entries(rows));
+export const plainNames: readonly string[] = Object.values(plain).map(({ name }) => name);
 
-type Table = typeof general & typeof access & typeof tenants & typeof backups & typeof monitoring;
+export type SettingName = (typeof settings)[keyof typeof settings]['name'];
 
 /** The variables in the Worker's `env`. */
-export type Variables = {
-  readonly [Name in keyof Table as Table[Name]['binding'] extends 'none' ? never : Name]?: string;
-};
+export type Variables = { readonly [Name in SettingName]?: string };

@@ -2,6 +2,7 @@
  * Stubs for members' objects, used by the router and by other members. An object may be on another
  * node (nodes.ts).
  */
+
 import { dateMs, steadyMs } from './clock.ts';
 import { isDiskExhausted } from './cluster/disk.ts';
 import { nodeOf, suffixOf } from './cluster/node-list.ts';
@@ -14,6 +15,7 @@ import {
   probeNode,
   recordResponse,
 } from './cluster/nodes.ts';
+import { configOf } from './config.ts';
 import { perIsolate } from './isolate.ts';
 import { namespaceFor } from './jurisdiction.ts';
 import { type LocationHint, locationOptions } from './location-hints.ts';
@@ -39,7 +41,7 @@ export function stubOf(
 ): MemberStub {
   const node = nodeOf(env, tenant, slot);
   const name = memberName(tenant, slot);
-  if (node !== null && node !== Number(env.NODE)) return remoteStub(env, node, name, probesFirst);
+  if (node !== null && node !== configOf(env).node) return remoteStub(env, node, name, probesFirst);
   const objects = namespaceFor(env.RAFT_NODE, tenant);
   const id = idOf(env, objects, name + suffixOf(env, tenant, slot));
   const stub = objects.get(

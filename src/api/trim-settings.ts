@@ -5,27 +5,16 @@
 
 const addedByFiles = /^\uFEFF|[\r\n]+$/g;
 
-/** The variables of `env` that change when trimmed, with their new values. */
-export function trimmedVariables(env: object, names = /./): Record<string, string> {
-  const changed: Record<string, string> = {};
-  for (const [name, value] of Object.entries(env)) {
-    if (typeof value !== 'string' || !names.test(name)) continue;
-    const trimmed = value.replace(addedByFiles, '');
-    // A blank secret must not turn into no secret, which would open the service.
-    const isBlankSecret = trimmed === '' && /(TOKEN|SECRET)$/.test(name);
-    if (trimmed !== value && !isBlankSecret) changed[name] = trimmed;
-  }
-  return changed;
+/** Trims a string. A blank secret must not turn into no secret, which would open the service. */
+export function trimmed<Value>(name: string, value: Value): Value | string {
+  if (typeof value !== 'string') return value;
+  return value.replace(addedByFiles, '') || (/(TOKEN|SECRET)$/.test(name) ? value : '');
 }
 
-const trimmedEnvs = new WeakMap<object, object>();
-
-/** A Worker's `env` with trimmed variables. The same `env` always gives the same object. */
-export function trimmedEnv<Env extends object>(env: Env): Env {
-  const known = trimmedEnvs.get(env);
-  if (known !== undefined) return known as Env;
-  const changed = trimmedVariables(env);
-  const trimmed = Object.keys(changed).length === 0 ? env : { ...env, ...changed };
-  trimmedEnvs.set(env, trimmed);
-  return trimmed;
+/** The variables of `env` that change when trimmed, with their new values. */
+export function trimmedVariables(env: object, names = /./): Record<string, string> {
+  const entries = Object.entries(env).filter(
+    ([name, value]) => names.test(name) && trimmed(name, value) !== value,
+  );
+  return Object.fromEntries(entries.map(([name, value]) => [name, trimmed(name, value)]));
 }

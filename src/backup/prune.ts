@@ -4,9 +4,11 @@
  * The rule applies to each lineage separately, so a tenant that starts empty after a data loss never
  * displaces the backups of the lost data. A backup that cannot be restored never displaces one that can.
  */
+
+import type { Rule } from '../api/settings.ts';
 import { dayMs } from '../api/usage.ts';
 import { type File, type Files, reasonOf } from './files.ts';
-import { type Rule, retained } from './rule.ts';
+import { retained } from './rule.ts';
 import { type Backup, chainOf, isFinished, parseListing } from './saved.ts';
 
 const partsPerBatch = 100;

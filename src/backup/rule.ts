@@ -1,4 +1,5 @@
-/** The backup interval, the retention rule, and the test for whether a tenant needs a new backup. */
+/** The retention rule, and the test for whether a tenant needs a new backup. */
+import type { Period, Rule } from '../api/settings.ts';
 import { dayMs } from '../api/usage.ts';
 
 /** Twice the interval between the usage reports of a tenant's leader, to allow for clock skew. */
@@ -15,27 +16,7 @@ const periods = {
   // The first day of 1970 was a Thursday.
   weekly: (atMs: number) => Math.floor((atMs / dayMs + 3) / 7),
   monthly: (atMs: number) => new Date(atMs).toISOString().slice(0, 7),
-} as const;
-type Period = keyof typeof periods;
-export type Rule = readonly (readonly [count: number, period: Period])[];
-
-const units = { m: 60_000, h: 3_600_000, d: dayMs } as const;
-
-/** Converts an interval such as `6h` to milliseconds. */
-export function parseInterval(text: string): number | 'invalid' {
-  const [, count, unit] = /^([1-9]\d{0,3})([mhd])$/.exec(text.trim()) ?? [];
-  return count === undefined ? 'invalid' : Number(count) * units[unit as keyof typeof units];
-}
-
-/** Parses a retention rule such as `24 hourly, 7 daily`. */
-export function parseRule(text: string): Rule | 'invalid' {
-  const rule = text.split(',').map((part) => {
-    const [, count, period = ''] = /^\s*(\d{1,4})\s+(\w+)\s*$/.exec(part) ?? [];
-    const isKnown = Object.hasOwn(periods, period) && Number(count) > 0;
-    return isKnown ? ([Number(count), period as Period] as const) : null;
-  });
-  return rule.every((part) => part !== null) ? rule : 'invalid';
-}
+} satisfies Record<Period, unknown>;
 
 /** The backups that the rule keeps, always including the newest. `saved` is newest first. */
 export function retained<T extends Dated>(saved: readonly T[], rule: Rule): T[] {

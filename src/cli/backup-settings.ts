@@ -2,7 +2,6 @@
 import { resolve } from 'node:path';
 import { kindOf } from '../backup/destination.ts';
 import { reasonOf } from '../backup/files.ts';
-import { parseInterval, parseRule } from '../backup/rule.ts';
 import { S3Files, type S3Variables, s3Variables } from '../backup/s3.ts';
 import { authoritiesIn, extraAuthorities } from '../serving/certificates.ts';
 import type { BackupSettings } from '../serving/workerd-config.ts';
@@ -13,10 +12,6 @@ export function backupSettings(env: Environment): BackupSettings | null {
   const [every = '', to = '', keep = ''] = [env.BACKUP_EVERY, env.BACKUP_TO, env.BACKUP_KEEP].map(
     (value) => value?.trim(),
   );
-  if (every && parseInterval(every) === 'invalid')
-    throw new Error(`BACKUP_EVERY=${every} is invalid; use an interval such as 30m, 1h or 1d`);
-  if (keep && parseRule(keep) === 'invalid')
-    throw new Error(`BACKUP_KEEP=${keep} is invalid; use a rule such as "24 hourly, 7 daily"`);
   if (!to) {
     if (!every && !keep) return null;
     throw new Error(

@@ -1,21 +1,10 @@
-/** Reads OpenTelemetry's variables for `quorate serve`. An invalid value is an error. */
+/** Reads OpenTelemetry's variables for `quorate serve`. */
 import type { Telemetry } from '../serving/workerd-config.ts';
-
-const samplers = [
-  'always_on',
-  'always_off',
-  'traceidratio',
-  'parentbased_always_on',
-  'parentbased_always_off',
-  'parentbased_traceidratio',
-];
 
 /** Returns null if tracing is disabled. */
 export function telemetryIn(env: Readonly<Record<string, string | undefined>>): Telemetry | null {
   const { OTEL_EXPORTER_OTLP_ENDPOINT: endpoint, OTEL_TRACES_EXPORTER: exporter } = env;
   if (!endpoint || exporter === 'none' || env.OTEL_SDK_DISABLED === 'true') return null;
-  const isUrl = URL.canParse(endpoint) && /^https?:$/.test(new URL(endpoint).protocol);
-  if (!isUrl) throw invalidValue('OTEL_EXPORTER_OTLP_ENDPOINT', endpoint, 'an http or https URL');
   if (exporter && exporter !== 'otlp')
     throw invalidValue('OTEL_TRACES_EXPORTER', exporter, 'otlp or none');
   const { OTEL_EXPORTER_OTLP_PROTOCOL: protocol } = env;
@@ -26,10 +15,6 @@ export function telemetryIn(env: Readonly<Record<string, string | undefined>>): 
       'http/json, which collectors usually serve on port 4318',
     );
   const { OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: share } = env;
-  if (sampler && !samplers.includes(sampler))
-    throw invalidValue('OTEL_TRACES_SAMPLER', sampler, `one of ${samplers.join(', ')}`);
-  if (share && !(Number(share) >= 0 && Number(share) <= 1))
-    throw invalidValue('OTEL_TRACES_SAMPLER_ARG', share, 'a number from 0 to 1');
   return {
     endpoint,
     headers: env.OTEL_EXPORTER_OTLP_HEADERS || undefined,

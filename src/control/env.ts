@@ -1,6 +1,7 @@
 /** The bindings and variables of the control plane. */
 
 import { nodeList } from '../api/cluster/node-list.ts';
+import { configOf } from '../api/config.ts';
 import { isLocationHint, type LocationHint } from '../api/location-hints.ts';
 import type { DestinationVariables, Suffix } from '../backup/destination.ts';
 import type { GroupEnv } from '../group/env.ts';
@@ -22,15 +23,6 @@ export interface ControlEnv extends GroupEnv, DestinationVariables, Jurisdiction
 
 /** Ignores names that are not regions. A cluster of nodes has no regions, and so no replicas. */
 export function registryReplicas(env: ControlEnv): LocationHint[] {
-  if (!env.REGISTRY_REPLICAS || nodeList(env) !== null) return [];
-  const names = env.REGISTRY_REPLICAS.split(',').map((name) => name.trim());
-  return [...new Set(names)].filter(isLocationHint);
-}
-
-const keptDaysDefault = 7;
-const keptDaysMax = 365;
-
-export function keptDays({ KEEP_DELETED_DAYS: value = '' }: ControlEnv): number {
-  const days = /^\d{1,3}$/.test(value) ? Number(value) : keptDaysDefault;
-  return days <= keptDaysMax ? days : keptDaysDefault;
+  const names = nodeList(env) === null ? configOf(env).registryReplicas : null;
+  return names ? [...new Set(names)].filter(isLocationHint) : [];
 }

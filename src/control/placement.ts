@@ -11,13 +11,13 @@ import {
   stayingNodes,
   votersMax,
 } from '../api/cluster/node-list.ts';
+import { configOf } from '../api/config.ts';
 import { foundingSlots } from '../api/limits.ts';
 import {
   assignedRegion,
   hintOf,
   isLocationHint,
   isReplicaSlot,
-  preferredSlots,
   regionOfSlot,
   voterSlots,
 } from '../api/location-hints.ts';
@@ -168,7 +168,7 @@ export function regionsAfterLoss(
   const staying = voters.filter((slot) => !lost.includes(slot)).sort((a, b) => a - b);
   const taken = staying.map(regionOf);
   const hasRegions = taken.some(Boolean) || newestOf(status)?.hasRegions;
-  const hints = env.hasDefaultHints ? '' : env.LOCATION_HINTS;
+  const hints = configOf(env).hasDefaultHints ? '' : configOf(env).locationHints;
   const successors = voters
     .filter((slot) => lost.includes(slot))
     .map((slot) => regionOf(slot) ?? hintOf(hints, slot));
@@ -244,7 +244,7 @@ export function desiredLeader(
 ): number | undefined {
   const candidates = [leader, ...voters];
   const inFirstRegion = candidates.filter((slot) => regionOf(slot) === regions[0]);
-  return [...preferredSlots(env.PREFERRED_LEADERS), ...inFirstRegion, ...candidates].find((slot) =>
+  return [...configOf(env).preferredSlots, ...inFirstRegion, ...candidates].find((slot) =>
     voters.includes(slot),
   );
 }

@@ -2,9 +2,11 @@
  * Reads and writes the registry. The registry is the tenant `_system`, which runs the same code as
  * any other. Its first write creates it; reads never do.
  */
+
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { dateMs, steadyMs } from '../api/clock.ts';
 import { nodeList } from '../api/cluster/node-list.ts';
+import { configOf } from '../api/config.ts';
 import { checkNewTxn } from '../api/etcd/checks.ts';
 import type { KeyValue } from '../api/gen/mvcc_pb.js';
 import {
@@ -112,7 +114,7 @@ const missingMax = 10_000;
 /** Throws RegistryError, like all functions here. */
 export async function registryExists({ env }: ControlContext): Promise<boolean> {
   if (cache().isKnownToExist) return true;
-  if (env.REGISTRY_REPLICAS && (await hasFoundingMember(env))) {
+  if (configOf(env).registryReplicas && (await hasFoundingMember(env))) {
     cache().isKnownToExist = true;
     return true;
   }

@@ -5,6 +5,7 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { dateMs, steadyMs } from '../api/clock.ts';
+import { configOf } from '../api/config.ts';
 import {
   type Failure,
   FailureSchema,
@@ -121,7 +122,7 @@ export async function callMember(
   const { traceparent } = span;
   // Cloudflare's tracing nests a member's spans under the incoming call, so that call is not
   // shared.
-  const isUnshared = traceparent !== '' && env.OTEL_TRACES_EXPORTER === 'cloudflare';
+  const isUnshared = traceparent !== '' && configOf(env).tracesExporter === 'cloudflare';
   const traced = {
     ...attempt,
     traceparent,

@@ -5,9 +5,11 @@
  *
  * The result applies to all tenants, so their leaders are suspected too.
  */
+
 import { sleep, steadyMs } from '../api/clock.ts';
 import { joinedNodes, nodeList, nodeOf, slotsHere } from '../api/cluster/node-list.ts';
 import { otherNode, pingTimeoutMs, probeNode } from '../api/cluster/nodes.ts';
+import { configOf } from '../api/config.ts';
 import { perIsolate } from '../api/isolate.ts';
 import type { TenantId } from '../api/member.ts';
 import type { GroupEnv } from './env.ts';
@@ -32,7 +34,7 @@ export function isCutOff(env: GroupEnv, tenant: TenantId): false | Promise<boole
   const list = nodeList(env);
   if (list === null) return false;
   const others = joinedNodes(list).flatMap(({ number }) =>
-    number === Number(env.NODE) ? [] : number,
+    number === configOf(env).node ? [] : number,
   );
   return others.length > 0 && probeNodes(env, tenant, others);
 }
@@ -71,7 +73,7 @@ async function mayHaveLocalQuorum(env: GroupEnv, tenant: TenantId): Promise<bool
     const status = await memberStatus(env, tenant, slot, {});
     if ('error' in status) return true;
     const localVoters = status.voters.filter(
-      (voter) => nodeOf(env, tenant, voter) === Number(env.NODE),
+      (voter) => nodeOf(env, tenant, voter) === configOf(env).node,
     );
     if (2 * localVoters.length > status.voters.length) return true;
   }

@@ -2,6 +2,7 @@
 
 import { joinedNodes, nodeList } from '../api/cluster/node-list.ts';
 import type { NodesEnv } from '../api/cluster/nodes.ts';
+import { configOf } from '../api/config.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
 import type { Variables } from '../api/settings.ts';
 import type { SubrequestEnv } from '../api/subrequests.ts';
@@ -9,12 +10,8 @@ import type { SpanEnv } from '../api/tracing/spans.ts';
 import type { RouterRegion } from './regions.ts';
 
 export interface GroupEnv extends Variables, NodesEnv, SpanEnv, SubrequestEnv {
-  /** LOCATION_HINTS is a default (router/env.ts, member-node.ts), and not the operator's choice. */
-  readonly hasDefaultHints?: boolean;
   /** The region in which this router probably runs. */
   readonly routerRegion?: RouterRegion | undefined;
-  /** Set on self-hosted nodes, which have no regions. */
-  readonly SERVING_SINCE?: string;
   /** The trace of the request that this env serves, if it is traced or may be logged. */
   readonly trace?: RequestTracer;
 }
@@ -46,7 +43,7 @@ const groupSizes = [5, 3, 1] as const;
 const defaultGroupSize = 3;
 
 export function groupSize(env: GroupEnv): 1 | 3 | 5 {
-  const chosen = groupSizes.find((size) => env.MEMBERS === String(size));
+  const chosen = configOf(env).members;
   if (chosen !== undefined) return chosen;
   const list = nodeList(env);
   if (list === null) return defaultGroupSize;

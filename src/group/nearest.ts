@@ -5,8 +5,10 @@
  * node is nearest. Measured times decide among members whose distance is unknown, and overrule the regions
  * if the member that should be nearest is consistently slow.
  */
+
 import { steadyMs } from '../api/clock.ts';
 import { nodeOf } from '../api/cluster/node-list.ts';
+import { configOf } from '../api/config.ts';
 import { foundingSlots } from '../api/limits.ts';
 import { hintOf, hintsAround, regionOfSlot } from '../api/location-hints.ts';
 import type { TenantId } from '../api/member.ts';
@@ -112,7 +114,7 @@ export function avoidMember(tenant: TenantId, slot: number): void {
 /** Returns null if the distance is unknown. */
 function rankOf(env: GroupEnv, tenant: TenantId, layout: Layout, slot: number): number | null {
   if (env.routerRegion === undefined)
-    return nodeOf(env, tenant, slot) === Number(env.NODE) ? 0 : null;
+    return nodeOf(env, tenant, slot) === configOf(env).node ? 0 : null;
   const region =
     regionOfSlot(slot) ?? nearMember(layout, slot).region ?? assumedRegion(env, layout, slot);
   return region === null ? null : distanceRank(env.routerRegion, region);
@@ -120,7 +122,7 @@ function rankOf(env: GroupEnv, tenant: TenantId, layout: Layout, slot: number): 
 
 /** Where a founding slot is if its tenant has no regions of its own. */
 function assumedRegion(env: GroupEnv, layout: Layout, slot: number): string | null {
-  if (!env.hasDefaultHints) return hintOf(env.LOCATION_HINTS, slot);
+  if (!configOf(env).hasDefaultHints) return hintOf(configOf(env).locationHints, slot);
   const first = nearMember(layout, foundingSlots[0]).region;
   return first === null ? null : hintOf(hintsAround(first), slot);
 }

@@ -1,5 +1,7 @@
 /** One HTTP call to a member's object. */
+
 import { steadyMs } from '../api/clock.ts';
+import { configOf } from '../api/config.ts';
 import { hintOf, hintsHeader } from '../api/location-hints.ts';
 import { memberPaths, type TenantId } from '../api/member.ts';
 import { Reservation } from '../api/memory/share.ts';
@@ -47,8 +49,10 @@ export function memberStub(env: GroupEnv, tenant: TenantId, slot: number): Membe
 
 /** A self-hosted server has no regions, so its members only record the ones that a tenant names. */
 function hintsFor(env: GroupEnv, tenant: TenantId, slot: number): SlotHints {
-  const list = env.LOCATION_HINTS ?? '';
-  return env.SERVING_SINCE ? { hint: hintOf(list, slot), list } : hintsOfSlot(list, tenant, slot);
+  const list = configOf(env).locationHints;
+  return configOf(env).isSelfHosted
+    ? { hint: hintOf(list, slot), list }
+    : hintsOfSlot(list, tenant, slot);
 }
 
 /** Returns a stub whose calls count against the subrequest limits of the invocation. */

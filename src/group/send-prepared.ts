@@ -2,7 +2,9 @@
  * Sends a prepared request to the group. A request that cannot be sent is refused in the same form
  * as one that a member refuses, so each API maps errors only once.
  */
+
 import { fromBinary } from '@bufbuild/protobuf';
+import { configOf } from '../api/config.ts';
 import { type Command, CommandSchema } from '../api/gen/command_pb.js';
 import { maxMessageBytes, maxRequestBytes } from '../api/limits.ts';
 import { systemTenant } from '../api/member.ts';
@@ -43,13 +45,10 @@ export async function sendPrepared(
   options: SendOptions = {},
   send = sendToLeader,
 ): Promise<GroupResult> {
-  if (prepared.kind === 'refused') return refusalOf(prepared, requestBytesMax(env));
-  if (
-    env.MAX_REQUEST_BYTES &&
-    tenant !== systemTenant &&
-    exceedsWriteLimit(prepared, requestBytesMax(env))
-  )
-    return refusalOf({ kind: 'refused', error: 'RequestTooLarge' }, requestBytesMax(env));
+  const bytesMax = configOf(env).requestBytesMax;
+  if (prepared.kind === 'refused') return refusalOf(prepared, bytesMax ?? maxRequestBytes);
+  if (bytesMax !== null && tenant !== systemTenant && exceedsWriteLimit(prepared, bytesMax))
+    return refusalOf({ kind: 'refused', error: 'RequestTooLarge' }, bytesMax);
   const { kind, op, repeatable = false, replyBytesBound = Number.POSITIVE_INFINITY } = prepared;
   const isSmall = replyBytesBound <= sharedReplyBytesMax;
   const mayShare = isSmall || (kind !== 'write' && replyBytesBound < smallResponseBytes);
@@ -85,11 +84,6 @@ export async function sendPrepared(
     result = await send({ ...request, keepBatch: null, replyBytesMax: options.replyBytesMax ?? 0 });
   if (result.ok) memory?.holdReply(result.response.length);
   return result;
-}
-
-function requestBytesMax({ MAX_REQUEST_BYTES }: Caller['env']): number {
-  const bytes = Number(MAX_REQUEST_BYTES);
-  return bytes > 0 ? Math.min(bytes, maxRequestBytes) : maxRequestBytes;
 }
 
 /** Only writes of keys count, so that a low limit cannot block the service's own commands. */

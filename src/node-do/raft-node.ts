@@ -26,6 +26,7 @@ import {
   witnessSlots,
 } from '../api/cluster/node-list.ts';
 import { isAcceptedByMajority, type NodesEnv } from '../api/cluster/nodes.ts';
+import { configOf, ownEnv } from '../api/config.ts';
 import type { ConversionError } from '../api/conversion.ts';
 import { isScratchId } from '../api/drill.ts';
 import { isInJurisdiction } from '../api/jurisdiction.ts';
@@ -36,7 +37,6 @@ import {
   hintsHeader,
   type LocationHint,
   ownHintHeader,
-  preferredSlots,
 } from '../api/location-hints.ts';
 import {
   type FoundingVerdict,
@@ -51,12 +51,11 @@ import {
   withHistory,
   withMetrics,
 } from '../api/member.ts';
-import { configureMemory, type MemoryEnv } from '../api/memory/budget.ts';
+import { configureMemory } from '../api/memory/budget.ts';
 import { hintsOfSlot } from '../api/spread.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
 import { depthHeader, type SubrequestEnv } from '../api/subrequests.ts';
 import { beginSpan, type Span, type SpanEnv } from '../api/tracing/spans.ts';
-import { trimmedEnv } from '../api/trim-settings.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
 import { abortAfter } from '../api/util/abort-after.ts';
 import {
@@ -77,7 +76,7 @@ import { PeerStubs } from './peers/peer-stubs.ts';
 import type { MemberPath, Platform, WatchSocket } from './platform.ts';
 import { Timers } from './replica/timers.ts';
 import { countReplication, peerMessageIn, serveClientCall } from './service/call-memory.ts';
-import { registrySettings, type SettingsEnv, settingsOf } from './settings.ts';
+import { registrySettings, settingsOf } from './settings.ts';
 import { Slot } from './slot/slot.ts';
 import { LocalDatabaseFile } from './storage/database-file.ts';
 import { DurableObjectSql } from './storage/do-sql.ts';
@@ -86,13 +85,7 @@ import { logChange } from './upkeep/change-log.ts';
 import { closeCode } from './watch/messages.ts';
 import { writeRefusal } from './write-refusals.ts';
 
-export interface RaftNodeEnv
-  extends MemoryEnv,
-    SettingsEnv,
-    NodesEnv,
-    SpanEnv,
-    SetClockEnv,
-    SubrequestEnv {}
+export interface RaftNodeEnv extends NodesEnv, SpanEnv, SetClockEnv, SubrequestEnv {}
 
 /** The delay before retrying an alarm whose handler failed. */
 const alarmRetryMs = 60_000;
@@ -130,13 +123,14 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   private readonly setBackMsBefore = setBackMs();
   private readonly sockets = new Map<WebSocket, WatchSocket>();
 
-  constructor(ctx: DurableObjectState, env: RaftNodeEnv) {
+  constructor(ctx: DurableObjectState, workerEnv: RaftNodeEnv) {
+    const env = ownEnv(workerEnv);
     const invocation = new Invocation(() => this.member.arrangeAlarm());
     // Background work receives this env, so all of its calls count against the invocation.
-    super(ctx, { ...trimmedEnv(env), subrequests: invocation });
+    super(ctx, { ...env, subrequests: invocation });
     this.invocation = invocation;
-    configureMemory(this.env);
-    configureClock(env);
+    configureMemory(configOf(env).memoryBudgetBytes);
+    configureClock(configOf(env));
     const name = parseMemberName(ctx.id.name ?? '');
     if (!name) throw new Error(`invalid object name ${ctx.id.name}: expected {tenant}/{place}`);
     if (!isInJurisdiction(ctx.id, name.tenant))
@@ -144,7 +138,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     // The database came with a copy of another node's data (serving/handover.ts). The member
     // continues on that node.
     const node = nodeOf(env, name.tenant, name.place);
-    if (node !== null && node !== Number(env.NODE)) return;
+    if (node !== null && node !== configOf(env).node) return;
     if (suffixOf(env, name.tenant, name.place) !== name.suffix) return;
     const host = this.platform(name, new DurableObjectSql(ctx.storage.sql, this.counters));
     const file = LocalDatabaseFile.of(ctx, env, () => this.member.note());
@@ -222,7 +216,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         return Response.json({ ...status, ...lags, region: this.regionOf(status) });
       }
     }
-    if (this.env.CHAOS === 'true' && request.url === `${memberPaths.chaos}?do=abort`)
+    if (configOf(this.env).chaos && request.url === `${memberPaths.chaos}?do=abort`)
       this.ctx.abort('aborted by request');
     return unknownPathResponse();
   }
@@ -234,8 +228,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   /** The caller's hints cover the founding slots. Later members belong near the group instead. */
   private hintFor(tenant: TenantId, slot: number): LocationHint | null {
-    if (this.env.SERVING_SINCE) return hintOf(this.hints, slot);
-    const list = (slot <= foundingSlots.length && this.hints) || this.env.LOCATION_HINTS;
+    if (configOf(this.env).isSelfHosted) return hintOf(this.hints, slot);
+    const list = (slot <= foundingSlots.length && this.hints) || configOf(this.env).locationHints;
     return hintsOfSlot(list || hintsAround(this.ownRegion()), tenant, slot).hint;
   }
 
@@ -247,7 +241,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   /** Returns where this object is, or null if that is unknown. LOCATION_HINTS may be newer than the object. */
   private regionOf({ region }: MemberStatus): string | null {
-    const node = nodeList(this.env)?.nodes.find(({ number }) => number === Number(this.env.NODE));
+    const node = nodeList(this.env)?.nodes.find(({ number }) => number === configOf(this.env).node);
     return node?.name ?? region ?? null;
   }
 
@@ -315,7 +309,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       needsExactTimers: () => this.member.needsExactTimers,
       awaitIo: hasCloudflareClock() ? () => storage.sync() : null,
     });
-    const isStandalone = this.env.SERVING_SINCE && nodeList(this.env) === null;
+    const isStandalone = configOf(this.env).isSelfHosted && nodeList(this.env) === null;
     const isSelfHosted = Boolean(this.env.SERVING_TIME);
     const peerStubs = isStandalone ? new PeerStubs(() => this.clock.now()) : null;
     return {
@@ -332,7 +326,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       disk: null,
       noteError: () => false,
       wallTime: dateMs,
-      hasRegions: !this.env.SERVING_SINCE,
+      hasRegions: !configOf(this.env).isSelfHosted,
       clockSetAt: isSelfHosted ? () => clockSetAt(this.env) : null,
       hasOwnClock: isSelfHosted && !isStandalone,
       isClockWrong: isSelfHosted && name.tenant !== systemTenant ? () => this.isClockWrong() : null,
@@ -341,7 +335,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       now: () => this.clock.now(),
       random: () => Math.random(),
       randomId: () => crypto.randomUUID().replaceAll('-', '').slice(0, 16),
-      preferredSlots: preferredSlots(this.env.PREFERRED_LEADERS),
+      preferredSlots: configOf(this.env).preferredSlots,
       settings: name.tenant === systemTenant ? registrySettings(this.env) : settingsOf(this.env),
       setAlarm: (at) => this.setAlarm(at),
       setTimer: (at) => timers.set(at),
@@ -367,7 +361,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         this.runJobs().catch((error) => console.error('background jobs failed:', error));
       },
       reportUsage: (usage) => this.reportUsage(usage).catch(() => false),
-      isBackedUp: Boolean(this.env.BACKUP_EVERY),
+      isBackedUp: Boolean(configOf(this.env).backupEvery),
       reportUse: (use) => this.reportUse(use).catch(() => false),
       reportUnresponsiveVoter: (known, isDamaged = false) => {
         // A member that a drill has cut off needs no replacement.

@@ -3,7 +3,9 @@
  * login, a ticket or a client certificate. The caller is authenticated before the tenant is looked
  * up.
  */
+
 import { dateMs, steadyMs } from '../api/clock.ts';
+import { configOf } from '../api/config.ts';
 import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../api/member.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';
 import {
@@ -107,7 +109,7 @@ function admitWithoutOu(
   const { env, presented } = incoming;
   const refuse = () =>
     rejected(surface, incoming, "it has no OU; put the tenant's name in the OU, or send API_TOKEN");
-  if (env.OPEN_DEFAULT === 'true' && !isDeploymentSecret(presented.secret ?? '', env))
+  if (configOf(env).openDefault && !isDeploymentSecret(presented.secret ?? '', env))
     return refuse();
   if (presented.token || presented.secret) return admitCaller(surface, serve, incoming);
   // A login or a ticket needs no header.

@@ -8,11 +8,11 @@
  */
 
 import { type Context, Hono } from 'hono';
+import { configOf } from '../api/config.ts';
 import { GrpcCode } from '../api/errors.ts';
 import { rpcAt } from '../api/etcd/rpcs.ts';
 import { type TenantId, tenantPattern } from '../api/member.ts';
 import { configureMemory } from '../api/memory/budget.ts';
-import { trimmedEnv } from '../api/trim-settings.ts';
 import { warnOfLostData } from '../control/backups/round.ts';
 import { cachedIdOf } from '../control/tenants/names.ts';
 import { countRequest } from '../group/counters.ts';
@@ -74,11 +74,11 @@ type Handler = (incoming: RequestContext) => Response | Promise<Response>;
  */
 const sites = new WeakMap<Request, NamedSite>();
 
-/** Creates the router. `prefix` is the path under which it is mounted. */
+/** Creates the router. `prefix` is the path under which it is mounted. Call it with the result of `ownEnv`. */
 export function createRouter(prefix = ''): RouterApp {
   const siteOfRequest = (request: Request, env: RouterEnv | undefined) =>
     env?.onlyTenant === undefined
-      ? siteOf(requestUrl(request), prefix, env?.TENANT_HOST)
+      ? siteOf(requestUrl(request), prefix, configOf(env).tenantHost)
       : confinedSite(requestUrl(request), prefix, env.onlyTenant);
   const getPath = (request: Request, { env }: { env?: RouterEnv } = {}) => {
     const site = siteOfRequest(request, env);
@@ -115,12 +115,13 @@ export function createRouter(prefix = ''): RouterApp {
   app.notFound(notFound);
   app.onError((error, c) => internalError(error, requestContextOf(c).site));
   const { fetch } = app;
-  app.fetch = (request, rawEnv, ctx) => {
+  app.fetch = (request, own, ctx) => {
     if (!isHost(request.headers.get('host'))) return rejectInvalidHost(request);
     if (!hasValidTarget(request)) return rejectInvalidTarget();
-    const trimmed = (rawEnv && trimmedEnv(rawEnv)) as RouterEnv;
-    const env = locatedEnv(trimmed, request, () => isAuthorized(request, trimmed));
-    if (env) configureMemory(env);
+    const env = locatedEnv(own as RouterEnv, request, () =>
+      isAuthorized(request, own as RouterEnv),
+    );
+    configureMemory(configOf(env).memoryBudgetBytes);
     const site = siteOfRequest(request, env);
     const { path } = site;
     const handler = path.startsWith('/v3/kv/') ? etcd : path.startsWith('/v1/kv/') ? rest : null;
@@ -350,7 +351,7 @@ function addPublicRoutes(app: RouterApp): void {
             (_, tenant) => runProbe(tenant, credentialsOf(request, env)),
             incoming,
           );
-        if (env.OPEN_DEFAULT === 'true') return runProbe(null, null);
+        if (configOf(env).openDefault) return runProbe(null, null);
       }
       if (isAuthorized(request, env))
         return serveNamed(etcdSurface, env, site.name, async (tenant) => {
@@ -375,7 +376,7 @@ function addPublicRoutes(app: RouterApp): void {
     '/version',
     unauthenticated(({ request, env, ctx }) => {
       // `quorate serve` requests this path at startup, before any member has started.
-      if (env.NOTES && !env.NODES) ctx?.waitUntil(warnOfLostData(env));
+      if (env.NOTES && !configOf(env).nodes) ctx?.waitUntil(warnOfLostData(env));
       return serveVersion(request);
     }),
   );

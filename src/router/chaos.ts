@@ -3,6 +3,7 @@
  * only while the variable CHAOS is "true".
  */
 
+import { configOf } from '../api/config.ts';
 import { slotMax } from '../api/etcd/peer-urls.ts';
 import { defaultTenant, memberPaths, type TenantId, tenantPattern } from '../api/member.ts';
 import { withTimeout } from '../group/deadline.ts';
@@ -19,7 +20,7 @@ export async function serveChaos(
   env: RouterEnv,
   fault: string,
 ): Promise<Response> {
-  if (env.CHAOS !== 'true' || request.method !== 'POST' || !faults.has(fault))
+  if (!configOf(env).chaos || request.method !== 'POST' || !faults.has(fault))
     return pageNotFound();
   const query = new URLSearchParams(rawQuery(request.url));
   // Tests name objects by their id.

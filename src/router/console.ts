@@ -3,6 +3,7 @@
  * client. They need no authentication, because they contain no data of this deployment. `CONSOLE` =
  * "off" disables the console.
  */
+import { configOf } from '../api/config.ts';
 import { type PageFile, pages } from '../api/gen/console.ts';
 import type { RouterEnv } from './env.ts';
 import { getOnly, pageNotFound } from './etcd/headers.ts';
@@ -32,7 +33,7 @@ const commonHeaders = {
 
 export type PageName = keyof typeof pages;
 
-export const hasConsole = (env: RouterEnv): boolean => env.CONSOLE !== 'off';
+export const hasConsole = (env: RouterEnv): boolean => configOf(env).hasConsole;
 
 /**
  * Returns true if the client explicitly prefers HTML. A client that accepts any type does not count

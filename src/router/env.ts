@@ -1,21 +1,12 @@
-/**
- * The bindings and variables that only the router reads, in addition to those of the control plane.
- *
- * An invalid value (MEMBERS="4") falls back to the default, which is always the restrictive or the
- * usual choice. A typo therefore never opens a deployment to anonymous access.
- */
+/** The bindings that only the router uses, in addition to those of the control plane. */
+import { configOf, ownEnv, perEnv, withConfig } from '../api/config.ts';
 import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts';
-import type { MemoryEnv } from '../api/memory/budget.ts';
+import { RecentMap } from '../api/util/recent-map.ts';
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';
 
-export interface RouterEnv extends ControlEnv, MemoryEnv {
-  /**
-   * Replaces a missing API_TOKEN under `quorate serve --client-cert-auth`. Only the bridge of that
-   * process knows it, and uses it to report the users of client certificates.
-   */
-  readonly QUORATE_BRIDGE_SECRET?: string;
+export interface RouterEnv extends ControlEnv {
   /**
    * Fetches the identity provider's keys, as ALERTS sends alerts. Without it, the global `fetch` is
    * used.
@@ -23,15 +14,10 @@ export interface RouterEnv extends ControlEnv, MemoryEnv {
   readonly JWT_NETWORK?: Pick<Fetcher, 'fetch'>;
   /** The only tenant that the request can reach. The application has authenticated its caller (worker.ts). */
   readonly onlyTenant?: string;
-  /** The real API_TOKEN, where store.ts has replaced that variable. */
+  /** The real API_TOKEN, where store.ts has replaced it. */
   readonly ticketSecret?: string;
-  /** Identifies a standalone server's data directory. */
-  readonly DIRECTORY_ID?: string;
-  /** The tenants, separated by commas, that bindings to the entry point `KV` may use without a token. */
-  readonly QUORATE_KV_TENANTS?: string;
-  /** The Workers KV namespace that is being moved, and its destination: `TENANT` or `TENANT/PREFIX`. */
+  /** The Workers KV namespace that is being moved. */
   readonly QUORATE_OLD_KV?: KVNamespace;
-  readonly QUORATE_OLD_KV_TO?: string;
 }
 
 /** The runtime's controls over the lifetime of one request. */
@@ -54,7 +40,18 @@ const flags = (globalThis as { Cloudflare?: Cloudflare }).Cloudflare?.compatibil
 export const hasCrossRequestPromises =
   flags === undefined || flags.handle_cross_request_promise_resolution;
 
-const locatedEnvs = new WeakMap<RouterEnv, Map<string, RouterEnv>>();
+const confinedEnvs = perEnv(() => new RecentMap<string, RouterEnv>(1_000));
+
+/** Admits any caller of a Worker with this env, but only to one tenant. The router caches by env, so the result is reused. */
+export function confinedEnv(env: RouterEnv, onlyTenant: string): RouterEnv {
+  const known = confinedEnvs(env).get(onlyTenant);
+  if (known) return known;
+  const confined = { ...withConfig(ownEnv(env), { openDefault: true }), onlyTenant };
+  confinedEnvs(env).set(onlyTenant, confined);
+  return confined;
+}
+
+const locatedEnvs = perEnv(() => new Map<string, RouterEnv>());
 
 /**
  * Adds the router's region to `env`.
@@ -65,18 +62,16 @@ const locatedEnvs = new WeakMap<RouterEnv, Map<string, RouterEnv>>();
  */
 export function locatedEnv(env: RouterEnv, request: Request, isTrusted: () => boolean): RouterEnv {
   // Reading `request.cf` is slow if there is none.
-  if (!env || env.SERVING_SINCE || !request.cf) return env;
+  if (!env || configOf(env).isSelfHosted || !request.cf) return env;
   const origin = request.cf as Origin;
   const routerRegion = routerRegionOf(origin, request.headers.get('cf-placement'));
-  const hasOwnHints = env.LOCATION_HINTS && !env.hasDefaultHints;
+  const hasOwnHints = configOf(env).locationHints && !configOf(env).hasDefaultHints;
   const hints = hasOwnHints ? '' : (isTrusted() && hintsNear(origin)) || fallbackHints;
-  const cached = locatedEnvs.get(env) ?? new Map<string, RouterEnv>();
-  locatedEnvs.set(env, cached);
+  const cached = locatedEnvs(env);
   const name = `${routerRegion} ${hints}`;
   const located = cached.get(name) ?? {
-    ...env,
+    ...withConfig(env, hints ? { locationHints: hints, hasDefaultHints: true } : {}),
     routerRegion,
-    ...(hints && { LOCATION_HINTS: hints, hasDefaultHints: true }),
   };
   cached.set(name, located);
   return located;

@@ -14,6 +14,7 @@ import { steadyMs } from '../api/clock.ts';
 import { isDiskFull } from '../api/cluster/disk.ts';
 import { reachesMajority } from '../api/cluster/nodes.ts';
 import { cutOffReason, deploymentHeader } from '../api/cluster/serving-check.ts';
+import { configOf } from '../api/config.ts';
 import { etcdErrors } from '../api/errors.ts';
 import { etcdVersions } from '../api/etcd/version.ts';
 import { type AlarmMember, AlarmResponseSchema, AlarmType } from '../api/gen/maintenance_pb.js';
@@ -97,7 +98,7 @@ const readyzChecks: Readonly<Record<string, Check>> = {
   linearizable_read: async (context) => (await context.linearizable()).failure,
   // As in etcd, a node that was added is ready when it votes.
   non_learner: async ({ env }) => {
-    const isLearner = (await joiningNodes(env)).has(Number(env.NODE));
+    const isLearner = (await joiningNodes(env)).has(configOf(env).node);
     return isLearner ? 'some tenants do not have a voting member on this node yet' : null;
   },
 };
@@ -153,11 +154,12 @@ export async function serveReadyz(probe: Probe, check: string | null): Promise<R
 }
 
 /** Distinguishes deployments without calling a member. */
-function deploymentOf({ CLUSTER_ID, DIRECTORY_ID, RAFT_NODE }: RouterEnv): string {
+function deploymentOf(env: RouterEnv): string {
+  const { clusterId, directoryId } = configOf(env);
   // The whole ID may be a hash of CLUSTER_SECRET, against which anyone could verify a guess.
-  if (CLUSTER_ID) return CLUSTER_ID.slice(0, 4);
+  if (clusterId) return clusterId.slice(0, 4);
   // On Cloudflare, a name has a different ID in each namespace.
-  return DIRECTORY_ID ?? String(RAFT_NODE.idFromName('deployment'));
+  return directoryId ?? String(env.RAFT_NODE.idFromName('deployment'));
 }
 
 async function serveChecks(

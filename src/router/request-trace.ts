@@ -4,7 +4,9 @@
  *
  * A traced request gets its own env, because env is passed to all code that works for the request.
  */
+
 import { steadyMs } from '../api/clock.ts';
+import { configOf } from '../api/config.ts';
 import type { Server } from '../api/gen/member_pb.js';
 import { beginSpan, beginTrace, parseTraceparent, type Span } from '../api/tracing/spans.ts';
 import type { KeepAlive, MemberCallOutcome, MemberCallSpan, RequestTracer } from '../group/env.ts';
@@ -25,7 +27,7 @@ interface TracedRequestInfo {
 
 /** Returns true if tracing or the slow request log is enabled. */
 export function isTracingEnabled(env: RouterEnv): boolean {
-  return env.OTEL_TRACES_EXPORTER !== undefined || env.SLOW_REQUEST_MS !== undefined;
+  return configOf(env).tracesExporter !== null || configOf(env).slowRequestMs !== null;
 }
 
 export class RequestTrace implements RequestTracer {
@@ -71,8 +73,8 @@ export class RequestTrace implements RequestTracer {
       },
       hasFailed,
     );
-    const { SLOW_REQUEST_MS: slowMs } = this.site.env;
-    if (slowMs === undefined || !(hasFailed || ms >= Number(slowMs))) return;
+    const slowMs = configOf(this.site.env).slowRequestMs;
+    if (slowMs === null || !(hasFailed || ms >= slowMs)) return;
     const message = hasFailed ? 'request failed' : 'slow request';
     const trace_id = clientId ?? this.span?.traceId;
     const { calls } = this;

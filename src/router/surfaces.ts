@@ -2,6 +2,7 @@
  * Resolves tenant names, and builds the responses for requests that are rejected before any handler
  * runs.
  */
+import { configOf } from '../api/config.ts';
 import { GrpcCode } from '../api/errors.ts';
 import { type TenantId, tenantPattern, tenantRule } from '../api/member.ts';
 import { RegistryError } from '../control/registry.ts';
@@ -64,11 +65,11 @@ const restSurface: Surface = {
   name: 'v1',
   options: restPreflight,
   finish: withCors,
-  unauthenticated: ({ API_TOKEN }, reason) => {
+  unauthenticated: (env, reason) => {
     if (reason !== undefined) return problem('unauthenticated', reason);
     return problem(
       'unauthenticated',
-      API_TOKEN
+      configOf(env).apiToken
         ? 'send a valid token in the header Authorization: Bearer'
         : 'this deployment has no token yet: set the secret API_TOKEN and send it as Authorization: Bearer, or set OPEN_DEFAULT="true" to allow anonymous access',
     );

@@ -4,7 +4,9 @@
  * another socket for its peers, and calls them as external services.
  */
 import { isIP } from 'node:net';
-import { allSettings, type Variables } from '../api/settings.ts';
+import { ownBindingsName } from '../api/config.ts';
+import { selfHostedBudgetBytes } from '../api/memory/budget.ts';
+import { plainNames, type Variables } from '../api/settings.ts';
 import type { Certificates } from './certificates.ts';
 import { type Cluster, listOf, numberOf } from './cluster-file.ts';
 
@@ -50,7 +52,7 @@ export interface WorkerSettings {
   readonly notesDirectory: string;
   /** The size of a new group. If null, it depends on the number of nodes, up to 5. */
   readonly members: number | null;
-  /** The values of the settings that have a `text` binding. A missing value takes its fallback. */
+  /** The values of the settings in `plainNames`. */
   readonly variables?: Variables;
   readonly openDefault: boolean;
   /** Enables the fault injection routes, and the `workerd:unsafe` module that they need. */
@@ -59,7 +61,7 @@ export interface WorkerSettings {
    * The token itself is passed in the environment, so that it is never written to the config file.
    */
   readonly hasApiToken: boolean;
-  /** QUORATE_BRIDGE_SECRET (src/router/env.ts), which is also passed in the environment. */
+  /** QUORATE_BRIDGE_SECRET (src/api/config.ts), which is also passed in the environment. */
   readonly bridgeSecret?: string | undefined;
   /**
    * If true, workerd evicts an object after about 10 s without a request, as Cloudflare does. That
@@ -187,21 +189,23 @@ function needsOutsideService({ telemetry, variables }: WorkerSettings): boolean 
   return Boolean(telemetry || variables?.ALERT_URL || variables?.JWT_KEYS);
 }
 
-function textVariables({ variables = {} }: WorkerSettings): Record<string, string> {
-  const entries = allSettings.flatMap(([name, { binding, fallback }]) => {
-    const value = variables[name as keyof Variables] || fallback;
-    return binding === 'text' && value ? [[name, value]] : [];
-  });
-  return Object.fromEntries(entries);
+/** The given values of the settings in `plainNames`, and the defaults that differ from Cloudflare's. */
+export function plainVariables(variables: Variables = {}): Variables {
+  const given = Object.entries(variables).filter(
+    ([name, text]) => text && plainNames.includes(name),
+  );
+  const defaults = { MEMORY_BUDGET_BYTES: String(selfHostedBudgetBytes), OPEN_TENANTS: 'true' };
+  return { ...defaults, ...Object.fromEntries(given) };
 }
 
 function variableBindings(settings: WorkerSettings): string {
   const variables = {
     // Nodes may join later, so the Worker counts them.
     MEMBERS: String(settings.members ?? (settings.node ? '' : 1)),
-    ...textVariables(settings),
+    ...plainVariables(settings.variables),
     OPEN_DEFAULT: String(settings.openDefault),
     CHAOS: String(settings.chaos),
+    [ownBindingsName]: 'true',
     SERVING_SINCE: String(Date.now()),
     ...(settings.directoryId && { DIRECTORY_ID: settings.directoryId }),
     ...settings.backups?.variables,
@@ -257,7 +261,7 @@ function telemetryVariables({ telemetry }: WorkerSettings): Record<string, strin
   return Object.fromEntries(given);
 }
 
-/** These variables are described in src/api/cluster/nodes.ts. */
+/** These variables are described in src/api/config.ts. */
 function nodeVariables({ node }: WorkerSettings): Record<string, string> {
   if (!node) return {};
   const { id, token } = node.cluster;

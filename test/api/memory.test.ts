@@ -3,6 +3,7 @@
  * holders.
  */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { configOf } from '../../src/api/config.ts';
 import { Account, CacheAccount } from '../../src/api/memory/account.ts';
 import { configureMemory, memoryBudget } from '../../src/api/memory/budget.ts';
 import { sendCounted } from '../../src/api/memory/send.ts';
@@ -188,6 +189,6 @@ it.each([
   ['1000', 64],
   ['much', 64],
 ])('MEMORY_BUDGET_BYTES=%s gives %i MiB', (text, size) => {
-  configureMemory({ MEMORY_BUDGET_BYTES: text });
+  configureMemory(configOf({ MEMORY_BUDGET_BYTES: text }).memoryBudgetBytes);
   expect(memoryBudget().bytes).toBe(size * MiB);
 });

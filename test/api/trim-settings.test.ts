@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { trimmedEnv, trimmedVariables } from '../../src/api/trim-settings.ts';
+import { trimmedVariables } from '../../src/api/trim-settings.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { fakeMembers, success } from '../router/support/members.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -12,12 +12,6 @@ it('removes line endings and a byte order mark, and nothing else', () => {
 
 it('does not turn a blank secret into no secret', () => {
   expect(trimmedVariables({ API_TOKEN: '\n', CLUSTER_SECRET: '\r\n' })).toEqual({});
-});
-
-it('returns the same object for the same env, because caches are keyed by it', () => {
-  const [clean, saved] = [{ A: 'a' }, { A: 'a\n' }];
-  expect(trimmedEnv(clean)).toBe(clean);
-  expect(trimmedEnv(saved)).toBe(trimmedEnv(saved));
 });
 
 it('the Worker accepts its variables and secrets with a line ending', async () => {

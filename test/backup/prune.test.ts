@@ -1,7 +1,7 @@
 /** The names of backups, and which files pruning deletes. */
 import { expect, it } from 'vitest';
+import { parseRule, type Rule } from '../../src/api/settings.ts';
 import { prune } from '../../src/backup/prune.ts';
-import { parseRule, type Rule } from '../../src/backup/rule.ts';
 import { backupsIn, chainOf, folderOf, nameOf, partsNamed } from '../../src/backup/saved.ts';
 
 const hour = 3_600_000;

@@ -112,7 +112,7 @@ function runAfter(ms: number) {
   return fleet.runJobs();
 }
 async function alertWith(variables: object = {}) {
-  Object.assign(fleet.fake.env, variables);
+  Object.assign(fleet.fake, { env: { ...fleet.fake.env, ...variables } });
   await report({ alarms: ['NOSPACE'] });
   await runAfter(1);
   await runAfter(1);
@@ -159,7 +159,7 @@ test('a message has a User-Agent, and a sentence for chat services', async () =>
   expect(deliveries[0]?.url).toBe('https://pager.example/quorate');
   expect(deliveries[0]?.headers.get('user-agent')).toBe('Quorate');
   expect(deliveries[0]?.body.text).toContain('tenant acme needs attention: its storage quota');
-  Object.assign(fleet.fake.env, { ALERT_FORMAT: 'text' });
+  Object.assign(fleet.fake, { env: { ...fleet.fake.env, ALERT_FORMAT: 'text' } });
   await report();
   await runAfter(1);
   expect(deliveries[1]?.body).toEqual({

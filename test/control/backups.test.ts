@@ -563,7 +563,7 @@ describe('a tenant with a jurisdiction', () => {
   });
 
   test('is saved to its own destination, and restored in its jurisdiction', async () => {
-    Object.assign(fleet.fake.env, { BACKUPS_EU, BACKUP_OUTSIDE_JURISDICTION: 'eu' });
+    Object.assign(fleet.fake, { env: { ...env(), BACKUPS_EU, BACKUP_OUTSIDE_JURISDICTION: 'eu' } });
     await runFor(0);
     const { backup } = await listEntryOf('bank');
     expect(bankBackups()).toEqual([...old, `eu:${backup}`]);

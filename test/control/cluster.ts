@@ -99,10 +99,11 @@ export class Nodes extends Fleet {
     if (!isNew) return group;
     const isDown = (slot: number) => slot > 0 && this.isDown(this.nodeOf(id, slot));
     group.refuse = ({ from, to }) => isDown(from) || isDown(to);
+    // A configuration is read once for each object, and `setDown` changes NODE.
     group.nodes = {
-      furtherSlots: () => furtherSlots(this.vars),
-      founderSlots: () => founderSlots(this.vars, id as TenantId),
-      witnessSlots: () => witnessSlots(this.vars, id as TenantId),
+      furtherSlots: () => furtherSlots({ ...this.vars }),
+      founderSlots: () => founderSlots({ ...this.vars }, id as TenantId),
+      witnessSlots: () => witnessSlots({ ...this.vars }, id as TenantId),
       nodeNameOf: (slot) => nodeNameOf(this.vars, id as TenantId, slot),
     };
     return group;

@@ -6,7 +6,7 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
 import { type MemberRequest, PingSchema } from '../../src/api/gen/member_pb.js';
-import type { AutoCompaction } from '../../src/node-do/settings.ts';
+import type { AutoCompaction } from '../../src/api/settings.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { raise } from '../kv/maintenance.ts';
 import type { Cluster } from '../sim/cluster.ts';

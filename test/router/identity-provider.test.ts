@@ -263,7 +263,7 @@ describe('tokens as providers issue them', () => {
     ['client_id instead of aud', '', { quorate: grant, client_id: 'quorate' }, { audience: null }],
     ['the type at+jwt', '', { quorate: grant }, { header: { typ: 'at+jwt' } }],
   ])('%s', async (_, JWT_CLAIM, claims, signed) => {
-    Object.assign(fleet.fake.env, { JWT_CLAIM });
+    Object.assign(fleet.fake, { env: { ...fleet.fake.env, JWT_CLAIM } });
     const token = await sign({ sub: 'u1', ...claims }, signed);
     expect(await statusOf(token, 'PUT', '/v1/kv/a', 'x')).toBe(201);
     expect(fleet.fake.sent.at(-1)).toMatchObject({
@@ -373,7 +373,9 @@ describe("the provider's keys", () => {
     isDown = true;
     beginIsolate();
     expect(await statusOfNew()).toBe(200);
-    Object.assign(fleet.fake.env, { JWT_KEYS: `${fleet.fake.env.JWT_KEYS}?other` });
+    Object.assign(fleet.fake, {
+      env: { ...fleet.fake.env, JWT_KEYS: `${fleet.fake.env.JWT_KEYS}?other` },
+    });
     expect(await statusOfNew()).toBe(503);
   });
 
@@ -409,7 +411,7 @@ describe("the provider's keys", () => {
 
   test('are found through a discovery document', async () => {
     const JWT_KEYS = new URL('/.well-known/openid-configuration', fleet.fake.env.JWT_KEYS).href;
-    Object.assign(fleet.fake.env, { JWT_KEYS });
+    Object.assign(fleet.fake, { env: { ...fleet.fake.env, JWT_KEYS } });
     expect(await statusOfNew()).toBe(200);
   });
 });

@@ -174,7 +174,7 @@ export class Fleet {
       ...(isRegistry && { doChores }),
       ...(this.reportsUsage && { reportUsage: report, reportSilentVoter }),
     };
-    const preferred = preferredSlots(this.vars.PREFERRED_LEADERS);
+    const preferred = preferredSlots(this.vars.PREFERRED_LEADERS ?? '');
     const group = new Cluster({
       world: this.world,
       tenant,

@@ -7,6 +7,7 @@
  * node. A node that joins later has one further slot in each tenant: 1000 plus its number. The
  * successor of a damaged member may take that slot too, or 2000 plus the number, and so on.
  */
+import { configOf, type ServerVariables } from '../config.ts';
 import { foundingSlots } from '../limits.ts';
 import { isDefaultId, type TenantId, tenantPattern } from '../member.ts';
 
@@ -39,14 +40,7 @@ export interface NodeList {
   readonly nodes: readonly ListedNode[];
 }
 
-export interface ListEnv {
-  /**
-   * The NodeList that this process started with, as JSON. Omitted on a standalone server and on
-   * Cloudflare.
-   */
-  readonly NODES?: string;
-  /** The number of this node. */
-  readonly NODE?: string;
+export interface ListEnv extends ServerVariables {
   /**
    * A subdirectory of this node's data directory, in which the Worker stores state for the next
    * start.
@@ -62,17 +56,18 @@ export const firstVersion = 1;
 let newest: { readonly started: string; readonly list: NodeList; header?: string } | null = null;
 
 /** Returns null unless this is a node of a cluster. */
-export function nodeList({ NODES }: ListEnv): NodeList | null {
-  if (NODES === undefined) return null;
-  if (newest?.started !== NODES) newest = { started: NODES, list: JSON.parse(NODES) as NodeList };
+export function nodeList(env: ListEnv): NodeList | null {
+  const { nodes } = configOf(env);
+  if (nodes === undefined) return null;
+  if (newest?.started !== nodes) newest = { started: nodes, list: JSON.parse(nodes) as NodeList };
   return newest.list;
 }
 
 /** Ignores the list if this node already has a newer one. */
 export function adoptList(env: ListEnv, list: NodeList): void {
   const known = nodeList(env);
-  if (env.NODES === undefined || !known || known.version >= list.version) return;
-  newest = { started: env.NODES, list };
+  if (!newest || !known || known.version >= list.version) return;
+  newest = { started: newest.started, list };
   const body = JSON.stringify(list);
   // If this write fails, the node starts with an older list, and the other nodes send it this one
   // again.
@@ -138,7 +133,7 @@ export const hasShrunk = (env: ListEnv): boolean => votersMax(env) !== Infinity;
 export function founderSlots(env: ListEnv, tenant: TenantId): readonly number[] {
   if (!hasShrunk(env)) return foundingSlots;
   // This node may have left while its slot 1 was querying the other slots.
-  if (isRemoved(nodeList(env) as NodeList, Number(env.NODE))) return [];
+  if (isRemoved(nodeList(env) as NodeList, configOf(env).node)) return [];
   return onePerNode(env, tenant, [...foundingSlots, ...furtherSlots(env)]);
 }
 
@@ -219,7 +214,7 @@ function foundingSlotAt(env: ListEnv, tenant: TenantId, node: number): number | 
 export function slotsHere(env: ListEnv, tenant: TenantId, members: readonly number[]): number[] {
   const list = nodeList(env);
   if (list === null) return [];
-  const own = Number(env.NODE);
+  const own = configOf(env).node;
   const isHere = (slot: number) => nodeOf(env, tenant, slot) === own;
   const known = members.filter(isHere);
   if (known.length > 0) return known.slice(0, 1);
@@ -238,7 +233,7 @@ export function furtherSlots(env: ListEnv): number[] {
   const list = nodeList(env);
   if (list === null || !haveNodesChanged(env)) return [];
   const numbers = joinedNodes(list).map(({ number }) => number);
-  const own = Number(env.NODE);
+  const own = configOf(env).node;
   return [own, ...numbers.filter((number) => number !== own)].map(slotOfJoined);
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { dateMs } from '../clock.ts';
+import { configOf } from '../config.ts';
 import { perIsolate } from '../isolate.ts';
 import type { TenantId } from '../member.ts';
 import { abortAfter } from '../util/abort-after.ts';
@@ -27,15 +28,6 @@ export interface NodesEnv extends ListEnv {
   readonly RAFT_NODE: DurableObjectNamespace;
   /** Reaches the nodes that have host names or joined later, by their URLs. */
   readonly NETWORK?: Pick<Fetcher, 'fetch'>;
-  readonly CLUSTER_ID?: string;
-  /** etcd's --initial-cluster-token. */
-  readonly CLUSTER_TOKEN?: string;
-  /** The secret with which nodes authenticate each other. */
-  readonly CLUSTER_SECRET?: string;
-  /** Set if the peer port accepts only callers with a certificate from the nodes' CA. */
-  readonly PEERS_HAVE_CERTIFICATES?: string;
-  /** This node's client URL, or empty if it is unknown. */
-  readonly CLIENT_URL?: string;
 }
 
 /**
@@ -101,10 +93,10 @@ export function otherNode(env: NodesEnv, number: number): OtherNode {
     name: listed.name,
     service: serviceOf(env, listed.number, listed.url),
     headers: {
-      [nodeHeaders.cluster]: env.CLUSTER_ID ?? '',
-      [nodeHeaders.secret]: env.CLUSTER_SECRET ?? '',
+      [nodeHeaders.cluster]: configOf(env).clusterId,
+      [nodeHeaders.secret]: configOf(env).clusterSecret,
       [nodeHeaders.node]: String(number),
-      [nodeHeaders.from]: env.NODE ?? '',
+      [nodeHeaders.from]: String(configOf(env).node),
     },
   };
 }
@@ -128,7 +120,7 @@ const fullNodes = perIsolate(() => new Set<number>());
 
 /** For another node, the result comes from its response to the last ping. */
 export function hasFullDisk(env: NodesEnv, number: number): boolean {
-  return number === Number(env.NODE) ? isDiskFull() : fullNodes().has(number);
+  return number === configOf(env).node ? isDiskFull() : fullNodes().has(number);
 }
 
 /** `atMs` is null if the call failed. */
@@ -179,7 +171,7 @@ export async function pingAllNodes(env: NodesEnv): Promise<{
   /** The numbers of the nodes that did not respond. */
   readonly unreachable: readonly number[];
 }> {
-  const own = Number(env.NODE);
+  const own = configOf(env).node;
   const nodes = joinedNodes(nodeList(env) as NodeList);
   const others = nodes.filter(({ number }) => number !== own);
   const results = await Promise.allSettled(
@@ -210,7 +202,7 @@ export async function skipUnreachableNodes<Env extends NodesEnv>(env: Env): Prom
 /** Adopts a new list and sends it to the other nodes, including one that it no longer has. */
 export async function publishList(env: NodesEnv, list: NodeList): Promise<void> {
   const removed = joinedNodes(nodeList(env) as NodeList)
-    .filter(({ number }) => isRemoved(list, number) && number !== Number(env.NODE))
+    .filter(({ number }) => isRemoved(list, number) && number !== configOf(env).node)
     .map(({ number }) => otherNode(env, number));
   adoptList(env, list);
   await Promise.allSettled([pingAllNodes(env), ...removed.map(pingNode)]);
@@ -222,7 +214,7 @@ export async function publishList(env: NodesEnv, list: NodeList): Promise<void> 
  */
 export async function isAcceptedByMajority(env: NodesEnv): Promise<boolean> {
   const { hasMajority } = await pingAllNodes(env);
-  return hasMajority && !isRemoved(nodeList(env) as NodeList, Number(env.NODE));
+  return hasMajority && !isRemoved(nodeList(env) as NodeList, configOf(env).node);
 }
 
 /** Whether this node and those that respond to it are a majority. Resolves as soon as they are. */
@@ -233,7 +225,7 @@ export function reachesMajority(env: NodesEnv): Promise<boolean> {
   if (missing === 0) return Promise.resolve(true);
   return new Promise((resolve) => {
     const probes = nodes
-      .filter(({ number }) => number !== Number(env.NODE))
+      .filter(({ number }) => number !== configOf(env).node)
       .map(async ({ number }) => {
         await probeNode(otherNode(env, number));
         missing -= 1;
@@ -245,7 +237,7 @@ export function reachesMajority(env: NodesEnv): Promise<boolean> {
 
 /** Returns the tenants that have a member on that node. */
 export async function tenantsOnNode(env: NodesEnv, number: number): Promise<TenantId[]> {
-  const isHere = number === Number(env.NODE);
+  const isHere = number === configOf(env).node;
   if (isHere) return listLocalTenants(env);
   const node = otherNode(env, number);
   // A call to a machine that is cut off would wait for minutes.
@@ -262,7 +254,7 @@ export async function tenantsOnNode(env: NodesEnv, number: number): Promise<Tena
 export async function clientUrlOf(env: NodesEnv, tenant: TenantId, slot: number): Promise<string> {
   const number = nodeOf(env, tenant, slot);
   if (number === null) return '';
-  if (number === Number(env.NODE)) return env.CLIENT_URL ?? '';
+  if (number === configOf(env).node) return configOf(env).clientUrl;
   // A node may have restarted with another URL.
   await Promise.resolve()
     .then(() => pingNode(otherNode(env, number)))

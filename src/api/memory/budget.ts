@@ -15,11 +15,6 @@ export const selfHostedBudgetBytes = 256 * MiB;
 /** The largest request and the largest response each need this much. */
 export const budgetBytesMin = 32 * MiB;
 
-export interface MemoryEnv {
-  /** Size of the isolate's memory budget. `quorate serve` always sets it. */
-  readonly MEMORY_BUDGET_BYTES?: string;
-}
-
 /** A sweep for abandoned holders visits all holders, so it runs at most this often. */
 const sweepEveryMs = 250;
 /** Without memory pressure, the first sweep happens at this many holders, and the next at twice as many. */
@@ -215,22 +210,21 @@ export class MemoryBudget {
 }
 
 let current = new MemoryBudget(cloudflareBudgetBytes);
-let configured: string | undefined;
+let configured: number | null = null;
 
 export function memoryBudget(): MemoryBudget {
   return current;
 }
 
-/** An invalid value counts as the default. */
-export function configureMemory({ MEMORY_BUDGET_BYTES: text }: MemoryEnv): void {
-  if (text === configured) return;
-  configured = text;
-  current.bytes = Number(text) >= budgetBytesMin ? Number(text) : cloudflareBudgetBytes;
+export function configureMemory(bytes: number | null): void {
+  if (bytes === configured) return;
+  configured = bytes;
+  current.bytes = bytes ?? cloudflareBudgetBytes;
 }
 
 /** For tests that simulate a new isolate. Existing holders keep their old budget. */
 export function resetMemoryBudget(bytes = cloudflareBudgetBytes): MemoryBudget {
   current = new MemoryBudget(bytes);
-  configured = undefined;
+  configured = null;
   return current;
 }

@@ -7,6 +7,7 @@
 
 import { dateMs, sleep } from '../clock.ts';
 import { type ListEnv, nodeList } from '../cluster/node-list.ts';
+import { configOf } from '../config.ts';
 import { perIsolate } from '../isolate.ts';
 import type { Variables } from '../settings.ts';
 import { abortAfter } from '../util/abort-after.ts';
@@ -87,9 +88,9 @@ async function sendAll(env: OtlpEnv): Promise<void> {
 }
 
 async function post(env: OtlpEnv, spans: readonly EndedSpan[]): Promise<void> {
-  const url = `${env.OTEL_EXPORTER_OTLP_ENDPOINT?.replace(/\/$/, '')}/v1/traces`;
+  const url = `${configOf(env).otlpEndpoint.replace(/\/$/, '')}/v1/traces`;
   const headers = {
-    ...parseHeaderList(env.OTEL_EXPORTER_OTLP_HEADERS),
+    ...parseHeaderList(configOf(env).otlpHeaders),
     'content-type': 'application/json',
   };
   const body = JSON.stringify(requestOf(env, spans));
@@ -112,9 +113,9 @@ export function parseHeaderList(list = ''): Record<string, string> {
 
 /** Builds an ExportTraceServiceRequest. */
 function requestOf(env: OtlpEnv, spans: readonly EndedSpan[]): object {
-  const node = nodeList(env)?.nodes.find(({ number }) => number === Number(env.NODE))?.name;
+  const node = nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name;
   const resource = {
-    'service.name': env.OTEL_SERVICE_NAME || 'quorate',
+    'service.name': configOf(env).serviceName,
     'service.instance.id': node,
   };
   const scopeSpans = [{ scope: { name: 'quorate' }, spans: spans.map(spanOf) }];

@@ -5,7 +5,9 @@
  * `OTEL_TRACES_EXPORTER` selects their destination: `otlp` for a collector (otlp.ts), or
  * `cloudflare` for the platform's own tracing. Without this variable, no span is created.
  */
+
 import { dateMs } from '../clock.ts';
+import { configOf } from '../config.ts';
 import { toHex } from '../util/bytes.ts';
 import { type Attributes, enqueueSpan, type OtlpEnv } from './otlp.ts';
 
@@ -49,8 +51,8 @@ export function parseTraceparent(traceparent: string | null): Parent | null {
 export function beginTrace(host: SpanHost, name: string, traceparent: string | null): Span | null {
   const { env } = host;
   const parent = parseTraceparent(traceparent);
-  if (env.OTEL_TRACES_EXPORTER === undefined) return null;
-  if (env.OTEL_TRACES_EXPORTER === 'cloudflare') return platformSpan(name);
+  if (configOf(env).tracesExporter === null) return null;
+  if (configOf(env).tracesExporter === 'cloudflare') return platformSpan(name);
   const traceId = parent?.traceId ?? randomHex(16);
   if (!isSampled(env, parent, traceId)) return null;
   return begin(host, name, 'server', traceId, parent?.spanId ?? null);
@@ -63,21 +65,21 @@ export function beginSpan(
   kind: Kind,
   traceparent: string,
 ): Span | null {
-  const { OTEL_TRACES_EXPORTER: exporter } = host.env;
+  const exporter = configOf(host.env).tracesExporter;
   const parent = parseTraceparent(traceparent);
-  if (exporter === undefined || parent === null) return null;
+  if (exporter === null || parent === null) return null;
   if (exporter === 'cloudflare') return platformSpan(name);
   return begin(host, name, kind, parent.traceId, parent.spanId);
 }
 
 function isSampled(env: SpanEnv, parent: Parent | null, traceId: string): boolean {
-  const { OTEL_TRACES_SAMPLER: sampler = 'parentbased_always_on' } = env;
+  const { sampler, sampledShare } = configOf(env);
   const rule = sampler.replace('parentbased_', '');
   if (rule !== sampler && parent !== null) return parent.isSampled;
   if (rule !== 'traceidratio') return rule === 'always_on';
   // The end of the ID is random, and every service that sees it makes the same decision.
   const share = Number.parseInt(traceId.slice(-13), 16) / 2 ** 52;
-  return share < Number(env.OTEL_TRACES_SAMPLER_ARG || 1);
+  return share < sampledShare;
 }
 
 function begin(

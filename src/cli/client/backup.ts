@@ -4,6 +4,7 @@ import { InvalidArgumentError } from 'commander';
 import { dateMs } from '../../api/clock.ts';
 import type { Tenant } from '../../api/responses/tenant.ts';
 import type { ReportedMember, V1 } from '../../api/responses/v1.ts';
+import { parseRule, type Rule } from '../../api/settings.ts';
 import {
   type DestinationVariables,
   type Jurisdiction,
@@ -14,7 +15,7 @@ import {
 } from '../../backup/destination.ts';
 import type { File } from '../../backup/files.ts';
 import { prune } from '../../backup/prune.ts';
-import { isUpToDate, parseRule, type Rule } from '../../backup/rule.ts';
+import { isUpToDate } from '../../backup/rule.ts';
 import { assertListed, backupsIn, chainOf, folderOf, nameOf } from '../../backup/saved.ts';
 import { type Target, targetAt } from './backup-target.ts';
 import type { Connection } from './connection.ts';

@@ -3,8 +3,8 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { defaultTenant } from '../../api/member.ts';
 import type { RegionRisk } from '../../api/responses/tenant.ts';
+import type { Rule } from '../../api/settings.ts';
 import { mapSettings, settingList } from '../../api/tenant-settings.ts';
-import type { Rule } from '../../backup/rule.ts';
 import { defineExport } from './apply/define.ts';
 import { backUp, keepRule } from './backup.ts';
 import { finishedClone } from './clone.ts';

@@ -7,6 +7,7 @@ import { base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
 import { isBuiltIn } from '../../api/auth/expiring-tokens.ts';
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { systemTenant } from '../../api/member.ts';
 import { attentionReasons } from '../../api/responses/tenant.ts';
 import { dayMs } from '../../api/usage.ts';
@@ -45,7 +46,7 @@ export const alertReconciler: Reconciler = {
   async reconcile(context, { subject: id, state }) {
     const alert = parseRow(alertSchema, state);
     const { env } = context;
-    const subject = env.ALERT_URL ? await subjectOf(context, id, alert.name) : null;
+    const subject = configOf(env).alertUrl ? await subjectOf(context, id, alert.name) : null;
     // Alerts were turned off, or the tenant was deleted.
     if (subject === null) return { status: 'done' };
     const { atMs = dateMs(), body } = alert;
@@ -70,7 +71,7 @@ function bodyOf(env: ControlEnv, alert: Alert, atMs: number, subject: Subject): 
   );
   const timestamp = new Date(atMs).toISOString();
   const text = `${summaryOf({ ...subject, attention })} (${timestamp})`;
-  if (env.ALERT_FORMAT?.trim() === 'text') return JSON.stringify({ text });
+  if (configOf(env).isAlertText) return JSON.stringify({ text });
   const data = { ...subject, attention };
   return JSON.stringify({ type: 'tenant.attention', timestamp, text, data });
 }
@@ -115,8 +116,9 @@ async function send(
 }
 
 /** The URL may contain a secret, so the registry stores only its hash. */
-async function urlHash({ ALERT_URL }: ControlEnv): Promise<string> {
-  const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(ALERT_URL));
+async function urlHash(env: ControlEnv): Promise<string> {
+  const url = new TextEncoder().encode(configOf(env).alertUrl);
+  const hash = await crypto.subtle.digest('SHA-256', url);
   return base64Encode(new Uint8Array(hash));
 }
 

@@ -1,6 +1,8 @@
 /** Makes one delivery attempt to ALERT_URL, following the Standard Webhooks specification. */
+
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { limited } from '../../api/subrequests.ts';
 import type { ControlEnv } from '../env.ts';
 
@@ -17,7 +19,8 @@ export type Delivery =
 
 /** Errors never contain the URL, which is a secret for receivers such as Slack. */
 export async function deliver(env: ControlEnv, id: string, body: string): Promise<Delivery> {
-  const { ALERT_URL: rawUrl = '', ALERT_SECRET: secret, ALERTS: network = globalThis } = env;
+  const { alertUrl: rawUrl, alertSecret: secret } = configOf(env);
+  const network = env.ALERTS ?? globalThis;
   if (!URL.canParse(rawUrl)) return { status: 'retry', error: 'ALERT_URL is not a valid URL' };
   const url = new URL(rawUrl);
   const seconds = String(Math.floor(dateMs() / 1_000));

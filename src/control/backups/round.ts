@@ -6,8 +6,10 @@
  * A round is a job (runner.ts). It takes as many steps as it needs and may be cut off anywhere,
  * because its progress is in the registry.
  */
+
 import * as v from 'valibot';
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { isScratchId } from '../../api/drill.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
@@ -54,7 +56,7 @@ import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
 import { type BackupStatus, backupStatusesOf, clearFailure, readBackupStatus } from './status.ts';
-import { configuredDestination, type Schedule, scheduleErrors, scheduleOf } from './storage.ts';
+import { configuredDestination, type Schedule, scheduleOf } from './storage.ts';
 import { type BackupTask, reportFailure, resumeTask, runTask } from './tenant.ts';
 import { secretOf } from './tokens.ts';
 
@@ -109,9 +111,8 @@ export async function warnOfLostData(env: ControlEnv): Promise<void> {
 
 /** Called whenever a member starts (src/member-node.ts). The first round starts at once. */
 export async function scheduleBackups(env: ControlEnv): Promise<void> {
-  if (cache().isScheduled || !env.BACKUP_EVERY) return;
+  if (cache().isScheduled || !configOf(env).backupEvery) return;
   cache().isScheduled = true;
-  for (const error of scheduleErrors(env)) console.error(error);
   const schedule = scheduleOf(env);
   if (schedule === 'off') return;
   try {
@@ -271,7 +272,7 @@ class RoundStep {
     const now = dateMs();
     const audit = this.isAudit ? { startedMs: round.startedMs, keep: String(keep) } : round.audit;
     const nextMs = Math.max(now, (Math.floor(round.startedMs / everyMs) + 1) * everyMs);
-    const hasDiscovered = this.context.env.OPEN_TENANTS === 'true';
+    const hasDiscovered = configOf(this.context.env).openTenants;
     if ((failures === 0 && registry === 'done') || now + backoffMs(retries + 1) >= nextMs) {
       const state = JSON.stringify({ ...newRound(nextMs), audit, hasDiscovered });
       return { status: 'continue', atMs: nextMs, state };

@@ -1,6 +1,8 @@
 /** The deployment's backup settings: the destinations, the interval and the retention rule. */
+import { configOf } from '../../api/config.ts';
 import { type Jurisdiction, jurisdictionNames, jurisdictionOf } from '../../api/jurisdiction.ts';
 import type { TenantId } from '../../api/member.ts';
+import { parseRule, type Rule } from '../../api/settings.ts';
 import { limited } from '../../api/subrequests.ts';
 import {
   kindOf,
@@ -12,7 +14,6 @@ import {
 import { DiskFiles } from '../../backup/disk.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { R2Files } from '../../backup/r2.ts';
-import { parseInterval, parseRule, type Rule } from '../../backup/rule.ts';
 import { endpointOf, isS3, S3Files } from '../../backup/s3.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
@@ -33,22 +34,10 @@ export interface Destination {
 }
 
 export function scheduleOf(env: ControlEnv): Schedule | 'off' {
-  const everyMs = parseInterval(env.BACKUP_EVERY ?? '');
-  if (everyMs === 'invalid') return 'off';
-  const keep = parseRule(env.BACKUP_KEEP ?? '');
+  const { backupEveryMs: everyMs, backupKeep } = configOf(env);
+  if (everyMs === 'off') return 'off';
+  const keep = parseRule(backupKeep);
   return { everyMs, keep: keep === 'invalid' ? null : keep };
-}
-
-/** `quorate serve` refuses to start with these mistakes, but on Cloudflare they can only be logged. */
-export function scheduleErrors({ BACKUP_EVERY: every, BACKUP_KEEP: keep }: ControlEnv): string[] {
-  const errors: string[] = [];
-  if (every && parseInterval(every) === 'invalid')
-    errors.push(`BACKUP_EVERY=${every} is invalid, so no backups are taken; use 30m, 1h or 1d`);
-  if (keep && parseRule(keep) === 'invalid')
-    errors.push(
-      `BACKUP_KEEP=${keep} is invalid, so all backups are kept; use "24 hourly, 7 daily"`,
-    );
-  return errors;
 }
 
 /**
@@ -58,7 +47,7 @@ export function scheduleErrors({ BACKUP_EVERY: every, BACKUP_KEEP: keep }: Contr
 export function destinationFor(env: ControlEnv, tenant: TenantId): Destination | 'none' {
   const jurisdiction = jurisdictionOf(tenant);
   const own = configuredDestination(env, jurisdiction);
-  const mayUseGeneral = jurisdiction !== null && mayLeave(jurisdiction, env);
+  const mayUseGeneral = jurisdiction !== null && mayLeave(jurisdiction, configOf(env).destinations);
   return own === 'none' && mayUseGeneral ? configuredDestination(env, null) : own;
 }
 
@@ -68,7 +57,7 @@ export const noDestination =
 /** Explains why `destinationFor` found no destination. */
 export function noDestinationReason(env: ControlEnv, tenant: TenantId): string {
   const jurisdiction = jurisdictionOf(tenant);
-  const isGeneral = jurisdiction === null || mayLeave(jurisdiction, env);
+  const isGeneral = jurisdiction === null || mayLeave(jurisdiction, configOf(env).destinations);
   return isGeneral ? noDestination : missingDestination(jurisdiction);
 }
 
@@ -94,11 +83,12 @@ export function configuredDestination(
   jurisdiction: Jurisdiction | null,
 ): Destination | 'none' {
   const suffix = jurisdiction === null ? '' : suffixOf(jurisdiction);
-  const address = env[`BACKUP_TO${suffix}`]?.trim() ?? '';
+  const { backupTo, destinations } = configOf(env);
+  const address = suffix ? (destinations[`BACKUP_TO${suffix}`]?.trim() ?? '') : backupTo;
   const bucket = env[`BACKUPS${suffix}`];
   const directory = jurisdiction === null ? env.BACKUP_DIRECTORY : undefined;
   if (!address && !bucket && !directory) return 'none';
-  const variables = s3VariablesFor(jurisdiction, env);
+  const variables = s3VariablesFor(jurisdiction, destinations);
   const open = (): Files => {
     const network = env.BACKUP_NETWORK ?? globalThis;
     if (kindOf(address) === 's3')

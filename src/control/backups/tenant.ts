@@ -3,12 +3,12 @@
  * and record the result. A failure affects no other tenant.
  */
 import { dateMs } from '../../api/clock.ts';
+import type { Rule } from '../../api/settings.ts';
 import { dayMs } from '../../api/usage.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { writeMarker } from '../../backup/markers.ts';
 import { discardParts } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
-import type { Rule } from '../../backup/rule.ts';
 import { assertListed, backupsIn, folderOf, isRestorable } from '../../backup/saved.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { callMs, hasTime, withOwnDeadline } from '../jobs/budget.ts';

@@ -2,7 +2,9 @@
  * API tokens in backups. No snapshot contains them, so a scheduled backup appends them, encrypted. They
  * take the form of token records, which every other kind of restore, and every older version, leaves out.
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { configOf } from '../../api/config.ts';
 import { SnapshotChunkSchema } from '../../api/gen/snapshot_pb.js';
 import { ApiTokensSchema, type CreateToken } from '../../api/gen/tenant_pb.js';
 import { perIsolate } from '../../api/isolate.ts';
@@ -27,7 +29,7 @@ const cache = perIsolate(() => ({ text: '', secret: null as BackupSecret | null 
 
 /** Null if BACKUP_SECRET is not set. */
 export async function secretOf(env: ControlEnv): Promise<BackupSecret | null> {
-  const passphrase = env.BACKUP_SECRET?.trim() ?? '';
+  const passphrase = configOf(env).backupSecret;
   if (passphrase === '') return null;
   if (passphrase !== cache().text)
     Object.assign(cache(), { text: passphrase, secret: await BackupSecret.derive(passphrase) });

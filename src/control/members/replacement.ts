@@ -5,12 +5,13 @@
  * members until all respond again, or until one has been missing for REPLACE_AFTER. It then starts a move to
  * the other members and a successor. A member that reports itself as damaged is replaced at once (rebuild.ts).
  */
+
 import * as v from 'valibot';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { isReplicaSlot } from '../../api/location-hints.ts';
 import { isDefaultId, type TenantId, withMetrics } from '../../api/member.ts';
-import { parseReplaceAfter } from '../../api/replace-after.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
@@ -82,12 +83,6 @@ const monitorSchema: v.GenericSchema<MissingMemberWatch> = v.object({
   replacing: v.optional(v.object({ lost: slots, voters: slots })),
 });
 
-/** An invalid value turns replacement off. */
-function replaceAfterMs(env: ControlEnv): number | 'off' {
-  const ms = parseReplaceAfter(env.REPLACE_AFTER);
-  return ms === 'invalid' ? 'off' : ms;
-}
-
 /** Called at a tenant's leader, or at a damaged member (src/member-node.ts). Throws RegistryError. */
 export async function watchVoters(
   env: ControlEnv,
@@ -95,7 +90,7 @@ export async function watchVoters(
   name: string,
   isUrgent = false,
 ): Promise<void> {
-  if (replaceAfterMs(env) === 'off') return;
+  if (configOf(env).replaceAfterMs === 'off') return;
   const context = { env, deadline: startDeadline(reportMs, steadyMs()) };
   const key = monitorKey(id);
   const row = await readRow(context, key);
@@ -130,7 +125,7 @@ export const replacementReconciler: Reconciler = {
         await moveGroupFrom(context, id, status, replacing, []);
       return { status: 'continue', atMs: dateMs() + busyMs, state: JSON.stringify(monitor) };
     }
-    const afterMs = replaceAfterMs(context.env);
+    const afterMs = configOf(context.env).replaceAfterMs;
     if (afterMs === 'off') return done;
     const status = await groupStatus(context.env, id, { [withMetrics]: '1' });
     // A damaged member cannot report the tenant's name.

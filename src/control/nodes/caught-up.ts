@@ -1,8 +1,10 @@
 /** Determines whether this node's members have received what they missed while the node was down. */
+
 import { steadyMs } from '../../api/clock.ts';
 import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
 import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
 import { isAcceptedByMajority, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import type { TenantId } from '../../api/member.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { lagsOf } from '../../group/lag.ts';
@@ -36,7 +38,8 @@ export async function hasCaughtUp(routerEnv: ControlEnv): Promise<boolean> {
 
 /** A member that is damaged or has no quorum cannot catch up, and must not keep the node from serving other tenants. */
 async function isCatchingUp(env: ControlEnv, tenant: TenantId): Promise<boolean> {
-  const isHere = ({ place }: { place: number }) => nodeOf(env, tenant, place) === Number(env.NODE);
+  const isHere = ({ place }: { place: number }) =>
+    nodeOf(env, tenant, place) === configOf(env).node;
   const status = await groupStatus(env, tenant);
   const newest = newestOf(status);
   const sound = status.members.filter(isInitialized);

@@ -3,6 +3,7 @@
  * tenant copies its data there before its new member votes. Until then, one more lost disk may
  * destroy a tenant permanently.
  */
+
 import { steadyMs } from '../../api/clock.ts';
 import {
   haveNodesChanged,
@@ -14,6 +15,7 @@ import {
   nodeOf,
 } from '../../api/cluster/node-list.ts';
 import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import { isDefaultId, type TenantId } from '../../api/member.ts';
 import { type Deadline, isExpired, startDeadline } from '../../group/deadline.ts';
 import { withoutLagging } from '../../group/lag.ts';
@@ -197,7 +199,7 @@ const joiningByList = new WeakMap<NodeList, JoiningCache>();
  */
 export async function joiningNodes(routerEnv: ControlEnv): Promise<ReadonlySet<number>> {
   const list = nodeList(routerEnv);
-  if (list === null || !haveNodesChanged(routerEnv) || isRemoved(list, Number(routerEnv.NODE)))
+  if (list === null || !haveNodesChanged(routerEnv) || isRemoved(list, configOf(routerEnv).node))
     return new Set();
   const cached = joiningByList.get(list);
   if (cached && (cached.open.size === 0 || steadyMs() - cached.checkedAtMs < recheckAfterMs))

@@ -17,6 +17,7 @@ import {
   nodeOf,
 } from '../../api/cluster/node-list.ts';
 import { skipUnreachableNodes, tenantsOnNode } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import { parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
 import {
   type Member,
@@ -180,7 +181,7 @@ async function awaitRemoval(
     const reason = `${labelOf(node)} is still being removed (${obstacle?.detail}); with all nodes running, repeat the command to wait`;
     return explained(unknownOutcome, reason);
   }
-  if (node.number === Number(env.NODE)) return null;
+  if (node.number === configOf(env).node) return null;
   // If the node was down and had the founding slots, the group can change only now.
   await removeMember();
   const reason = `${labelOf(node)} has left, but may still be listed as a member; repeat the command`;

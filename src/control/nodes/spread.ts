@@ -6,9 +6,11 @@
  * New groups always store state on other nodes (`witnessSlots`), so the result holds until the
  * nodes change.
  */
+
 import { steadyMs } from '../../api/clock.ts';
 import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
 import { pingAllNodes, tenantsOnNode } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import { defaultTenant, tenantPattern } from '../../api/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
@@ -58,7 +60,7 @@ export async function checkSpread(context: ControlContext, needsJob: boolean): P
 
 function isRelevant(env: ControlEnv): boolean {
   const list = nodeList(env);
-  return env.OPEN_TENANTS === 'true' && list !== null && joinedNodes(list).length >= 3;
+  return configOf(env).openTenants && list !== null && joinedNodes(list).length >= 3;
 }
 
 function write(context: ControlContext, key: string, value: string) {

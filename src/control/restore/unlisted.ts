@@ -3,7 +3,9 @@
  * the registry. Otherwise they are the tenants that were created after the backup in use, because a
  * newer one is damaged, missing, or was never finished.
  */
+
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { isScratchId } from '../../api/drill.ts';
 import { jurisdictionNames } from '../../api/jurisdiction.ts';
 import { defaultTenant } from '../../api/member.ts';
@@ -13,7 +15,7 @@ import { Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
 import type { RegistryBatch } from '../backups/registry-file.ts';
 import { configuredDestination, listWithin } from '../backups/storage.ts';
-import { type ControlEnv, keptDays } from '../env.ts';
+import type { ControlEnv } from '../env.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { Tenant } from '../rows/record.ts';
 import type { RestoreSource, Search, SearchPosition } from '../rows/restore.ts';
@@ -123,7 +125,7 @@ export class UnlistedTenants {
       state: 'deleted',
       revision: record.tenant.revision + 1,
       deleted_at: timestamp(now),
-      purge_at: timestamp(now + Math.max(1, keptDays(this.env)) * dayMs),
+      purge_at: timestamp(now + Math.max(1, configOf(this.env).keepDeletedDays) * dayMs),
     };
     const stateBefore = record.tenant.state;
     return { ...entry, record: { ...record, tenant, stateBefore } };

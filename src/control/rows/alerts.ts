@@ -5,6 +5,7 @@
 
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import type { attentionReasons } from '../../api/responses/tenant.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
@@ -43,12 +44,12 @@ export const alertSchema: v.GenericSchema<Alert> = v.object({
 
 /** The jobs to commit together with a change of reasons. Both lists may omit unchanged reasons. */
 export function alertsOf(
-  { ALERT_URL: url }: ControlEnv,
+  env: ControlEnv,
   { tenant: { id, name } }: { readonly tenant: Subject },
   before: readonly Reason[],
   after: readonly Reason[],
 ): [key: string, text: string][] {
-  if (!url || before.join() === after.join()) return [];
+  if (!configOf(env).alertUrl || before.join() === after.join()) return [];
   const atMs = dateMs();
   const message = `msg_${crypto.randomUUID()}`;
   const alert: Alert = { name, message, pauseMs: 0, atMs, before, after };

@@ -5,6 +5,7 @@
  * record that is not in `tenants/`. Earlier releases list only that prefix, so they never prune these tenants. They
  * do back up those in `implicit/`, and `default` separately, so its report is in `usage/`.
  */
+import { configOf } from '../../api/config.ts';
 import { isScratchName } from '../../api/drill.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
 import { settingsFrom } from '../../api/tenant-settings.ts';
@@ -32,7 +33,7 @@ export const mayBeImplicit = ({ id, name }: Pick<TenantUsage, 'id' | 'name'>) =>
 
 /** Whether routers may take the name for an ID. An implicit tenant stays reachable when OPEN_TENANTS is turned off. */
 export async function isReachedByName(context: ControlContext, name: string): Promise<boolean> {
-  if (name === defaultTenant || context.env.OPEN_TENANTS === 'true') return true;
+  if (name === defaultTenant || configOf(context.env).openTenants) return true;
   return (await readRow(context, implicitKey(name))) !== null;
 }
 

@@ -9,6 +9,7 @@
  */
 
 import * as v from 'valibot';
+import { withConfig } from '../../api/config.ts';
 import { hintsIn } from '../../api/location-hints.ts';
 import type { TenantId } from '../../api/member.ts';
 import {
@@ -316,9 +317,10 @@ export function serializeRecord({
   return JSON.stringify({ ...tenant, implicit: undefined, due, ...internalState });
 }
 
-/** The variables of the deployment as they are for this tenant while its objects are created. */
+/** The configuration of the deployment as it is for this tenant while its objects are created. */
 export function envFor(env: ControlEnv, { size, regions }: Tenant): ControlEnv {
-  if (regions.length === 0) return { ...env, MEMBERS: String(size) };
+  const members = ([1, 3, 5] as const).find((valid) => valid === size);
+  if (regions.length === 0) return withConfig(env, { members });
   // All five founding slots are queried when a group is created, so each needs a region.
-  return { ...env, MEMBERS: String(size), LOCATION_HINTS: hintsIn(regions) };
+  return withConfig(env, { members, locationHints: hintsIn(regions) });
 }

@@ -5,7 +5,9 @@
  * and renew them automatically. So a name alone selects only the first tenant that was created under it. A
  * certificate for a later one also has that tenant's original ID (`originOf`).
  */
+
 import { steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
@@ -70,7 +72,7 @@ async function lookUp(env: ControlEnv, selector: CertificateSelector): Promise<S
 async function tenantNamed(env: ControlEnv, name: string): Promise<Tenant | null> {
   const context = { env, deadline: startDeadline(null, steadyMs()) };
   const row = await readRowWithMissCache(context, tenantKey(name));
-  const isClosed = name !== defaultTenant && env.OPEN_TENANTS !== 'true';
+  const isClosed = name !== defaultTenant && !configOf(env).openTenants;
   if (row === null && isClosed && !(await readRowWithMissCache(context, implicitKey(name))))
     return null;
   // `default` and implicit tenants exist without a record.

@@ -6,6 +6,7 @@
  * again, because a snapshot always yields the same chunks. If the snapshot is lost, another one
  * begins at the same revision.
  */
+import { configOf } from '../../api/config.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import type { TenantId } from '../../api/member.ts';
 import { operator } from '../../group/credentials.ts';
@@ -133,7 +134,7 @@ const copied = { kind: 'done', revision: 0 } as const;
  */
 async function isCopied({ env }: ControlContext, { id }: Tenant): Promise<boolean> {
   const { members } = await groupStatus(env, id);
-  return env.OPEN_TENANTS !== 'true' && members.some((member) => 'born' in member && member.born);
+  return !configOf(env).openTenants && members.some((member) => 'born' in member && member.born);
 }
 
 function sourceOf({ env, deadline }: ControlContext, tenant: TenantId) {

@@ -1,6 +1,7 @@
 /** Creates a tenant: writes its record first, and then creates its group. */
 
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { jurisdictions, namespaceFor } from '../../api/jurisdiction.ts';
 import { defaultTenant, type TenantId, withHistory } from '../../api/member.ts';
 import {
@@ -215,7 +216,7 @@ export async function newTenant(
 function checkJurisdiction(env: ControlEnv, id: TenantId): void {
   // With OPEN_TENANTS a name is used as an id without querying the registry, and such an id has no
   // jurisdiction.
-  if (env.OPEN_TENANTS === 'true')
+  if (configOf(env).openTenants)
     throw new TenantError('invalid', 'jurisdiction: not available while OPEN_TENANTS is "true"');
   try {
     namespaceFor(env.RAFT_NODE, id);

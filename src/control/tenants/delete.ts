@@ -4,9 +4,9 @@
  *
  * The name `default` is never free: it passes to an empty tenant.
  */
+import { configOf } from '../../api/config.ts';
 import { defaultTenant } from '../../api/member.ts';
 import { groupOf } from '../../group/group.ts';
-import { keptDays } from '../env.ts';
 import { Conflict, type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, retiredKey, type TenantRecord, usageKey } from '../rows/record.ts';
@@ -58,7 +58,11 @@ export async function deleteTenant(
     }
     // Half a copy is not worth keeping, and neither is a group that may never have started.
     const isPartial = record.copy || (record.founders && record.tenant.state === 'creating');
-    return releaseName(context, record, purge || isPartial ? 0 : keptDays(context.env));
+    return releaseName(
+      context,
+      record,
+      purge || isPartial ? 0 : configOf(context.env).keepDeletedDays,
+    );
   });
   if ('isFinished' in deleted) return deleted;
   return tryStep(

@@ -1,6 +1,7 @@
 /** Converts between the record of a tenant that has its name and the record of a deleted one. */
 
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { dayMs } from '../../api/usage.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { type ControlContext, readRow } from '../registry.ts';
@@ -30,7 +31,7 @@ export async function asDeleted(
   const reported = days > 0 ? await readRow(context, usageKey(tenant.name)) : null;
   const usage = lastReport(reported) ?? undefined;
   // Routers do not resolve the name of a tenant that is being created, unless they take the name for the ID.
-  const isDirect = context.env.OPEN_TENANTS === 'true' && tenant.id === tenant.name;
+  const isDirect = configOf(context.env).openTenants && tenant.id === tenant.name;
   const hasNeverServed = tenant.state === 'creating' && !isDirect && !isPlaceholder(record);
   return {
     ...record,

@@ -1,6 +1,7 @@
 /** The ways in which an operation on a tenant is refused. The router maps them to HTTP. */
 
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { etcdErrors } from '../../api/errors.ts';
 import { jurisdictionOf, namespaceFor } from '../../api/jurisdiction.ts';
 import { readSettingsProblem } from '../../api/tenant-settings.ts';
@@ -15,7 +16,7 @@ export type TenantProblem = 'invalid' | 'exists' | 'not-found' | 'not-ready';
 /** `env` decides whether the name may have data that the registry does not know of. */
 export function noSuchTenant(env: ControlEnv, name: string): TenantError {
   const hint = `, or was created implicitly and must be adopted first: PUT it with "adopt": true, or run quorate tenants create ${name} --adopt`;
-  const message = `tenant ${name} does not exist${env.OPEN_TENANTS === 'true' ? hint : ''}`;
+  const message = `tenant ${name} does not exist${configOf(env).openTenants ? hint : ''}`;
   return new TenantError('not-found', message);
 }
 

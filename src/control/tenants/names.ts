@@ -14,6 +14,7 @@
  */
 
 import { steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { isScratchName } from '../../api/drill.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { perIsolate } from '../../api/isolate.ts';
@@ -100,7 +101,7 @@ export async function registeredIdOf(env: ControlEnv, name: string): Promise<Ten
 
 /** Whether this isolate knows nothing about the name, and a replica of the registry may. */
 function needsNearbyLookup(env: ControlEnv, name: string): boolean {
-  if (!env.REGISTRY_REPLICAS || cache().lookedUpNearby.get(name)) return false;
+  if (!configOf(env).registryReplicas || cache().lookedUpNearby.get(name)) return false;
   return tenantPattern.test(name) && !isKnown(name) && hasNearbyRegistry(env);
 }
 
@@ -131,7 +132,7 @@ export function cachedIdOf(env: ControlEnv, name: string): TenantId | null {
     return isDeleted(defaultId) ? null : defaultId;
   }
   if (!tenantPattern.test(name)) return null;
-  const isOpen = env.OPEN_TENANTS === 'true' && !isScratchName(name);
+  const isOpen = configOf(env).openTenants && !isScratchName(name);
   const id =
     cache().ids.get(name) ?? (isOpen || cache().implicit.get(name) ? firstIdOf(name) : null);
   return id === null || isDeleted(id) ? null : id;
@@ -264,7 +265,7 @@ function tooManyNames(): RegistryError {
 
 /** Like `lookUp`, but an implicit tenant keeps its name when OPEN_TENANTS is turned off. */
 function lookUpAny(env: ControlEnv, name: string): Promise<TenantId | null> {
-  return lookUp(env, name, env.OPEN_TENANTS === 'true' ? [] : [implicitKey(name)]);
+  return lookUp(env, name, configOf(env).openTenants ? [] : [implicitKey(name)]);
 }
 
 async function lookUp(

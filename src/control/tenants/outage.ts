@@ -2,7 +2,9 @@
  * The parts of a creation during an outage that concern the tenant's name. The tenant gets a random ID
  * (tenants/founders.ts), but routers may still take the name for an older group that is on a node that is down.
  */
+
 import { isInherited } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../api/gen/peer_pb.js';
 import { Unfinished } from '../jobs/job.ts';
 import { isSpread } from '../nodes/spread.ts';
@@ -29,7 +31,7 @@ async function checkUnused(context: ControlContext, name: string, outage: Outage
   if ((await readRow(context, implicitKey(name))) !== null)
     throw new Unfinished('an implicit tenant has that name');
   // An inherited slot 1 knows of an older group only after the tenants have been rebalanced.
-  const mayBeUninformed = env.OPEN_TENANTS === 'true' && isInherited(env, firstIdOf(name), 1);
+  const mayBeUninformed = configOf(env).openTenants && isInherited(env, firstIdOf(name), 1);
   if (mayBeUninformed && !(await isSpread(context))) throw new Unfinished(mayBeImplicit);
   if (!mayHideGroup(context, slots)) return;
   const hasTrace = replies.some(({ state }) => state.case === 'incarnation' && state.value !== '');
@@ -40,7 +42,7 @@ const mayBeImplicit = 'an implicit tenant of that name may exist there (OPEN_TEN
 
 /** An implicit tenant starts in slot 1, and routers reach it without the registry. */
 function mayHideGroup({ env }: ControlContext, reachable: readonly number[]): boolean {
-  return env.OPEN_TENANTS === 'true' && !reachable.includes(1);
+  return configOf(env).openTenants && !reachable.includes(1);
 }
 
 const isRetiredSlot = ({ state }: BirthAnswer) =>

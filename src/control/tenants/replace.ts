@@ -9,13 +9,14 @@
  *
  * The two groups are never open at the same time (consensus-rules.md 16).
  */
+
 import { dateMs } from '../../api/clock.ts';
 import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { groupOf } from '../../group/group.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { refused } from '../../group/result.ts';
-import { keptDays } from '../env.ts';
 import { failureKey, Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
 import { type ControlContext, RegistryError, retryOnConflict, tenantKey } from '../registry.ts';
@@ -193,7 +194,7 @@ async function swap(
   const deleted = await asDeleted(
     context,
     { ...record, tenant: fenced, replacement: undefined },
-    isKept ? keptDays(context.env) : 0,
+    isKept ? configOf(context.env).keepDeletedDays : 0,
   );
   const former = { ...deleted, closedRevision: deleted.tenant.revision };
   const { usage } = successor;

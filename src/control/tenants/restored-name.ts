@@ -2,6 +2,7 @@
  * A snapshot is restored into a group that is reserved under a tenant ID (successor.ts). When the restore is
  * complete, this class assigns the tenant's name to that group.
  */
+import { configOf } from '../../api/config.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
 import { Conflict, type ControlContext, readRow, tenantKey } from '../registry.ts';
@@ -46,7 +47,7 @@ export class RestoredName {
     const { name, id } = tenant;
     const context = this.context();
     // Clients find this group without the registry, so it is never wiped.
-    if (context.env.OPEN_TENANTS === 'true' && id === firstIdOf(name)) return;
+    if (configOf(context.env).openTenants && id === firstIdOf(name)) return;
     const changed = new TenantError('exists', `${name} was created or changed during the restore`);
     if (present !== null) {
       // The successor has the settings from before the upload.

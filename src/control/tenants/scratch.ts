@@ -1,4 +1,5 @@
 /** Creates, backs up and purges the scratch tenants of drills (api/drill.ts). */
+import { configOf } from '../../api/config.ts';
 import { asScratchId, scratchLifetimeMs, scratchNameOf } from '../../api/drill.ts';
 import type { TenantId } from '../../api/member.ts';
 import type { SomeSettings } from '../../api/tenant-settings.ts';
@@ -51,7 +52,7 @@ async function placementLike(context: ControlContext, name: string): Promise<Som
       'not-ready',
       `${name} has ${voters.length} voters, but its size is ${size}`,
     );
-  if (env.SERVING_SINCE) return settings;
+  if (configOf(env).isSelfHosted) return settings;
   const regions = voters.map((slot) => {
     const region = status.members.find(({ place }) => place === slot)?.region;
     if (region) return region;

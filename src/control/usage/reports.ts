@@ -6,6 +6,7 @@
 import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { foundingSlots } from '../../api/limits.ts';
 import { assignedRegion } from '../../api/location-hints.ts';
 import { isDefaultId, systemTenant } from '../../api/member.ts';
@@ -83,7 +84,12 @@ export async function saveReport(
   const next = registered
     ? withRepair(env, await recordAfter(context, record, previous, usage), usage)
     : record;
-  if (next === record && !isWorthStoring(previous, usage) && !(isAging && env.BACKUP_EVERY)) return;
+  if (
+    next === record &&
+    !isWorthStoring(previous, usage) &&
+    !(isAging && configOf(env).backupEvery)
+  )
+    return;
   const { modRevision } = record;
   const nowMs = dateMs();
   const former = registered ?? implicitRecordOf(previous ?? usage);
@@ -225,7 +231,7 @@ export async function withUsage(
 ): Promise<Tenant[]> {
   const undeleted = records.filter(({ stateBefore }) => stateBefore === null);
   const found = await readReports(context, undeleted);
-  const backupStatuses = context.env.BACKUP_EVERY
+  const backupStatuses = configOf(context.env).backupEvery
     ? await backupStatusesOf(context, undeleted)
     : null;
   const unsaved = await Promise.all(records.map((record) => missingFinalBackup(context, record)));

@@ -4,11 +4,11 @@
  */
 
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
 
 export interface SetClockEnv {
   readonly SERVING_TIME?: Pick<Fetcher, 'fetch'>;
-  readonly SERVING_SINCE?: string;
 }
 
 /** A slewed clock drifts by less than this between two checks. */
@@ -20,14 +20,15 @@ let offsetMs = 0;
 let setAt = 0;
 
 /** Returns the wall time at which a jump was last detected, or 0 if none was. */
-export async function clockSetAt({ SERVING_TIME, SERVING_SINCE }: SetClockEnv): Promise<number> {
+export async function clockSetAt(env: SetClockEnv): Promise<number> {
+  const { SERVING_TIME } = env;
   if (!SERVING_TIME) return 0;
   const sentAt = dateMs();
   const body = await abortAfter(timeoutMs, async (signal) =>
     (await SERVING_TIME.fetch('http://serving-time/', { signal })).text(),
   );
   const receivedAt = dateMs();
-  const trueTime = Number(SERVING_SINCE) + Number(body);
+  const trueTime = configOf(env).servingSince + Number(body);
   // The true time was read between the request and the response.
   const newOffsetMs = Math.min(Math.max(offsetMs, sentAt - trueTime), receivedAt - trueTime);
   if (Math.abs(newOffsetMs - offsetMs) > differenceMsMax) setAt = receivedAt;

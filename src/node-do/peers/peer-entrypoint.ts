@@ -2,6 +2,7 @@
  * The entry point for calls from other nodes (api/cluster/nodes.ts), which has its own socket. The caller
  * must know the cluster's secret and address this node, and the slot must be hosted on this node.
  */
+
 import { WorkerEntrypoint } from 'cloudflare:workers';
 import { equalBytes } from '../../api/auth/constant-time.ts';
 import { isDiskFull } from '../../api/cluster/disk.ts';
@@ -27,6 +28,7 @@ import {
   rotationPath,
   tenantsPath,
 } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import { parseMemberName, type TenantId } from '../../api/member.ts';
 import { stubOf } from '../../api/stubs.ts';
 
@@ -36,11 +38,12 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
   override async fetch(request: Request): Promise<Response> {
     const { env } = this;
     const header = (name: keyof typeof nodeHeaders) => request.headers.get(nodeHeaders[name]) ?? '';
-    const secret = encoder.encode(env.CLUSTER_SECRET ?? '');
+    const { clusterId, clusterSecret, clientUrl, node } = configOf(env);
+    const secret = encoder.encode(clusterSecret);
     if (secret.length === 0 || !equalBytes(encoder.encode(header('secret')), secret))
       return this.admit(request);
     if (header('nodes') !== '') adoptList(env, decodeList(header('nodes')));
-    const isForThisNode = header('cluster') === env.CLUSTER_ID && header('node') === env.NODE;
+    const isForThisNode = header('cluster') === clusterId && header('node') === String(node);
     if (!isForThisNode || this.hasLeft(header('from'))) return this.respond(misdirectedStatus);
     const { url } = request;
     if (header('member') === '') {
@@ -52,12 +55,12 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
         return env.DATA_FILES.fetch(`http://files${rotationPath}`);
       const disk = isDiskFull() && { [nodeHeaders.diskFull]: 'true' };
       return this.respond(pingStatus, {
-        [nodeHeaders.clientUrl]: env.CLIENT_URL ?? '',
+        [nodeHeaders.clientUrl]: clientUrl,
         ...disk,
       });
     }
     const member = parseMemberName(header('member'));
-    if (!member || nodeOf(env, member.tenant, member.place) !== Number(env.NODE))
+    if (!member || nodeOf(env, member.tenant, member.place) !== node)
       return this.respond(misdirectedStatus);
     const stub = stubOf(env, member.tenant, member.place, null);
     // Nodes that did not know this node when they started call it by its URL.

@@ -1,10 +1,10 @@
 /** Decides how much history a tenant keeps (consensus-rules.md 20). */
 import { type AlarmMember, AlarmType } from '../../api/gen/maintenance_pb.js';
 import type { HistoryStatus } from '../../api/member.ts';
+import type { AutoCompaction } from '../../api/settings.ts';
 import { durationMs } from '../../api/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
-import type { AutoCompaction } from '../settings.ts';
 import { quotaBytesOf } from './quota.ts';
 
 type Member = Pick<LocalMember, 'machine' | 'birth' | 'stateBytes'>;

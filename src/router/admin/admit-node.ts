@@ -8,6 +8,7 @@
 import { equalBytes } from '../../api/auth/constant-time.ts';
 import { steadyMs } from '../../api/clock.ts';
 import { proofRefusal, proofTimeoutMs } from '../../api/cluster/url-proof.ts';
+import { configOf } from '../../api/config.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
 import { changeNodes, newestNodes, withJoinedNode } from '../../control/nodes/change.ts';
 import { RegistryError } from '../../control/registry.ts';
@@ -39,10 +40,10 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
   const joinRequest = await readJoinRequest(request);
   if (joinRequest === null) return new Response(null, { status: 403 });
   const { name, url, token, takesToken = false, secret, proof, isReady } = joinRequest;
-  const clusterSecret = env.CLUSTER_SECRET ?? '';
+  const clusterSecret = configOf(env).clusterSecret;
   const hasSecret = equalBytes(encoder.encode(secret), encoder.encode(clusterSecret));
   if (secret !== '' && !hasSecret) return refusal(403, 'the cluster secret does not match');
-  if (token !== env.CLUSTER_TOKEN && !takesToken)
+  if (token !== configOf(env).clusterToken && !takesToken)
     return refusal(409, "--initial-cluster-token does not match the cluster's");
   const context = { env, deadline: startDeadline(timeoutMs, steadyMs()) };
   try {
@@ -56,13 +57,13 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
       );
     if (list.nodes.some((candidate) => candidate.name === name && candidate !== node))
       return refusal(409, `another node is already named ${name}`);
-    if (!hasSecret && !env.PEERS_HAVE_CERTIFICATES) {
+    if (!hasSecret && !configOf(env).peersHaveCertificates) {
       const refused = await proofRefusal(node.url, proof, (to) => fetchJson(env, to));
       if (refused) return refusal(...refused);
     }
     if (isReady && hasSecret && !hasJoined)
       list = await changeNodes(context, withJoinedNode(node, name));
-    const { CLUSTER_ID: id, CLUSTER_TOKEN: clusterToken } = env;
+    const { clusterId: id, clusterToken } = configOf(env);
     return Response.json({
       id,
       token: clusterToken,

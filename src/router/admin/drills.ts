@@ -1,6 +1,8 @@
 /** The handlers of /admin/drills, which `quorate check --drill` uses. They accept only scratch tenants. */
+
 import * as v from 'valibot';
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import { type DrillAction, isScratchId, type Scratch } from '../../api/drill.ts';
 import { memberPaths, tenantPattern, tenantRule } from '../../api/member.ts';
 import type { TenantRef } from '../../control/backups/save.ts';
@@ -41,8 +43,8 @@ export async function serveDrillStart(call: Call, like?: string): Promise<Respon
     size,
     replicas: [...replicas],
     local_reads,
-    platform: env.SERVING_SINCE ? selfHosted : 'cloudflare',
-    has_backups: Boolean(env.BACKUP_EVERY) || destinationFor(env, id) !== 'none',
+    platform: configOf(env).isSelfHosted ? selfHosted : 'cloudflare',
+    has_backups: Boolean(configOf(env).backupEvery) || destinationFor(env, id) !== 'none',
   };
   return json(scratch, noStore, 201);
 }

@@ -5,6 +5,7 @@
 
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { pingAllNodes } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import { defaultTenant, systemTenant } from '../../api/member.ts';
 import { tenantStates } from '../../api/responses/tenant.ts';
 import { type InvalidRow, ignoreInvalidRow, parseEach } from '../../control/parse-row.ts';
@@ -116,7 +117,7 @@ export async function listTenants(
 }
 
 const implicitField = ({ env }: Call, filter: Filter) =>
-  env.OPEN_TENANTS === 'true' && !includesImplicit(filter) && { omits_implicit: true };
+  configOf(env).openTenants && !includesImplicit(filter) && { omits_implicit: true };
 
 /** An unreachable member must not hold up the list. */
 const regionsMs = 1_500;
@@ -173,7 +174,7 @@ async function overview(
   const before = query.cursor === null ? null : { name: last, bytes: Number(size) };
   let found: (SortKey & { readonly tenant: Tenant })[] = [];
   const invalid: InvalidRow[] = [];
-  const check = query.attention && !call.env.SERVING_SINCE ? new RegionCheck() : undefined;
+  const check = query.attention && !configOf(call.env).isSelfHosted ? new RegionCheck() : undefined;
   for await (const { tenants, isLast, ...scanned } of scanTenants(call, query, check)) {
     if (before === null) invalid.push(...scanned.invalid);
     for (const tenant of tenants) {

@@ -1,10 +1,12 @@
 /** Lets `quorate move-kv` read the Workers KV namespace that is being moved. Nothing writes to it. */
+import { configOf } from '../../api/config.ts';
 import type { RouterEnv } from '../env.ts';
 import { type Call, json } from '../routing/call.ts';
 import { Refusal } from '../routing/problems.ts';
 
 /** Returns null unless the operator has named a destination. */
-export function moveOf({ QUORATE_OLD_KV: bound, QUORATE_OLD_KV_TO: to }: RouterEnv) {
+export function moveOf(env: RouterEnv) {
+  const [bound, to] = [env.QUORATE_OLD_KV, configOf(env).oldKvTo];
   if (!to) return null;
   const [tenant = '', ...prefix] = to.split('/');
   // Without the namespace, its keys must not look as if they did not exist.

@@ -1,6 +1,7 @@
 /** POST /admin/plan: a dry run of PUT and PATCH requests for tenants, with the checks of the real requests. */
 
 import * as v from 'valibot';
+import { configOf } from '../../api/config.ts';
 import type { Admin } from '../../api/responses/admin.ts';
 import { planItemsMax, tenantPatch } from '../../api/tenant-settings.ts';
 import { InvalidRow } from '../../control/parse-row.ts';
@@ -84,7 +85,7 @@ async function check(call: Call, item: Item, row: Row | undefined): Promise<void
     const spec = validate(item.create, tenantBody);
     // On Cloudflare, the first request to an object fixes its location. A dry run therefore checks
     // for the data of an implicit tenant only if that data is likely to exist.
-    const findsData = env.NOTES !== undefined || env.OPEN_TENANTS === 'true' || spec.adopt;
+    const findsData = env.NOTES !== undefined || configOf(env).openTenants || spec.adopt;
     await checkCreation(call, name, spec, findsData);
     return;
   }

@@ -9,6 +9,7 @@
 import * as v from 'valibot';
 import { steadyMs } from '../../api/clock.ts';
 import { haveNodesChanged } from '../../api/cluster/node-list.ts';
+import { configOf } from '../../api/config.ts';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import { defaultTenant, systemTenant, type TenantId, tenantPattern } from '../../api/member.ts';
 import { ownerOf } from '../../backup/saved.ts';
@@ -84,7 +85,7 @@ export async function restoreAsOperator(
   const rights = await operatorAccessOf(request, env);
   if (rights === null || !hasAccess(rights, 'tenants:write')) return null;
   const isDefault = site.name === defaultTenant;
-  const isImplicit = isDefault || env.OPEN_TENANTS === 'true';
+  const isImplicit = isDefault || configOf(env).openTenants;
   if (isImplicit && !new URL(requestUrl(request)).searchParams.has('replace')) {
     // A name that has no group yet needs no record. A tenant that clients have only read from can
     // be replaced.
@@ -104,7 +105,7 @@ const findForClient = createRouteFinder([
       const { name } = call.site;
       const check = (record: TenantRecord | null) => {
         // Without API_TOKEN, the record comes from an earlier restore, which may have been canceled.
-        if (record !== null && (record.modRevision === 0n || !call.env.API_TOKEN)) return;
+        if (record !== null && (record.modRevision === 0n || !configOf(call.env).apiToken)) return;
         const detail = `the name ${name} is registered; restore under a different name, or send API_TOKEN and, if the tenant has data, pass --replace (replace=1)`;
         throw new Refusal('tenant-exists', detail);
       };
@@ -237,7 +238,7 @@ async function tenantToCreate(
 
 /** Fails early to avoid a useless upload. The fence makes the final decision. Throws Refusal. */
 async function checkEmpty(call: Call, { name, id, state }: Tenant): Promise<void> {
-  const needs = call.env.API_TOKEN ? '' : ', which requires API_TOKEN';
+  const needs = configOf(call.env).apiToken ? '' : ', which requires API_TOKEN';
   const refuse = (reason: string) =>
     new Refusal(
       'tenant-exists',

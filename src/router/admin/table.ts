@@ -1,6 +1,7 @@
 /** The route table of /admin, in the same format as that of /v1 (rest/table.ts). */
 
 import * as v from 'valibot';
+import { configOf } from '../../api/config.ts';
 import { drillAction, drillResult, scratchSchema } from '../../api/drill.ts';
 import { systemTenant } from '../../api/member.ts';
 import { adminSchemas } from '../../api/responses/admin.ts';
@@ -315,7 +316,7 @@ export async function serveAdmin(
   if (rights === null)
     return problem(
       'unauthenticated',
-      env.API_TOKEN
+      configOf(env).apiToken
         ? 'this requires API_TOKEN or an operator token, even if the deployment allows anonymous access'
         : 'this requires API_TOKEN, which is not set yet: set the secret API_TOKEN and send it as Authorization: Bearer',
     );

@@ -6,6 +6,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { userIn } from '../../api/auth/client-certificate.ts';
+import { configOf } from '../../api/config.ts';
 import { type TokenClaims, TokenClaimsSchema } from '../../api/gen/auth_records_pb.js';
 import type { Identity } from '../../api/gen/tenant_pb.js';
 import { perIsolate } from '../../api/isolate.ts';
@@ -31,9 +32,9 @@ const decoder = new TextDecoder();
  * A valid ticket counts as the secret itself, because only a client with the secret can create
  * tickets.
  */
-export function withSecret(request: Request, { API_TOKEN = '' }: RouterEnv): Request {
+export function withSecret(request: Request, env: RouterEnv): Request {
   const headers = new Headers(request.headers);
-  headers.set('authorization', `Bearer ${API_TOKEN}`);
+  headers.set('authorization', `Bearer ${configOf(env).apiToken}`);
   return new Request(request, { headers });
 }
 

@@ -3,8 +3,10 @@
  * OPEN_DEFAULT="true" grants access, and both do so for every tenant. OPEN_TENANTS only determines
  * which names exist. The members decide what a tenant's own users may do (docs/decisions/auth.md).
  */
+
 import { withoutBearer } from '../../api/auth/bearer.ts';
 import { equalText } from '../../api/auth/constant-time.ts';
+import { configOf } from '../../api/config.ts';
 import type { RouterEnv } from '../env.ts';
 import { offeredProtocols } from '../http/web-socket.ts';
 
@@ -13,7 +15,7 @@ export function isAuthorized(
   env: RouterEnv,
   presented = presentedSecret(request),
 ): boolean {
-  if (env.OPEN_DEFAULT === 'true') return true;
+  if (configOf(env).openDefault) return true;
   return presented !== null && isDeploymentSecret(presented, env);
 }
 
@@ -30,8 +32,8 @@ export function presentedSecret(request: Request): string | null {
 }
 
 export function isDeploymentSecret(presented: string, env: RouterEnv): boolean {
-  const secret = env.API_TOKEN || env.QUORATE_BRIDGE_SECRET;
-  return Boolean(secret) && equalText(presented, secret as string);
+  const secret = configOf(env).apiToken || configOf(env).bridgeSecret;
+  return Boolean(secret) && equalText(presented, secret);
 }
 
 /**

@@ -12,6 +12,7 @@ import {
   jwtVerify,
 } from 'jose';
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { RegistryError } from '../../control/registry.ts';
@@ -41,8 +42,10 @@ const cache = perIsolate(() => ({
 }));
 const assertions = new WeakMap<Request, string>();
 
-const hasProvider = ({ JWT_KEYS, JWT_ISSUER, JWT_AUDIENCE }: RouterEnv) =>
-  Boolean(JWT_KEYS && JWT_ISSUER && JWT_AUDIENCE);
+function hasProvider(env: RouterEnv): boolean {
+  const { jwtKeys, jwtIssuer, jwtAudience } = configOf(env);
+  return Boolean(jwtKeys && jwtIssuer && jwtAudience);
+}
 
 /** Returns false if the deployment has no identity provider. */
 export const isJwt = (text: string, env: RouterEnv) => hasProvider(env) && jwtPattern.test(text);
@@ -131,13 +134,15 @@ async function verify(jwt: string, env: RouterEnv): Promise<Principal> {
     });
   // Amazon Cognito's access tokens have `client_id` instead of `aud`.
   const audience = payload.aud ?? payload.client_id;
-  if (![audience].flat().includes(env.JWT_AUDIENCE))
-    throw new JwtRejected(mismatch('audience (aud)', audience, 'JWT_AUDIENCE', env));
+  if (![audience].flat().includes(configOf(env).jwtAudience))
+    throw new JwtRejected(
+      mismatch('audience (aud)', audience, 'JWT_AUDIENCE', configOf(env).jwtAudience),
+    );
   if (otherTypes.test(protectedHeader.typ ?? ''))
     throw new JwtRejected(`its type (typ) is ${protectedHeader.typ}; send an access token`);
   if (payload.cnf)
     throw new JwtRejected('it is bound to a key (cnf), and only bearer tokens are supported');
-  const principal = principalIn(payload, env.JWT_CLAIM || 'quorate');
+  const principal = principalIn(payload, configOf(env).jwtClaim);
   if (dateMs() >= principal.expiresMs) throw new JwtRejected(expiredAt(principal.expiresMs));
   cache().known.set(cacheKey(jwt), principal);
   return principal;
@@ -149,7 +154,7 @@ async function verifyWith(
   env: RouterEnv,
 ): Promise<JWTVerifyResult> {
   const options = {
-    issuer: env.JWT_ISSUER ?? '',
+    issuer: configOf(env).jwtIssuer,
     requiredClaims: ['exp'],
     clockTolerance: clockToleranceSeconds,
     currentDate: new Date(dateMs()),
@@ -174,7 +179,8 @@ function reasonOf(error: unknown, env: RouterEnv): string {
   if (error instanceof errors.JWTExpired) return expiredAt(Number(error.payload.exp) * 1_000);
   if (error instanceof errors.JWTClaimValidationFailed) {
     const { claim, reason, payload } = error;
-    if (claim === 'iss') return mismatch('issuer (iss)', payload.iss, 'JWT_ISSUER', env);
+    if (claim === 'iss')
+      return mismatch('issuer (iss)', payload.iss, 'JWT_ISSUER', configOf(env).jwtIssuer);
     if (reason === 'missing') return `it has no claim "${claim}"`;
     if (reason === 'invalid') return `its claim "${claim}" must be a number`;
     return 'it is not valid yet (nbf); check the clocks of the provider and the service';
@@ -191,11 +197,6 @@ function reasonOf(error: unknown, env: RouterEnv): string {
 
 const expiredAt = (ms: number) => `it expired at ${new Date(ms).toJSON()}`;
 
-function mismatch(
-  claim: string,
-  value: unknown,
-  setting: 'JWT_ISSUER' | 'JWT_AUDIENCE',
-  env: RouterEnv,
-): string {
-  return `its ${claim} is ${JSON.stringify(value) ?? 'missing'}, but ${setting} is "${env[setting]}"`;
+function mismatch(claim: string, value: unknown, setting: string, expected: unknown): string {
+  return `its ${claim} is ${JSON.stringify(value) ?? 'missing'}, but ${setting} is "${expected}"`;
 }

@@ -4,8 +4,10 @@
  * Fetched keys stay in use until a later fetch succeeds. The registry stores a copy, so an isolate
  * that starts during an outage of the provider can verify tokens too.
  */
+
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
 import { sleep, steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { commit, RegistryError, readRow } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
@@ -150,7 +152,8 @@ const cache = perIsolate(() => ({
 }));
 
 /** Its methods throw RegistryError if the keys are unavailable. */
-export function providerKeys({ JWT_KEYS: source = '' }: RouterEnv): ProviderKeys {
+export function providerKeys(env: RouterEnv): ProviderKeys {
+  const source = configOf(env).jwtKeys;
   const state = cache();
   if (state.provider?.source !== source) state.provider = new ProviderKeys(source);
   return state.provider;

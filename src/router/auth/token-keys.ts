@@ -14,8 +14,10 @@
  * A restore may add a lost deployment's key next to a key with the same number. It is stored with a
  * leading zero, and is used only for verification.
  */
+
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, sleep, steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import type { SealedClaims } from '../../api/gen/tenant_pb.js';
 import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
@@ -156,11 +158,11 @@ export async function verifyToken(
   const { keyId } = signedToken.claims;
   const keys = await keysByNumber(context, keyId, kind !== 'operator');
   if (await isSignedBy(keys, signedToken)) {
-    if (keepGoing && context.env.REGISTRY_REPLICAS) renewEarly(context, keepGoing);
+    if (keepGoing && configOf(context.env).registryReplicas) renewEarly(context, keepGoing);
     return signedToken.claims as Claims;
   }
   // A restore may have added a key with this number.
-  if (!context.env.BACKUP_SECRET || steadyMs() < cache().mayReadAt) return null;
+  if (!configOf(context.env).backupSecret || steadyMs() < cache().mayReadAt) return null;
   cache().mayReadAt = steadyMs() + readIntervalMs;
   await refresh(context, false);
   return (await isSignedBy(cache().keys.get(keyId) ?? null, signedToken))

@@ -5,6 +5,7 @@
 
 import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
 import { dateMs, steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
@@ -118,7 +119,7 @@ async function read(context: ControlContext): Promise<Snapshot> {
       for (const backupStatus of parseBackupStatuses(rows, env))
         backupStatuses.set(backupStatus.id, backupStatus);
   const retired = new Set<string>();
-  if (env.OPEN_TENANTS === 'true')
+  if (configOf(env).openTenants)
     for await (const rows of scan(retiredKey('')))
       for (const { key } of rows) retired.add(key.slice(retiredKey('').length));
   const backupsDueMs = hasBackups ? await roundDueMs(context).catch(ignoreInvalidRow) : null;
@@ -137,7 +138,7 @@ async function read(context: ControlContext): Promise<Snapshot> {
 /** The tenants that have no record. The ID of such a tenant is its name. */
 async function implicitTenants(env: RouterEnv, { records, retired }: Snapshot): Promise<string[]> {
   const registered = new Set(records.map(({ tenant }) => tenant.name));
-  const implicit = env.OPEN_TENANTS === 'true' ? await possibleImplicitTenants(env) : [];
+  const implicit = configOf(env).openTenants ? await possibleImplicitTenants(env) : [];
   return [defaultTenant, ...implicit].filter((name) => !registered.has(name) && !retired.has(name));
 }
 

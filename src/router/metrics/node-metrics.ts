@@ -10,6 +10,7 @@ import {
 } from '../../api/cluster/local-members.ts';
 import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
 import { pingAllNodes } from '../../api/cluster/nodes.ts';
+import { configOf } from '../../api/config.ts';
 import { systemTenant } from '../../api/member.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
 import type { KeepAlive } from '../../group/env.ts';
@@ -60,7 +61,7 @@ async function peerMetrics(env: RouterEnv): Promise<{ text: string; reportsClust
   const reachable = nodes.map(({ number }) => number).filter((number) => !down.includes(number));
   return {
     text: family('quorate_node_reachable', 'gauge', help, samples),
-    reportsCluster: hasMajority && Math.min(...reachable) === Number(env.NODE),
+    reportsCluster: hasMajority && Math.min(...reachable) === configOf(env).node,
   };
 }
 

@@ -2,6 +2,7 @@
  * CORS for /v1. It is off unless CORS_ORIGINS lists origins, because a page that may read may also
  * write. A caller is identified only by its token, and cookies are never accepted across origins.
  */
+import { configOf } from '../../api/config.ts';
 import type { RouterEnv } from '../env.ts';
 
 const methods = 'GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS';
@@ -51,7 +52,7 @@ export function restPreflight(request: Request, env: RouterEnv): Response {
 /** Adds the headers that let the requesting page read the response. */
 export function withCors(response: Response, request: Request, env: RouterEnv): Response {
   // CORS does not apply to a WebSocket's handshake, whose Response cannot be copied.
-  if (!env.CORS_ORIGINS || response.status === 101) return response;
+  if (!configOf(env).corsOrigins || response.status === 101) return response;
   const shared = new Response(response.body, response);
   // Caches must store a separate response for each origin.
   shared.headers.append('vary', 'origin');
@@ -65,7 +66,7 @@ export function withCors(response: Response, request: Request, env: RouterEnv): 
 /** Returns null if the origin is not allowed, or if the request has no Origin header. */
 function allowedOrigin(request: Request, env: RouterEnv): string | null {
   const origin = request.headers.get('origin');
-  if (origin === null || !env.CORS_ORIGINS) return null;
-  const allowed = env.CORS_ORIGINS.split(',').map((entry) => entry.trim());
+  const allowed = configOf(env).corsOrigins;
+  if (origin === null || !allowed) return null;
   return allowed.includes('*') || allowed.includes(origin) ? origin : null;
 }

@@ -159,7 +159,7 @@ async function writeFiles(directory: string, options: DeploymentOptions): Promis
   for (const [name, text] of Object.entries(modules)) writeFileSync(join(directory, name), text);
   const quote = JSON.stringify;
   const bindings = [
-    ...Object.entries({ API_TOKEN: apiToken, ...vars }).map(
+    ...Object.entries({ API_TOKEN: apiToken, QUORATE_OWN_BINDINGS: 'true', ...vars }).map(
       ([name, value]) => `(name = "${name}", text = ${quote(value)})`,
     ),
     `(name = "CONDITIONS", json = ${quote(quote({ latencyMs, creationMs, existing, lostKey: options.lostKey }))})`,

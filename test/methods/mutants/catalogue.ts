@@ -63,7 +63,7 @@ export const mutants: readonly Mutant[] = [
     rule: 2,
     bug: 'a name that may belong to an implicit tenant is taken during an outage',
     within: 'mayHideGroup',
-    find: "env.OPEN_TENANTS === 'true' && !reachable.includes(1)",
+    find: 'configOf(env).openTenants && !reachable.includes(1)',
     replace: 'false',
     foundBy: 'the name of an implicit tenant on the node that is down is refused',
   },

@@ -2,6 +2,7 @@
 import { env, runInDurableObject, SELF } from 'cloudflare:test';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { ownEnv, withConfig } from '../../../src/api/config.ts';
 import { MemberRequestSchema } from '../../../src/api/gen/member_pb.js';
 import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
@@ -260,8 +261,9 @@ describe('a large reply', () => {
 it('a self-hosted member restarts if its clock is set back, because its timers fire late', {
   meta: { uncaught: ['the clock was set back'] },
 }, async () => {
-  Object.assign(env, { SERVING_SINCE: '1' });
-  onTestFinished(() => void Reflect.deleteProperty(env, 'SERVING_SINCE'));
+  const deployed = ownEnv(env);
+  Object.assign(env, withConfig(deployed, { isSelfHosted: true }));
+  onTestFinished(() => void Object.assign(env, deployed));
   const boot = async () => (await statusOf('set-back'))[0]?.boot ?? 0;
   expect((await put('set-back', 'a', '1')).status).toBe(200);
   const before = await boot();

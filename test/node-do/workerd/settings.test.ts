@@ -1,5 +1,6 @@
 import { env, runInDurableObject } from 'cloudflare:test';
 import { expect, it } from 'vitest';
+import { configOf } from '../../../src/api/config.ts';
 import { RaftNode, type RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
 
 class Inspected extends RaftNode {
@@ -10,7 +11,7 @@ it('a member accepts its variables with a line ending', async () => {
   const saved = { ...env, QUOTA_BYTES: '1000000\r\n' } as RaftNodeEnv;
   const quota = await runInDurableObject(
     env.RAFT_NODE.getByName('line-endings/1'),
-    (_, state) => new Inspected(state, saved).variables.QUOTA_BYTES,
+    (_, state) => configOf(new Inspected(state, saved).variables).quotaBytes,
   );
-  expect(quota).toBe('1000000');
+  expect(quota).toBe(1_000_000);
 });

@@ -1,4 +1,5 @@
 /** GET /admin/backups/status: whether the deployment as a whole could be restored from its backups. */
+import { configOf } from '../../../api/config.ts';
 import type { Admin } from '../../../api/responses/admin.ts';
 import { StorageError } from '../../../backup/files.ts';
 import { checkForLostData, readDeployment } from '../../../control/backups/deployment.ts';
@@ -23,8 +24,8 @@ async function describeSchedule(call: Call) {
   const destination = configuredDestination(env, null);
   const nextMs = await nextRoundMs(call).catch(ignoreInvalidRow);
   return {
-    every: env.BACKUP_EVERY ?? '',
-    keep: (schedule.keep && env.BACKUP_KEEP) || null,
+    every: configOf(env).backupEvery,
+    keep: (schedule.keep && configOf(env).backupKeep) || null,
     destination: destination === 'none' ? null : destination.label.replace(/^BACKUP_TO=/, ''),
     next_round_at: nextMs === null ? null : timestamp(nextMs),
   };
@@ -44,7 +45,7 @@ export async function serveBackupStatus(call: Call): Promise<Response> {
     ? checkForLostData(call).catch(onListError)
     : readDeployment(call));
   const last = await lastRegistryBackup(call);
-  const hasSecret = Boolean(env.BACKUP_SECRET?.trim());
+  const hasSecret = Boolean(configOf(env).backupSecret);
   const { fault } = await readBackupStatus(call, registryRef);
   if (scheduled && !hasDestination)
     warnings.push(`The registry is not backed up: ${noDestination}.`);

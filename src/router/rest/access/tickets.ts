@@ -12,6 +12,7 @@ import { base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
 import { equalBytes } from '../../../api/auth/constant-time.ts';
 import { dateMs, steadyMs } from '../../../api/clock.ts';
+import { configOf } from '../../../api/config.ts';
 import { TxnRequestSchema } from '../../../api/gen/rpc_pb.js';
 import type { TenantId } from '../../../api/member.ts';
 import { ticketScopes } from '../../../api/responses/v1.ts';
@@ -59,7 +60,7 @@ export async function issueTicket(
 ): Promise<Response> {
   if (call.credentials.apiToken) return issueForToken(call, call.credentials.apiToken, scope, ttl);
   if (!call.credentials.operator) {
-    if (call.env.API_TOKEN)
+    if (configOf(call.env).apiToken)
       return problem('unauthenticated', 'tickets require API_TOKEN to be set');
     await checkCaller(call);
   }
@@ -178,8 +179,8 @@ async function useOnce(env: RouterEnv, tenant: TenantId, nonce: string): Promise
 }
 
 /** Without API_TOKEN the key is random, so that no ticket is valid. */
-function keyOf({ API_TOKEN, ticketSecret }: RouterEnv): Promise<CryptoKey> {
-  const secret = (ticketSecret ?? API_TOKEN) || crypto.randomUUID();
+function keyOf(env: RouterEnv): Promise<CryptoKey> {
+  const secret = (env.ticketSecret ?? configOf(env).apiToken) || crypto.randomUUID();
   const algorithm = { name: 'HMAC', hash: 'SHA-256' };
   const bytes = encoder.encode(`quorate ticket ${secret}`);
   return crypto.subtle.importKey('raw', bytes, algorithm, false, ['sign', 'verify']);

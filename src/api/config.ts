@@ -1,0 +1,157 @@
+/**
+ * The only module that reads the variables of a Worker's `env`. Each entry point of the Worker calls
+ * `ownEnv`, and passes on only its result, because the `env` may be that of an application.
+ */
+import { perIsolate } from './isolate.ts';
+import { type Setting, settings } from './settings.ts';
+import { trimmed } from './trim-settings.ts';
+
+type Env = Readonly<Record<string | symbol, unknown>>;
+type Settings = {
+  readonly [Key in keyof typeof settings]: ReturnType<(typeof settings)[Key]['read']>;
+};
+export type Config = Settings & Readonly<ReturnType<typeof parse>>;
+
+/** What `quorate serve` tells the Worker about its process. An application's variables never count. */
+export interface ServerVariables {
+  /** The NodeList that this process started with, as JSON. Omitted on a standalone server. */
+  readonly NODES?: string;
+  /** The number of this node. */
+  readonly NODE?: string;
+  /** The wall time since which clients can reach the service. */
+  readonly SERVING_SINCE?: string;
+  /** Identifies a standalone server's data directory. */
+  readonly DIRECTORY_ID?: string;
+  readonly CLUSTER_ID?: string;
+  /** etcd's --initial-cluster-token. */
+  readonly CLUSTER_TOKEN?: string;
+  /** The secret with which nodes authenticate each other. */
+  readonly CLUSTER_SECRET?: string;
+  /** Set if the peer port accepts only callers with a certificate from the nodes' CA. */
+  readonly PEERS_HAVE_CERTIFICATES?: string;
+  /** This node's client URL, or empty if it is unknown. */
+  readonly CLIENT_URL?: string;
+  /** Replaces a missing API_TOKEN for the bridge that reports the users of client certificates. */
+  readonly QUORATE_BRIDGE_SECRET?: string;
+}
+
+/** `quorate serve` sets this variable to declare that all bindings are Quorate's, including the internal ones. */
+export const ownBindingsName = 'QUORATE_OWN_BINDINGS';
+
+const prefix = 'QUORATE_';
+const optOutName = `${prefix}PREFIXED_ONLY`;
+const destinationNames = /^(?:QUORATE_)?((?:BACKUP_TO_|BACKUP_OUTSIDE_|AWS_).*)/;
+/** Messages omit these values, which may be or contain secrets. */
+const hiddenNames = /(TOKEN|SECRET|URL|KEYS|ENDPOINT)$/;
+
+/** Returns the name under which a setting is read. A mistyped opt-out still opts out. */
+function nameIn(env: Env, name: string): string {
+  if (name.startsWith(prefix)) return name;
+  const isPrefixedOnly = !/^(false)?$/.test(String(trimmed(optOutName, env[optOutName] ?? '')));
+  return isPrefixedOnly || (env[prefix + name] ?? null) !== null ? prefix + name : name;
+}
+
+/** Returns the typed settings, and a message for each invalid one. Each message starts with the variable's name. */
+export function readSettings(env: Env) {
+  const rawOf = (name: string) => trimmed(name, env[nameIn(env, name)]);
+  const textOf = (name: string) => String(rawOf(name) ?? '');
+  const problems = new Map<string, { message: string; effect?: string | undefined }>();
+  const entries = Object.entries<Setting>(settings).map(([key, setting]) => {
+    const { name, read, needs, expected, isValid, effect } = setting;
+    const [value, given] = [rawOf(name), nameIn(env, name)];
+    const isIgnored = !setting.takesJson && typeof (value ?? '') !== 'string';
+    const text = isIgnored ? '' : textOf(name);
+    const isUsed = !needs || textOf(needs) !== '';
+    const shown = hiddenNames.test(name) ? given : `${given}=${text}`;
+    if (isUsed && isIgnored)
+      problems.set(name, { message: `${given} is ignored: expected a string, in quotes`, effect });
+    else if (isUsed && text && isValid?.(text, textOf) === false)
+      problems.set(name, { message: `${shown} is invalid: expected ${expected}`, effect });
+    return [key, read(text, value, textOf)];
+  });
+  const jwtCount = ['JWT_KEYS', 'JWT_ISSUER', 'JWT_AUDIENCE'].filter(textOf).length;
+  if (jwtCount < 3 && (jwtCount > 0 || textOf('JWT_CLAIM')))
+    problems.set('JWT', { message: 'JWT_KEYS, JWT_ISSUER and JWT_AUDIENCE must be set together' });
+  return { values: Object.fromEntries(entries) as Settings, problems: [...problems.values()] };
+}
+
+function parse(env: Env, server: ServerVariables) {
+  const { values, problems } = readSettings(env);
+  const messages = problems.map(({ message, effect }) =>
+    effect ? `${message}. ${effect}` : message,
+  );
+  if (values.packedRows === 'false')
+    messages.push(
+      'PACKED_ROWS=false has no effect: all tenants use packed rows. You can remove it.',
+    );
+  const destinations: Record<string, string> = {};
+  for (const key of Object.keys(env)) {
+    const name = destinationNames.exec(key)?.[1];
+    const value = name && trimmed(name, env[nameIn(env, name)]);
+    if (name && value) destinations[name] = String(value);
+  }
+  return {
+    ...values,
+    problems: messages,
+    /** The S3 credentials and the jurisdictions' destinations, by their names without the prefix. */
+    destinations,
+    /** `locationHints` is a default (router/env.ts, member-node.ts), and not the operator's choice. */
+    hasDefaultHints: false,
+    isSelfHosted: Boolean(server.SERVING_SINCE),
+    servingSince: Number(server.SERVING_SINCE) || 0,
+    nodes: server.NODES,
+    /** NaN outside a cluster. */
+    node: Number(server.NODE),
+    directoryId: server.DIRECTORY_ID,
+    clusterId: server.CLUSTER_ID ?? '',
+    clusterToken: server.CLUSTER_TOKEN,
+    clusterSecret: trimmed('CLUSTER_SECRET', server.CLUSTER_SECRET ?? ''),
+    peersHaveCertificates: Boolean(server.PEERS_HAVE_CERTIFICATES),
+    clientUrl: server.CLIENT_URL ?? '',
+    bridgeSecret: server.QUORATE_BRIDGE_SECRET ?? '',
+  };
+}
+
+/** Caches a function's result for each env object. */
+export function perEnv<From extends object, To>(derive: (env: From) => To): (env: From) => To {
+  const known = new WeakMap<From, To>();
+  return (env) => known.get(env) ?? (known.set(env, derive(env)).get(env) as To);
+}
+
+/** An env carries its configuration under this key, so a copy of it need not be parsed again. */
+const parsed = Symbol('config');
+const parseOwn = perEnv((env: object) => parse(env as Env, env));
+const noEnv = {};
+
+/** `env` must hold only Quorate's own names, as the result of `ownEnv` does. */
+export function configOf(env: object = noEnv): Config {
+  return ((env as Env)[parsed] as Config | undefined) ?? parseOwn(env);
+}
+
+/** Overrides parsed values, whatever names they were read from. A getter in `changes` stays lazy. */
+export function withConfig<Own extends object>(env: Own, changes: Partial<Config>): Own {
+  const properties = Object.getOwnPropertyDescriptors(changes);
+  return { ...env, [parsed]: Object.defineProperties({ ...configOf(env) }, properties) };
+}
+
+const logged = perIsolate(() => new Set<string>());
+const bindings = ['QUORATE_OLD_KV', 'BACKUPS', 'BACKUPS_EU', 'BACKUPS_US', 'BACKUPS_FEDRAMP'];
+
+const adopt = perEnv((env: Env) => {
+  const isServer = env[ownBindingsName] === 'true';
+  const config = parse(env, isServer ? env : {});
+  for (const problem of config.problems) {
+    if (!logged().has(problem)) console.warn(problem);
+    logged().add(problem);
+  }
+  const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
+  return { ...(isServer && env), ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
+});
+
+/**
+ * Returns Quorate's part of a Worker's `env`: its bindings and its configuration. The same `env` always
+ * gives the same object. Logs each invalid setting once in each isolate.
+ */
+export function ownEnv<Own extends object>(env: Own = noEnv as Own): Own {
+  return parsed in env ? env : (adopt(env as Env) as Own);
+}
