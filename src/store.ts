@@ -413,7 +413,7 @@ export function openStore(
   // The client library reads these. They are not enumerable, so a copy of the store, such as one that
   // is passed to another Worker, reaches only its own tenant.
   return Object.defineProperties(store, {
-    cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(ownEnv)}/${create}/${tenant}`] },
+    cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(storeEnv)}/${create}/${tenant}`] },
     deployment: { value: { fetch: serveDeployment } },
   });
 }
