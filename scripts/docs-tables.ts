@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { errorTable, rpcTable, tenantFieldTable } from './tables/api.ts';
 import { commandTable, flagTable, serveFlagList } from './tables/cli.ts';
 import { metricTable } from './tables/metrics.ts';
+import { variableTable } from './tables/variables.ts';
 
 const root = join(import.meta.dirname, '..');
 
@@ -19,6 +20,7 @@ const generators: Readonly<Record<string, (...args: string[]) => string | Promis
   rpcs: rpcTable,
   'serve-flags': serveFlagList,
   'tenant-fields': tenantFieldTable,
+  variables: variableTable,
 };
 
 const block = /^(<!-- npm run gen: (.+) -->\n)(?:.+\n)*/gm;

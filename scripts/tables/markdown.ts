@@ -16,5 +16,6 @@ const literals =
 /** Converts plain help text, which starts in lowercase, into the text of a cell. */
 export function prose(help: string): string {
   const text = help.replaceAll('\n', ' ').replace(literals, code);
-  return /^etcd/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
+  // etcd's name and a list of values keep their case.
+  return /^(etcd|\w+ or \w+,)/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
 }

@@ -1,7 +1,9 @@
 /** The manual's generated tables match the source. */
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { pagesWithTables, withFreshTables } from '../../scripts/docs-tables.ts';
+import { settings } from '../../src/api/settings.ts';
+import { variablesHelp } from '../../src/cli/settings.ts';
 
 test.each(pagesWithTables())('$path is up to date; if not, run npm run gen', async ({ text }) => {
   expect(text).toBe(await withFreshTables(text));
@@ -16,6 +18,14 @@ test('etcd-flags.md describes only flags that its generated list has', () => {
       .match(/--[a-z][\w-]+/g) ?? [];
   expect(flagsIn(/^\| `--[^|]+/gm)).toContain('--name');
   expect(flagsIn(/^`--.+/gm)).toEqual(expect.arrayContaining(flagsIn(/^\| `--[^|]+/gm)));
+});
+
+test('the manual names every variable of the help and of the table of settings', () => {
+  const files = globSync('docs/{operate,reference}/*.md');
+  const manual = files.map((file) => readFileSync(file, 'utf8')).join();
+  const ofHelp = variablesHelp.match(/(?<=^ {2})[A-Z]\w+/gm) ?? [];
+  const names = [...ofHelp, ...Object.values(settings).map(({ name }) => name)];
+  expect(names.filter((name) => !manual.includes(`\`${name}\``))).toEqual([]);
 });
 
 test('a generator replaces the text between its marker and the next empty line', async () => {

@@ -1,0 +1,14 @@
+/** The tables of variables, with the text of `quorate serve --help`. */
+import { variablesHelp } from '../../src/cli/settings.ts';
+import { code, prose, table } from './markdown.ts';
+
+/** The arguments are the words of a heading in the help. */
+export function variableTable(...heading: string[]): string {
+  const sections = variablesHelp.trim().split('\n\n');
+  const section = sections.find((text) => text.startsWith(`${heading.join(' ')}:`)) ?? '';
+  const rows = [...section.replace(/\n {3,}/g, ' ').matchAll(/^ {2}(\w+) +(.+)$/gm)];
+  return table(
+    ['Variable', 'Description'],
+    rows.map(([, name = '', help = '']) => [code(name), prose(help)]),
+  );
+}
