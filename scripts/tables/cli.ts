@@ -1,5 +1,5 @@
 /** The tables of commands and flags, with the text of `--help`. */
-import { Command } from 'commander';
+import { type Argument, Command } from 'commander';
 import { defineClient } from '../../src/cli/client/define.ts';
 import { ignoredFlagsIn } from '../../src/cli/etcd-flags.ts';
 import { defineServe } from '../../src/cli/serve.ts';
@@ -10,10 +10,15 @@ defineClient(client);
 
 export function commandTable(): string {
   const rows = client.commands.map((command) => [
-    code(command.name()),
+    code([command.name(), ...command.registeredArguments.map(placeholder)].join(' ')),
     prose(command.description()),
   ]);
   return table(['Command', 'Description'], rows);
+}
+
+function placeholder(argument: Argument): string {
+  const name = argument.name().toUpperCase();
+  return argument.required ? name : `[${name}]`;
 }
 
 /** Without a command, lists the flags that all commands share. With one, lists only its own. */
