@@ -219,6 +219,50 @@ test('a late request cannot use the budget of a sliding window that has ended', 
   expect(await admitted(8)).toBe(2);
 });
 
+describe('a small sliding window', () => {
+  const small = (limit: number) => open({ a: slidingWindow({ limit, per: '10m' }) });
+
+  test.each([
+    [1, 1, 12],
+    [2, 1, 5.5],
+    [9, 3, 3.4],
+  ])('of %i admits a cost of %i every %f minutes', async (limit, cost, minutes) => {
+    const { guard, advance, checks } = small(limit);
+    for (let count = 0; count < 12; count++) {
+      expect(await guard('ann', { cost }).get('s')).toMatchObject({ allowed: true, result: null });
+      advance(minutes * minute);
+    }
+    expect(checks).toHaveLength(12);
+  });
+
+  test.each([1, 2])('of %i admits no extra request after the end of a window', async (limit) => {
+    const { admitted, consume, advance } = small(limit);
+    advance(minute);
+    if (limit > 1) expect(await admitted(1)).toBe(1);
+    advance(7 * minute);
+    expect(await admitted(4)).toBe(1);
+    for (const dueMs of limit > 1 ? [3 * minute, 7 * minute] : [10 * minute]) {
+      const { retryInMs } = await consume('ann');
+      expect(retryInMs).toBeCloseTo(dueMs, -3);
+      advance(retryInMs - 1);
+      expect(await admitted(4)).toBe(0);
+      advance(1);
+      expect(await admitted(4)).toBe(1);
+    }
+  });
+
+  test("does not trust another tenant's times", async () => {
+    const limits = { a: slidingWindow({ limit: 1, per: '10m' }) };
+    const { admitted, advance, prefix } = open(limits);
+    advance(8 * minute);
+    expect(await admitted(1)).toBe(1);
+    vi.setSystemTime(Date.now() - 500);
+    await rateLimiter(inProcess().db, { limits, prefix, timeout: '1m' }).consume('ann');
+    advance(10 * minute - 250);
+    expect(await admitted(1)).toBe(0);
+  });
+});
+
 test('onOutage decides during an outage, but does not hide a wrong token', async () => {
   const consume = (status: number, onOutage?: 'admit' | 'refuse') => {
     const db = connect({ fetch: async () => new Response('', { status }) });

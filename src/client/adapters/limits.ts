@@ -40,8 +40,12 @@ export interface Demand {
   readonly slackMs: number;
 }
 
+type Put = Extract<Operation, { type: 'put' }>;
+
 export interface Step {
-  readonly operation: IncrementOperation | Extract<Operation, { type: 'put' }>;
+  readonly operation: IncrementOperation | Put;
+  /** Numbers to write along with the operation. */
+  readonly stamps?: readonly Put[];
   /** `counter` is the operation's result. For a put that did not run, its value is 0. */
   budget(counter: Pick<Counter, 'value' | 'exceeded' | 'resetsInMs'>): Budget;
   /** The key gets this TTL again once half of it has passed. */
@@ -92,9 +96,18 @@ export function fixedWindow(rate: Rate): Limit {
   };
 }
 
-/** Also counts the previous window, in proportion to how much of it lies within the last period. */
+/** From this limit on, an error of one request is not worth a second write for each. */
+const stampedBelow = 10;
+
+/**
+ * Also counts the previous window, in proportion to how much of it lies within the last period.
+ *
+ * That estimate is rounded up, which would refuse a slow caller of a small limit. So each request also
+ * stamps its part of the window with its time. A stamp that is a period old proves that one request has left.
+ */
 export function slidingWindow(rate: Rate): Limit {
   const { limit, periodMs } = parseRate(rate);
+  const parts = limit < stampedBelow ? limit : 0;
   function plan({ keyOf, guess, cost, nowMs, slackMs }: Demand): Plan {
     const keyAt = (index: number) => keyOf(`sliding-${periodMs}/${index}`);
     const ownIndex = Math.floor(nowMs / periodMs);
@@ -106,18 +119,48 @@ export function slidingWindow(rate: Rate): Limit {
     const guards = [hasValue(keyAt(index - 1), '=', previous), isMissing(keyAt(index + 1))];
     if (index > ownIndex) guards.push({ ...isMissing(keyAt(index)), op: '>' });
     const endsInMs = (index + 1) * periodMs - nowMs;
-    const carried = Math.ceil(((previous ?? 0) * Math.min(endsInMs, periodMs)) / periodMs);
-    const max = Math.max(0, limit - carried);
+    const ttlMs = endsInMs + periodMs + slackMs;
+    const stampKey = (window: number, part: number) =>
+      keyOf(`sliding-${periodMs}/${window}.${part % parts}`);
+    const stampKeys = (window: number) =>
+      Array.from({ length: parts }, (_, part) => stampKey(window, part));
+    /** How long each of a window's stamped requests stays within the period, in ascending order. */
+    const staysOf = (window: number) =>
+      stampKeys(window)
+        .map((key) => (guess(key) ?? Infinity) + periodMs - nowMs)
+        .sort((a, b) => a - b);
+    guards.push(...stampKeys(index - 1).map((key) => hasValue(key, '=', guess(key))));
+    const stays = staysOf(index - 1);
+    const estimate = Math.ceil(((previous ?? 0) * Math.min(endsInMs, periodMs)) / periodMs);
+    const unproven = Math.max(0, (previous ?? 0) - stays.filter((ms) => ms <= 0).length);
+    const max = Math.max(0, limit - Math.min(estimate, unproven));
+    /** The time until only `room` of a window's `count` requests are carried. */
+    const waitMs = (count: number, room: number, goneInMs: number, stays: number[]) =>
+      Math.min(goneInMs - (periodMs * room) / count, stays[count - room - 1] ?? Infinity);
     const budget: Step['budget'] = ({ value, exceeded }) => {
       const room = limit - cost - value;
-      const waitMs =
+      const ms =
         room >= 0
-          ? endsInMs - (periodMs * room) / (previous ?? 1)
-          : endsInMs + periodMs - (periodMs * (limit - cost)) / value;
-      return budgetOf(max - value, exceeded, waitMs);
+          ? waitMs(previous ?? 1, room, endsInMs, stays)
+          : waitMs(value, limit - cost, endsInMs + periodMs, staysOf(index));
+      return budgetOf(max - value, exceeded, ms);
     };
-    const operation = increment(keyAt(index), cost, max, endsInMs + periodMs + slackMs);
-    return { guards, step: { operation, budget } };
+    const atMs = Math.max(nowMs, index * periodMs);
+    const ownPart = Math.floor(((atMs % periodMs) * parts) / periodMs);
+    const stamps = Array.from(
+      { length: Math.min(cost, parts) },
+      (_, unit) =>
+        ({
+          type: 'put',
+          key: stampKey(index, ownPart + unit),
+          value: atMs,
+          ttl: `${ttlMs}ms`,
+        }) as const,
+    );
+    return {
+      guards,
+      step: { operation: increment(keyAt(index), cost, max, ttlMs), stamps, budget },
+    };
   }
   return { capacity: limit, settings: `sliding ${limit} ${periodMs}`, usesClock: true, plan };
 }

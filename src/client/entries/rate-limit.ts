@@ -179,7 +179,7 @@ async function run(
   callOptions: () => CallOptions,
 ) {
   const operationsOf = (steps: readonly Step[]) => [
-    ...steps.map(({ operation }) => operation),
+    ...steps.flatMap(({ operation, stamps = [] }) => [operation, ...stamps]),
     ...guarded,
   ];
   const read = new Map<string, number | undefined>();
@@ -205,7 +205,11 @@ async function run(
     const chosen = succeeded || (exceeded && results.length === increments) ? steps : otherwise;
     if (chosen) {
       const budgets = await settle(db, chosen, results, exceeded, callOptions());
-      return { budgets, results: results.slice(chosen.length) as TxnResult[], revision };
+      return {
+        budgets,
+        results: results.slice(results.length - guarded.length) as TxnResult[],
+        revision,
+      };
     }
     results.forEach((result, i) => {
       const key = String(compare[i]?.key);
@@ -237,16 +241,19 @@ function settle(
   options: CallOptions,
 ): Promise<Budget[]> {
   const counters = results.filter((result) => result.type === 'increment');
-  const budgets = steps.map(async ({ operation, budget, keepMs, keepUpTo = Infinity }) => {
-    const counter =
-      operation.type === 'increment'
-        ? (counters.shift() as IncrementResult)
-        : { value: isRefused ? 0 : Number(operation.value), exceeded: false, resetsInMs: null };
-    if (counter.value > 0) remember(String(operation.key), counter.value);
-    // The request has been counted, so a failure must not change the decision. The next check tries again.
-    if (keepMs && counter.value <= keepUpTo && (counter.resetsInMs ?? 0) < keepMs / 2)
-      await db.touch(operation.key, { ...options, ttl: `${keepMs}ms` }).catch(() => {});
-    return budget(counter);
-  });
+  const budgets = steps.map(
+    async ({ operation, stamps = [], budget, keepMs, keepUpTo = Infinity }) => {
+      const counter =
+        operation.type === 'increment'
+          ? (counters.shift() as IncrementResult)
+          : { value: isRefused ? 0 : Number(operation.value), exceeded: false, resetsInMs: null };
+      if (counter.value > 0) remember(String(operation.key), counter.value);
+      if (!isRefused) for (const { key, value } of stamps) remember(String(key), Number(value));
+      // The request has been counted, so a failure must not change the decision. The next check tries again.
+      if (keepMs && counter.value <= keepUpTo && (counter.resetsInMs ?? 0) < keepMs / 2)
+        await db.touch(operation.key, { ...options, ttl: `${keepMs}ms` }).catch(() => {});
+      return budget(counter);
+    },
+  );
   return Promise.all(budgets);
 }
