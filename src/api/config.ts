@@ -42,7 +42,7 @@ const prefix = 'QUORATE_';
 const optOutName = `${prefix}PREFIXED_ONLY`;
 const destinationNames = /^(?:QUORATE_)?((?:BACKUP_TO_|BACKUP_OUTSIDE_|AWS_).*)/;
 /** Messages omit these values, which may be or contain secrets. */
-const hiddenNames = /(TOKEN|SECRET|URL|KEYS|ENDPOINT)$/;
+const hiddenNames = /(SECRET|URL|KEYS|ENDPOINT)$/;
 
 /** Returns the name under which a setting is read. A mistyped opt-out still opts out. */
 function nameIn(env: Env, name: string): string {
@@ -97,6 +97,9 @@ function parse(env: Env, server: ServerVariables) {
     destinations,
     /** `locationHints` is a default (router/env.ts, member-node.ts), and not the operator's choice. */
     hasDefaultHints: false,
+    /** The names under which an operator can allow access. */
+    tokenName: nameIn(env, 'API_TOKEN'),
+    openName: nameIn(env, 'OPEN_DEFAULT'),
     isSelfHosted: Boolean(server.SERVING_SINCE),
     servingSince: Number(server.SERVING_SINCE) || 0,
     nodes: server.NODES,

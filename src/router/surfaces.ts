@@ -71,7 +71,7 @@ const restSurface: Surface = {
       'unauthenticated',
       configOf(env).apiToken
         ? 'send a valid token in the header Authorization: Bearer'
-        : 'this deployment has no token yet: set the secret API_TOKEN and send it as Authorization: Bearer, or set OPEN_DEFAULT="true" to allow anonymous access',
+        : `this deployment has no token yet: set the secret ${configOf(env).tokenName} and send it as Authorization: Bearer, or set ${configOf(env).openName}="true" to allow anonymous access`,
     );
   },
   denied: (reason) => problem('permission-denied', reason),

@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
 import { type MemberRequest, PingSchema } from '../../src/api/gen/member_pb.js';
 import type { AutoCompaction } from '../../src/api/settings.ts';
+import { settingsOf } from '../../src/node-do/settings.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { raise } from '../kv/maintenance.ts';
 import type { Cluster } from '../sim/cluster.ts';
@@ -138,6 +139,21 @@ describe('periodic auto-compaction', () => {
     await writeFor(cluster, 0.5);
     const other = [1, 2, 3].find((slot) => slot !== leader) ?? 2;
     expect(cluster.status(other).revision - compacted(cluster, other)).toBeLessThanOrEqual(14);
+  });
+
+  it('starts counting when a retention that was ignored takes effect', async () => {
+    const cluster = await withCompaction(null);
+    await puts(cluster, 20);
+    await cluster.world.pass(48 * hourMs);
+    cluster.settings = settingsOf({ AUTO_COMPACTION_RETENTION: '1d' });
+    cluster.evictIdle();
+    for (const hours of [23, 2]) {
+      await puts(cluster, 3);
+      expect(compacted(cluster)).toBe(-1);
+      await cluster.world.pass(hours * hourMs);
+    }
+    await puts(cluster, 3);
+    expect(compacted(cluster)).toBeGreaterThan(20);
   });
 
   it('costs nothing while idle, and catches up with the next writes', async () => {

@@ -190,7 +190,10 @@ export const adminSchemas = {
     ),
   }),
   nodes: v.strictObject({ nodes: v.array(node) }),
-  operator: v.strictObject({ scope: v.picklist(['operator', ...operatorScopes]) }),
+  operator: v.strictObject({
+    scope: v.picklist(['operator', ...operatorScopes]),
+    warnings: v.optional(v.array(v.string())),
+  }),
   operatorToken: v.strictObject(tokenFields),
   newOperatorToken: v.strictObject({ ...tokenFields, token: v.string() }),
   oldKeys: v.strictObject({

@@ -5,13 +5,15 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError } from 'commander';
+import type { Admin } from '../../api/responses/admin.ts';
 import { QuorateError } from '../../client/index.ts';
 import { type Duration, msOf } from '../../client/time.ts';
 import type { Connection } from './connection.ts';
 import { checkDeeply } from './deep/check.ts';
 import { runDrill } from './drill/drill.ts';
-import { duration } from './flags.ts';
+import { duration, warn } from './flags.ts';
 import { percentile } from './percentile.ts';
+import { adminEndpoint, requestJson } from './requests.ts';
 import { defineAction } from './run.ts';
 
 interface Flags {
@@ -68,6 +70,7 @@ function fraction(text: string): number {
 const probeTimeoutMs = 10_000;
 
 async function check(connection: Connection, flags: Flags, command: Command): Promise<number> {
+  if (connection.login.token) await warnOfSettings(connection);
   if (flags.deep || flags.drill) {
     const [forMs, everyMs] = [msOf(flags.for ?? '1m'), Math.max(1, msOf(flags.every))];
     const limits = { errors: flags.errors, p99Ms: flags.p99 && msOf(flags.p99) };
@@ -99,6 +102,13 @@ async function check(connection: Connection, flags: Flags, command: Command): Pr
   else
     for (const [name, value] of Object.entries(report)) console.log(`${name.padEnd(10)}  ${value}`);
   return report.ok ? 0 : 1;
+}
+
+/** Only an operator may see the invalid settings. The probes report a service that is down. */
+async function warnOfSettings({ login }: Connection): Promise<void> {
+  const endpoint = adminEndpoint({ login, timeoutMs: 3_000 });
+  const me = await requestJson<Admin['operator']>(endpoint, 'GET', '/admin/me').catch(() => null);
+  for (const warning of me?.warnings ?? []) warn(warning);
 }
 
 interface ProbeResult {

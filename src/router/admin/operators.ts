@@ -7,6 +7,7 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
 import { steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { AuthWhoIsSchema } from '../../api/gen/member_pb.js';
 import {
   type ApiToken,
@@ -95,9 +96,10 @@ export async function requireApiToken({ request, env }: Call, name: string): Pro
   throw new Refusal('permission-denied', detail);
 }
 
-/** GET /admin/me: returns the caller's scope, so that the console offers only permitted actions. */
+/** GET /admin/me: returns the caller's scope, and the invalid settings, which need no registry to report. */
 export async function serveAdminMe({ request, env }: Call): Promise<Response> {
-  return json({ scope: await operatorAccessOf(request, env) }, { 'cache-control': 'no-store' });
+  const [scope, warnings] = [await operatorAccessOf(request, env), configOf(env).problems];
+  return json({ scope, ...(warnings.length > 0 && { warnings }) }, { 'cache-control': 'no-store' });
 }
 
 export async function createOperatorToken(

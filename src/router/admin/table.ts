@@ -318,7 +318,7 @@ export async function serveAdmin(
       'unauthenticated',
       configOf(env).apiToken
         ? 'this requires API_TOKEN or an operator token, even if the deployment allows anonymous access'
-        : 'this requires API_TOKEN, which is not set yet: set the secret API_TOKEN and send it as Authorization: Bearer',
+        : `this requires API_TOKEN, which is not set yet: set the secret ${configOf(env).tokenName} and send it as Authorization: Bearer`,
     );
   const found = find(request, site.path);
   if (found.kind === 'route' && !hasAccess(rights, found.route.who)) {

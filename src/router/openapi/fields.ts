@@ -242,6 +242,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'restore.tokens': "`reissue` if the lost deployment's tokens do not work here",
   'restore.total': 'The number of tenants in the backup',
   'restore.waiting': 'The number of tenants that are still to be restored',
+  'me.warnings': 'A message for each invalid setting of the deployment, if there are any',
   'restore.warnings': 'Messages for the operator',
   'restore.without_registry':
     'Restore from backups that lack the registry, such as those of version 0.1.0',

@@ -63,6 +63,11 @@ describe('the rules themselves', () => {
     ['client/index.ts', `import { problems } from '../router/routing/problems.ts';`],
     ['client/index.ts', `import { setTimeout } from 'node:timers/promises';`],
     ['index.ts', `import { RaftCore } from './raft/core.ts';`],
+    ['router/app.ts', `if (env.OPEN_TENANTS === 'true') open();`],
+    ['router/app.ts', 'const value = call.env?.NEW_SETTING;'],
+    ['control/env.ts', 'function f({ BACKUP_EVERY: every }: ControlEnv) {}'],
+    ['api/stubs.ts', 'const { RAFT_NODE, NODE } = env;'],
+    ['worker.ts', `serve({ ...env, OPEN_DEFAULT: 'true' });`],
     ['surprise/x.ts', `export {};`],
   ])('refuse in %s: %s', (path, source) => {
     expect(violations(path, source)).not.toEqual([]);

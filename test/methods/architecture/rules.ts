@@ -2,6 +2,8 @@
  * The layers of src, and what each may import and use. The rules are data and pure functions, so
  * that they can be tested on sources that break them.
  */
+import { settings } from '../../../src/api/settings.ts';
+
 export interface Layer {
   /** The other directories of src that the layer may import. */
   readonly layers: readonly string[];
@@ -160,6 +162,19 @@ const forbiddenNames: readonly RegExp[] = [
 /** The console may import the types of the API's responses, which add nothing to its bundle. */
 const responseTypeImports = /^import type [^;]*\/api\/responses\/[^;]*;/gm;
 
+/** The code outside the Worker reads the environment of its own process. */
+const workerLayers = [null, 'api', 'control', 'group', 'node-do', 'router', 'watch'];
+const variables = [
+  ...Object.values(settings).map(({ name }) => name),
+  'NODES?|SERVING_SINCE|CLUSTER_\\w+|CLIENT_URL|DIRECTORY_ID|PEERS_HAVE_CERTIFICATES|AWS_\\w+',
+].join('|');
+const bindings =
+  'RAFT_NODE|BACKUPS|QUORATE_OLD_KV|NOTES|DATA_FILES|SERVING_TIME|ALERTS|OTEL_COLLECTOR|BACKUP_DIRECTORY|(BACKUP_|JWT_)?NETWORK';
+/** A variable in a property access, a pattern or an override, or any property of an env that is not a known binding. */
+const variableUse = new RegExp(
+  `(\\.|[{,]\\s*)(QUORATE_)?(${variables})\\b(?!=)(?! [a-z])|[eE]nv\\??\\.(?!(${bindings})\\b)[A-Z]\\w+`,
+);
+
 /** Returns a source file's violations. `path` is relative to src, with forward slashes. */
 export function violations(path: string, source: string): string[] {
   const layerName = path.includes('/') ? (path.split('/')[0] ?? '') : null;
@@ -171,6 +186,10 @@ export function violations(path: string, source: string): string[] {
     const violation = importViolation(path, layerName, layer, specifier);
     return violation === null ? [] : [`${path}: ${violation}`];
   });
+  if (workerLayers.includes(layerName) && path !== 'api/config.ts') {
+    const use = variableUse.exec(withoutCommentsAndStrings(source));
+    if (use !== null) found.push(`${path}: uses a variable (${use[0]}) instead of configOf`);
+  }
   if (layer.deterministic) {
     const code = withoutCommentsAndStrings(source);
     for (const name of forbiddenNames) {

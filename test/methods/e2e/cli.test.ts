@@ -26,7 +26,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { certPath } from '../../support/cert-path.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startS3 } from '../../support/s3-server.ts';
-import { startServer } from '../../support/server.ts';
+import { startServer, withServer } from '../../support/server.ts';
 import { startStubService } from '../../support/stub-service.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-cli-'));
@@ -633,6 +633,18 @@ describe('check', () => {
     expect((await run([...quick, '--p99', '0ms'])).code).toBe(1);
     expect((await run([...quick, '--server', nowhere])).code).toBe(1);
     expect((await run([...quick, '--tenant', 'default'])).code).toBe(0);
+  });
+
+  it('warns an operator of invalid settings, and still passes', async () => {
+    await withServer(
+      { members: 1, env: { API_TOKEN: 'sesame', REPLACE_AFTER: 'soon' } },
+      async ({ url }) => {
+        const check = ['check', '--for', '100ms', '--server', url, '--token'];
+        const errors = expect.stringContaining('REPLACE_AFTER=soon is invalid');
+        expect(await run([...check, 'sesame'])).toMatchObject({ code: 0, errors });
+        expect((await run([...check, 'wrong'])).errors).not.toContain('REPLACE_AFTER');
+      },
+    );
   });
 
   it('--deep leaves no key behind, and omits the token from its report', async () => {

@@ -5,9 +5,10 @@ import { createTestHarness } from 'wrangler';
 
 const token = 'sesame';
 const vars = { API_TOKEN: token, OPEN_TENANTS: 'true' };
+const prefixed = { QUORATE_API_TOKEN: token, QUORATE_OPEN_TENANTS: 'true' };
 const workers = createTestHarness({
   workers: [
-    { configPath: 'examples/own-worker/wrangler.toml', vars },
+    { configPath: 'examples/own-worker/wrangler.toml', vars: prefixed },
     { configPath: 'examples/service-binding/wrangler.toml', vars: { QUORATE_TOKEN: token } },
     { configPath: 'wrangler.toml', vars },
   ],

@@ -259,3 +259,30 @@ it('warns when it creates a tenant only because that is the default', async () =
   expect(warn.mock.calls).toEqual([[expect.stringContaining('creating the tenant visitor')]]);
   warn.mockRestore();
 });
+
+it('our own overrides win over the prefixed names, which win over those of the application', async () => {
+  const app = {
+    ...env,
+    NODES: 'red,green',
+    API_TOKEN: 'theirs',
+    QUORATE_API_TOKEN: 'ours',
+    QUORATE_OPEN_DEFAULT: 'false',
+    QUORATE_OPEN_TENANTS: 'true',
+    QUORATE_MEMBERS: '3',
+    QUORATE_LOCATION_HINTS: '1=weur,2=weur,3=weur',
+    QUORATE_REPLACE_AFTER: 'soon',
+  };
+  const send = (path: string, authorization: string) =>
+    serviceAt('').fetch(new Request(`http://app${path}`, { headers: { authorization } }), app);
+  expect((await send('/admin/me', 'theirs')).status).toBe(401);
+  expect(await (await send('/admin/me', 'ours')).json()).toEqual({
+    scope: 'operator',
+    warnings: [expect.stringContaining('QUORATE_REPLACE_AFTER=soon is invalid')],
+  });
+  const unknown = openStore(app, 'prefixed-unknown', { create: false });
+  await expect(unknown.put('a', '1')).rejects.toMatchObject({ code: 'tenant-not-found' });
+  await connectAdmin(openStore(app)).tenants.create('prefixed', { size: 1, regions: ['apac'] });
+  const overview = new Request('http://app/v1/overview');
+  const response = await tenantServiceAt('').fetch('prefixed', overview, app);
+  expect(await response.json()).toMatchObject({ members: [{ region: 'apac' }] });
+});

@@ -1,7 +1,8 @@
 /** The whole deployment at a glance. It wakes no tenant except `default`. */
 import type { ComponentChildren, JSX } from 'preact';
+import type { Admin } from '../../../api/responses/admin.ts';
 import { hrefOf } from '../../core/route.ts';
-import { isRetryable } from '../../core/service.ts';
+import { adminBase, call, isRetryable } from '../../core/service.ts';
 import { type QueryResult, useQuery, Waiting } from '../../shared/query.tsx';
 import { MoveCommand } from '../../shared/region-risk.tsx';
 import { ago, count, pluralize, size } from '../../shared/text.ts';
@@ -10,7 +11,6 @@ import {
   advice,
   builtInPageOf,
   displayState,
-  fetchScope,
   needsSpace,
   type Scope,
 } from '../tenants/registry.ts';
@@ -44,7 +44,8 @@ export function Deployment(): JSX.Element {
     listed.refetch();
     defaultQuery.refetch();
   };
-  const { data: scope } = useQuery(fetchScope, []);
+  const me = useQuery((signal) => call<Admin['operator']>(`${adminBase}/me`, { signal }), []);
+  const { scope = null, warnings = [] } = me.data ?? {};
   // This reads every tenant's usage, so it is not repeated.
   const busiest = useQuery(fetchBusiest, []);
   const jobs = useQuery(fetchJobs, [], everyMs);
@@ -66,6 +67,7 @@ export function Deployment(): JSX.Element {
         }}
         hasFailingJobs={failing.length > 0}
       />
+      <BackupWarnings status={{ warnings }} />
       {summary.data && summary.data.troubled.length + summary.data.builtIn.length > 0 && (
         <Card title="Needs attention">
           <Attention summary={summary.data} scope={scope} onChanged={reload} />

@@ -271,7 +271,7 @@ export const adminOperations: Operations = {
     response: { purged: true },
   },
   'GET /admin/me': {
-    text: 'Get your operator permissions',
+    text: 'Get your operator permissions, and the invalid settings',
     response: { scope: 'operator' },
   },
   'POST /admin/tokens': {
