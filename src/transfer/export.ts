@@ -7,6 +7,7 @@ import { bytesOf, type Entry, EntryError, quoted, type Warn, type Writer } from 
 import { envWriter } from './env.ts';
 import type { Format } from './formats.ts';
 import { objectWriter, quorateWriter, workersKvWriter } from './json.ts';
+import { isMoveKey } from './move/state.ts';
 import { companionOf, type Stored, storedOf } from './stored.ts';
 import { yamlWriter } from './yaml.ts';
 
@@ -63,7 +64,7 @@ export class Export {
     let previous: Item | null = null;
     for await (const item of this.db.list({ prefix }, { revision })) {
       if (previous) yield storedOf(previous, await this.findCompanion(previous, item));
-      previous = isMetadataKey(item.key) ? null : item;
+      previous = isMetadataKey(item.key) || isMoveKey(item.key) ? null : item;
     }
     if (previous) yield storedOf(previous, null);
   }

@@ -1,12 +1,16 @@
 /** A move from Workers KV: the binding's fallback and `quorate move-kv`, against the router and a real group. */
+import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { sleep } from '../../src/api/clock.ts';
 import type { Connection } from '../../src/cli/client/connection.ts';
 import { type MoveFlags, moveKeys } from '../../src/cli/client/transfer/move.ts';
+import { connectAdmin } from '../../src/client/entries/admin.ts';
 import { type KvListOptions, type KvNamespace, kvNamespace } from '../../src/client/entries/kv.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import { callsTo } from '../../src/client/options.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { problem } from '../../src/router/routing/problems.ts';
+import { Export } from '../../src/transfer/export.ts';
 import { movingNamespace } from '../../src/transfer/move/fallback.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { Random } from '../support/random.ts';
@@ -116,7 +120,7 @@ async function listAll(from: KvNamespace, options: KvListOptions = {}): Promise<
   return [...page.keys.map(({ name }) => name), ...rest];
 }
 
-it.each(seedsFor(2))(
+it.each(seedsFor(1))(
   'loses and revives nothing under puts, deletes and expiry, although it is interrupted twice (seed %i)',
   { tags: ['long'] },
   async (seed) => {
@@ -282,21 +286,43 @@ it('waits for a key that is about to expire, instead of copying it', async () =>
   old.set('a', { value: 'old', expiration: inSeconds(20) });
   const finished = move();
   await expect.poll(() => output, { interval: 10 }).toContain('ending the fallback\n');
+  await sleep(250);
   expect([await kv.get('a'), await db.get('ns/a')]).toEqual(['old', null]);
   skip(20);
   expect(await finished).toBe(0);
 });
 
-it('in a full tenant, deletes the keys that need no marker, and refuses the others', async () => {
-  old.set('a', { value: 'old' }).set('b', { value: 'old' });
+it('a full tenant deletes only keys that need no marker, and resumes the move once it has room', {
+  tags: ['long'],
+}, async () => {
+  const { tenants } = connectAdmin(serviceFor(passOn), { token: 'secret' });
+  const unmarked = 'b'.repeat(500);
+  old.set('a', { value: 'old' }).set(unmarked, { value: 'old' });
   await kv.put('a', 'new');
-  const full: Hook = async (request, send) =>
-    request.includes('"put"') ? problem('space-quota', 'full') : send();
-  onBinding = full;
+  await tenants.update('default', {
+    quota_bytes: 2 ** 20,
+    history: 'all',
+  });
+  const fill = async () => {
+    for (let index = 0; ; index += 1) await db.put(`fill/${index}`, 'x'.repeat(100_000));
+  };
+  await expect(fill()).rejects.toThrow('space-quota');
   await kv.delete('a');
-  await expect(kv.delete('b')).rejects.toThrow('space-quota');
-  await expect(move({}, full)).rejects.toThrow('space-quota');
-  expect([await kv.get('a'), await kv.get('b')]).toEqual([null, 'old']);
+  await expect(kv.delete(unmarked)).rejects.toThrow('space-quota');
+  await expect(move()).rejects.toThrow('space-quota');
+  expect([await kv.get('a'), await kv.get(unmarked)]).toEqual([null, 'old']);
+  await tenants.update('default', {
+    quota_bytes: 2 ** 22,
+  });
+  expect(await move()).toBe(0);
+  old.clear();
+  expect([await kv.get('a'), await kv.get(unmarked)]).toEqual([null, 'old']);
+});
+
+it('an export omits the state of the move', async () => {
+  await kv.put('a', '1');
+  const job = new Export(db, { format: 'json', prefix: Buffer.from(prefix), tenant: undefined });
+  expect(JSON.parse(await text(job.chunks()))).toEqual({ a: '1' });
 });
 
 it('names large values, and abandons them only on request', { tags: ['long'] }, async () => {

@@ -10,6 +10,7 @@
  */
 import type { Compare } from '../../client/index.ts';
 
+export const isMoveKey = (key: string): boolean => key.includes('\0move/');
 export const endKeyOf = (prefix: string): string => `${prefix}\0move/ended`;
 export const markerOf = (prefix: string, name: string): string => `${prefix}\0move/keys/${name}`;
 

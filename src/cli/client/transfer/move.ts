@@ -49,7 +49,7 @@ export async function moveKeys(
   try {
     if (!ended) {
       warn(
-        'until the move ends, reads from the old namespace can be stale, and a key returns if a client other than the binding deletes it before it is copied',
+        'until the move ends, reads that fall back can be stale, and a deleted key can return unless the binding deleted it',
       );
       await (flags.dryRun ? run('plan', 'checking') : run('copy', 'copying'));
     }
