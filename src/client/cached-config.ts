@@ -7,11 +7,12 @@
  */
 import { type CallOptions, Calls } from './calls.ts';
 import { type Items, readItems, settingOf, valuesOf } from './config.ts';
-import { abortedBy, deadline, timedOut, within } from './deadline.ts';
+import { abortedBy, deadline, type Limits, timedOut, within } from './deadline.ts';
 import { QuorateError } from './errors.ts';
 import { type Heartbeat, heartbeat } from './heartbeat.ts';
 import { rangeQuery } from './query.ts';
 import { setRecent } from './recent.ts';
+import type { Settings } from './request.ts';
 import type { Schema } from './schema.ts';
 import { type Duration, msOf, nowMs, pause } from './time.ts';
 import { warnOnce } from './warn.ts';
@@ -58,6 +59,8 @@ interface Entry {
   readonly matched: WeakMap<object, Version>;
   /** The newest version that has matched any schema, for callers that create theirs in each request. */
   accepted?: Version;
+  /** Removes the entry from its cache. */
+  readonly drop: () => void;
   /** Why the entry was dropped. Calls that still hold it must not return its values. */
   denial?: QuorateError;
   /** When the last revalidation began. */
@@ -67,6 +70,13 @@ interface Entry {
   suspendedMs: number;
   /** How far the wall clock was ahead of the monotonic clock at the last call. */
   wallOffsetMs?: number;
+}
+
+/** An entry, with what one call needs to revalidate it. */
+interface Source extends Pick<CachedConfigOptions<object>, 'waitUntil'> {
+  readonly entry: Entry;
+  readonly settings: Settings;
+  readonly prefix: string;
 }
 
 /**
@@ -95,121 +105,142 @@ function noticeSuspension(entry: Entry): void {
   entry.wallOffsetMs = offsetMs;
 }
 
+const nowFor = (entry: Entry): number => nowMs() + entry.suspendedMs;
+
 export async function cachedConfig<T extends object>(
   client: Calls,
   prefix: string,
   { maxAge, waitUntil, schema, timeout, signal }: CachedConfigOptions<T>,
 ): Promise<CachedConfig<T>> {
   const maxAgeMs = msOf(maxAge);
-  const { settings } = client;
-  const whole = client.begin({ timeout, signal }, settings.listMs);
-  const token = await client.token(client.begin(whole));
-  // `openStore` returns a new binding each time, which names its namespace and tenant in `cacheKey`.
-  const { cacheKey } = Object(settings.binding);
-  const [owner, tenant] = Array.isArray(cacheKey) ? cacheKey : [settings.binding ?? caches];
-  const cache = caches.get(owner) ?? new Map<string, Entry>();
-  caches.set(owner, cache);
-  const name = JSON.stringify([settings.bases, tenant, token, prefix]);
-  const entry: Entry = cache.get(name) ?? { matched: new WeakMap(), triedMs: 0, suspendedMs: 0 };
-  setRecent(cache, name, entry);
-  const cacheNowMs = () => nowMs() + entry.suspendedMs;
-
-  /** Returns the error if it fails and the entry's values may still be used. Otherwise throws it. */
-  const load = async (limits: CallOptions) => {
-    const sentMs = cacheNowMs();
-    const beat = heartbeat();
-    entry.triedMs = sentMs;
-    entry.loading = beat;
-    try {
-      // The token function may return another token next time.
-      const version = await read(new Calls({ ...settings, token }), prefix, entry.latest, limits);
-      if (sentMs < (entry.latest?.confirmedMs ?? 0)) return;
-      entry.latest = { ...version, confirmedMs: sentMs, isAgeUnknown: false };
-      noticeSuspension(entry);
-      entry.outage = undefined;
-    } catch (error) {
-      if (!(error instanceof QuorateError) || error.code === 'aborted') throw error;
-      const isDenied = [401, 403].includes(error.status) || error.code === 'tenant-not-found';
-      if (isDenied || !(entry.latest || error.retryable)) {
-        cache.delete(name);
-        entry.denial = error;
-      }
-      if (isDenied || !entry.latest) throw error;
-      // A later request has succeeded meanwhile.
-      if (sentMs < entry.latest.confirmedMs) return;
-      // A request that timed out in a frozen process reveals nothing about the service.
-      entry.outage = beat.stalled() ? undefined : { error, atMs: cacheNowMs() };
-      settings.emit({ type: 'config', state: 'stale', prefix, error });
-      return error;
-    } finally {
-      beat.stop();
-      if (entry.loading === beat) entry.loading = undefined;
-    }
-  };
-
-  /** Every load goes to `waitUntil`, so that a mistake in that option shows at the first call. */
-  const revalidate = (limits: CallOptions) => {
-    const work = load(limits);
-    const settled = work.catch(() => {});
-    try {
-      waitUntil?.(settled);
-    } catch (cause) {
-      warnOnce(`waitUntil threw an error: ${cause}; pass (work) => ctx.waitUntil(work)`);
-    }
-    return work;
-  };
-
-  if (entry.latest) noticeSuspension(entry);
-  if (entry.loading?.stalled()) entry.outage = entry.loading = undefined;
+  const whole = client.begin({ timeout, signal }, client.settings.listMs);
+  // The token function may return another token next time.
+  const settings = { ...client.settings, token: await client.token(client.begin(whole)) };
+  const entry = entryFor(settings, prefix);
+  const source = { settings, prefix, entry, waitUntil };
   const limits = client.begin(
     { ...whole, timeout: timeout ?? (entry.latest && revalidateWithin) },
     settings.listMs,
   );
-  const oldestMs = cacheNowMs() - maxAgeMs;
-  let error: QuorateError | null | undefined;
+  const failure = await refresh(source, maxAgeMs, limits);
+  if (entry.denial || !entry.latest) throw entry.denial ?? failure;
+  const outage = failure ?? entry.outage?.error ?? null;
+  const [{ items, revision, confirmedMs }, values, error = outage] = await validValues(
+    source,
+    entry.latest,
+    schema,
+    ({ items }) => within(client.begin(whole), valuesOf(prefix, items, schema)),
+  );
+  const ageMs = Math.round(nowFor(entry) - confirmedMs);
+  return { items, revision, values, ageMs, error, get: (name) => settingOf(values, name) };
+}
+
+function entryFor({ binding, bases, token }: Settings, prefix: string): Entry {
+  // `openStore` returns a new binding each time, which names its namespace and tenant in `cacheKey`.
+  const { cacheKey } = Object(binding);
+  const [owner, tenant] = Array.isArray(cacheKey) ? cacheKey : [binding ?? caches];
+  const cache = caches.get(owner) ?? new Map<string, Entry>();
+  caches.set(owner, cache);
+  const name = JSON.stringify([bases, tenant, token, prefix]);
+  const drop = () => cache.delete(name);
+  const entry = cache.get(name) ?? { matched: new WeakMap(), triedMs: 0, suspendedMs: 0, drop };
+  setRecent(cache, name, entry);
+  return entry;
+}
+
+/**
+ * Waits until the entry is recent enough, or the service is known to be down. Returns the error if
+ * this call's own wait or request failed.
+ */
+async function refresh(source: Source, maxAgeMs: number, limits: CallOptions & Limits) {
+  const { entry } = source;
+  const { signal, timeout } = limits;
+  if (entry.latest) noticeSuspension(entry);
+  if (entry.loading?.stalled()) entry.outage = entry.loading = undefined;
+  const oldestMs = nowFor(entry) - maxAgeMs;
   for (let polls = 0; !entry.denial; polls++) {
     if (signal?.aborted) throw abortedBy(signal, false);
     const { latest, outage, loading, triedMs } = entry;
-    const isDown = outage && cacheNowMs() - outage.atMs < outageMs;
+    const isDown = outage && nowFor(entry) - outage.atMs < outageMs;
     if (latest && ((latest.confirmedMs > oldestMs && !latest.isAgeUnknown) || isDown)) {
-      if (cacheNowMs() - triedMs >= (isDown ? Math.min(maxAgeMs, outageMs) : maxAgeMs) / 2)
-        void revalidate({ timeout: limits.timeout });
+      if (nowFor(entry) - triedMs >= (isDown ? Math.min(maxAgeMs, outageMs) : maxAgeMs) / 2)
+        void revalidate(source, { timeout });
       break;
     }
-    if (nowMs() >= limits[deadline]) {
-      error = timedOut();
-      break;
-    }
-    if (!loading || loading.stalled() || triedMs <= oldestMs || polls >= pollsMax) {
-      error = await revalidate(limits);
-      break;
-    }
+    if (nowMs() >= limits[deadline]) return timedOut();
+    if (!loading || loading.stalled() || triedMs <= oldestMs || polls >= pollsMax)
+      return revalidate(source, limits);
     await pause(pollMs, signal);
     if (entry.loading !== loading) polls = 0;
   }
+}
 
-  let version = entry.latest;
-  if (entry.denial || !version) throw entry.denial ?? error;
-  error ??= entry.outage?.error ?? null;
-  const valuesIn = ({ items }: Version) =>
-    within(client.begin(whole), valuesOf(prefix, items, schema));
-  let values: T;
+/** Every load goes to `waitUntil`, so that a mistake in that option shows at the first call. */
+function revalidate(source: Source, limits: CallOptions) {
+  const { waitUntil } = source;
+  const work = load(source, limits);
+  const settled = work.catch(() => {});
   try {
-    values = await valuesIn(version);
-    if (schema) {
-      entry.matched.set(schema, version);
-      entry.accepted = version;
-    }
-  } catch (mismatch) {
-    const older = schema && (entry.matched.get(schema) ?? entry.accepted);
-    if (!older || !(mismatch instanceof QuorateError)) throw mismatch;
-    [version, error] = [older, mismatch];
-    values = await valuesIn(version);
-    settings.emit({ type: 'config', state: 'invalid', prefix, error });
+    waitUntil?.(settled);
+  } catch (cause) {
+    warnOnce(`waitUntil threw an error: ${cause}; pass (work) => ctx.waitUntil(work)`);
   }
-  const ageMs = Math.round(cacheNowMs() - version.confirmedMs);
-  const { items, revision } = version;
-  return { items, revision, values, ageMs, error, get: (setting) => settingOf(values, setting) };
+  return work;
+}
+
+/** Returns the error if it fails and the entry's values may still be used. Otherwise throws it. */
+async function load({ settings, prefix, entry }: Source, limits: CallOptions) {
+  const sentMs = nowFor(entry);
+  const beat = heartbeat();
+  entry.triedMs = sentMs;
+  entry.loading = beat;
+  try {
+    const version = await read(new Calls(settings), prefix, entry.latest, limits);
+    if (sentMs < (entry.latest?.confirmedMs ?? 0)) return;
+    entry.latest = { ...version, confirmedMs: sentMs, isAgeUnknown: false };
+    noticeSuspension(entry);
+    entry.outage = undefined;
+  } catch (error) {
+    if (!(error instanceof QuorateError) || error.code === 'aborted') throw error;
+    const isDenied = [401, 403].includes(error.status) || error.code === 'tenant-not-found';
+    if (isDenied || !(entry.latest || error.retryable)) {
+      entry.drop();
+      entry.denial = error;
+    }
+    if (isDenied || !entry.latest) throw error;
+    // A later request has succeeded meanwhile.
+    if (sentMs < entry.latest.confirmedMs) return;
+    // A request that timed out in a frozen process reveals nothing about the service.
+    entry.outage = beat.stalled() ? undefined : { error, atMs: nowFor(entry) };
+    settings.emit({ type: 'config', state: 'stale', prefix, error });
+    return error;
+  } finally {
+    beat.stop();
+    if (entry.loading === beat) entry.loading = undefined;
+  }
+}
+
+/** Returns the newest version that matches the schema, its values, and why `latest` does not match. */
+async function validValues<T>(
+  { settings, prefix, entry }: Source,
+  latest: Version,
+  schema: Schema<T> | undefined,
+  valuesIn: (version: Version) => Promise<T>,
+): Promise<[Version, T, QuorateError?]> {
+  try {
+    const values = await valuesIn(latest);
+    if (schema) {
+      entry.matched.set(schema, latest);
+      entry.accepted = latest;
+    }
+    return [latest, values];
+  } catch (error) {
+    const older = schema && (entry.matched.get(schema) ?? entry.accepted);
+    if (!older || !(error instanceof QuorateError)) throw error;
+    const values = await valuesIn(older);
+    settings.emit({ type: 'config', state: 'invalid', prefix, error });
+    return [older, values, error];
+  }
 }
 
 interface Summary {
