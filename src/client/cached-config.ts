@@ -10,12 +10,19 @@ import { type Items, readItems, settingOf, valuesOf } from './config.ts';
 import { abortedBy, deadline, type Limits, timedOut, within } from './deadline.ts';
 import { QuorateError } from './errors.ts';
 import { type Heartbeat, heartbeat } from './heartbeat.ts';
+import { parsed } from './item.ts';
 import { rangeQuery } from './query.ts';
 import { setRecent } from './recent.ts';
 import type { Settings } from './request.ts';
 import type { Schema } from './schema.ts';
 import { type Duration, msOf, nowMs, pause } from './time.ts';
 import { warnOnce } from './warn.ts';
+
+/**
+ * An option for callers that have defaults to fall back on. An empty cache then handles an outage as a
+ * full one does: one call waits briefly, and later calls throw at once while the load is retried.
+ */
+export const hasDefaults: unique symbol = Symbol();
 
 export interface CachedConfigOptions<T> extends CallOptions {
   /** Older values are revalidated before they are returned, unless the service is unreachable. */
@@ -24,6 +31,8 @@ export interface CachedConfigOptions<T> extends CallOptions {
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   /** Validates the configuration: an object with one field per key, named without the prefix. */
   readonly schema?: Schema<T> | undefined;
+  /** @internal */
+  readonly [hasDefaults]?: boolean;
 }
 
 /** One version of a configuration. Call `config` again to get a newer one. */
@@ -110,29 +119,60 @@ const nowFor = (entry: Entry): number => nowMs() + entry.suspendedMs;
 export async function cachedConfig<T extends object>(
   client: Calls,
   prefix: string,
-  { maxAge, waitUntil, schema, timeout, signal }: CachedConfigOptions<T>,
+  options: CachedConfigOptions<T>,
 ): Promise<CachedConfig<T>> {
+  const { maxAge, waitUntil, schema, timeout, signal } = options;
   const maxAgeMs = msOf(maxAge);
   const whole = client.begin({ timeout, signal }, client.settings.listMs);
   // The token function may return another token next time.
   const settings = { ...client.settings, token: await client.token(client.begin(whole)) };
   const entry = entryFor(settings, prefix);
   const source = { settings, prefix, entry, waitUntil };
+  const hasFallback = entry.latest || options[hasDefaults];
   const limits = client.begin(
-    { ...whole, timeout: timeout ?? (entry.latest && revalidateWithin) },
+    { ...whole, timeout: timeout ?? (hasFallback ? revalidateWithin : undefined) },
     settings.listMs,
   );
-  const failure = await refresh(source, maxAgeMs, limits);
+  const failure = await refresh(source, maxAgeMs, limits, options);
   if (entry.denial || !entry.latest) throw entry.denial ?? failure;
   const outage = failure ?? entry.outage?.error ?? null;
-  const [{ items, revision, confirmedMs }, values, error = outage] = await validValues(
+  if (!schema) return configOf(entry, entry.latest, outage);
+  const [version, values, error = outage] = await validValues(
     source,
     entry.latest,
     schema,
     ({ items }) => within(client.begin(whole), valuesOf(prefix, items, schema)),
   );
-  const ageMs = Math.round(nowFor(entry) - confirmedMs);
-  return { items, revision, values, ageMs, error, get: (name) => settingOf(values, name) };
+  return configOf(entry, version, error, values);
+}
+
+/**
+ * Without `values`, each setting is parsed when it is first used. Results share no parsed objects,
+ * because a request may modify its own.
+ */
+function configOf<T extends object>(
+  entry: Entry,
+  { items, revision, confirmedMs }: Version,
+  error: QuorateError | null,
+  values?: T,
+): CachedConfig<T> {
+  const used = new Map<string, unknown>();
+  const parse = (name: string) => {
+    const item = items.get(name);
+    if (item && !used.has(name)) used.set(name, parsed(item));
+    return used.get(name);
+  };
+  return {
+    items,
+    revision,
+    get values() {
+      values ??= Object.fromEntries([...items.keys()].map((name) => [name, parse(name)])) as T;
+      return values;
+    },
+    ageMs: Math.round(nowFor(entry) - confirmedMs),
+    error,
+    get: (name) => (values ? settingOf(values, name) : (parse(String(name)) as T[typeof name])),
+  };
 }
 
 function entryFor({ binding, bases, token }: Settings, prefix: string): Entry {
@@ -152,7 +192,12 @@ function entryFor({ binding, bases, token }: Settings, prefix: string): Entry {
  * Waits until the entry is recent enough, or the service is known to be down. Returns the error if
  * this call's own wait or request failed.
  */
-async function refresh(source: Source, maxAgeMs: number, limits: CallOptions & Limits) {
+async function refresh(
+  source: Source,
+  maxAgeMs: number,
+  limits: CallOptions & Limits,
+  options: CachedConfigOptions<object>,
+) {
   const { entry } = source;
   const { signal, timeout } = limits;
   if (entry.latest) noticeSuspension(entry);
@@ -162,10 +207,15 @@ async function refresh(source: Source, maxAgeMs: number, limits: CallOptions & L
     if (signal?.aborted) throw abortedBy(signal, false);
     const { latest, outage, loading, triedMs } = entry;
     const isDown = outage && nowFor(entry) - outage.atMs < outageMs;
+    const isDue = nowFor(entry) - triedMs >= (isDown ? Math.min(maxAgeMs, outageMs) : maxAgeMs) / 2;
     if (latest && ((latest.confirmedMs > oldestMs && !latest.isAgeUnknown) || isDown)) {
-      if (nowFor(entry) - triedMs >= (isDown ? Math.min(maxAgeMs, outageMs) : maxAgeMs) / 2)
-        void revalidate(source, { timeout });
+      if (isDue) void revalidate(source, { timeout });
       break;
+    }
+    if (isDown && options[hasDefaults]) {
+      // The first load may need more time than a call waits.
+      if (isDue && !loading) void revalidate(source, { timeout: options.timeout });
+      return outage.error;
     }
     if (nowMs() >= limits[deadline]) return timedOut();
     if (!loading || loading.stalled() || triedMs <= oldestMs || polls >= pollsMax)
@@ -188,7 +238,7 @@ function revalidate(source: Source, limits: CallOptions) {
   return work;
 }
 
-/** Returns the error if it fails and the entry's values may still be used. Otherwise throws it. */
+/** Throws if the service denies access. Returns the error of any other failure. */
 async function load({ settings, prefix, entry }: Source, limits: CallOptions) {
   const sentMs = nowFor(entry);
   const beat = heartbeat();
@@ -207,12 +257,12 @@ async function load({ settings, prefix, entry }: Source, limits: CallOptions) {
       entry.drop();
       entry.denial = error;
     }
-    if (isDenied || !entry.latest) throw error;
+    if (isDenied) throw error;
     // A later request has succeeded meanwhile.
-    if (sentMs < entry.latest.confirmedMs) return;
+    if (sentMs < (entry.latest?.confirmedMs ?? 0)) return;
     // A request that timed out in a frozen process reveals nothing about the service.
     entry.outage = beat.stalled() ? undefined : { error, atMs: nowFor(entry) };
-    settings.emit({ type: 'config', state: 'stale', prefix, error });
+    if (entry.latest) settings.emit({ type: 'config', state: 'stale', prefix, error });
     return error;
   } finally {
     beat.stop();
@@ -224,18 +274,16 @@ async function load({ settings, prefix, entry }: Source, limits: CallOptions) {
 async function validValues<T>(
   { settings, prefix, entry }: Source,
   latest: Version,
-  schema: Schema<T> | undefined,
+  schema: Schema<T>,
   valuesIn: (version: Version) => Promise<T>,
 ): Promise<[Version, T, QuorateError?]> {
   try {
     const values = await valuesIn(latest);
-    if (schema) {
-      entry.matched.set(schema, latest);
-      entry.accepted = latest;
-    }
+    entry.matched.set(schema, latest);
+    entry.accepted = latest;
     return [latest, values];
   } catch (error) {
-    const older = schema && (entry.matched.get(schema) ?? entry.accepted);
+    const older = entry.matched.get(schema) ?? entry.accepted;
     if (!older || !(error instanceof QuorateError)) throw error;
     const values = await valuesIn(older);
     settings.emit({ type: 'config', state: 'invalid', prefix, error });

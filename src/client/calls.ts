@@ -168,14 +168,14 @@ async function retry(
     }
     const result = await attempt(calls, apiRequest, limits);
     if (!result.failure) {
-      calls.breaker.count(false);
+      calls.breaker.count(permit, false);
       return result.value;
     }
     const { failure } = result;
     const isAborted = signal?.aborted || failure.code === 'aborted';
     // Until every node has failed, the service may be healthy.
     const failsOver = canFailOver(calls, failure, failures + 1);
-    calls.breaker.count(isAborted || failsOver ? null : isOutage(failure));
+    calls.breaker.count(permit, isAborted || failsOver ? null : isOutage(failure));
     if (failure.outcome === 'unknown') isUncertain = true;
     const isUnknown = isUncertain && !definitiveCodes.test(failure.code);
     // A caller that retries on `retryable` must not write twice.

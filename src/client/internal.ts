@@ -4,6 +4,7 @@
  * The package's types come from index.ts, so users don't see the additions.
  */
 // biome-ignore lint/performance/noBarrelFile: the root of a bundle
+export { hasDefaults } from './cached-config.ts';
 export { invalid } from './errors.ts';
 export * from './index.ts';
 export { inPath } from './item.ts';
@@ -12,3 +13,4 @@ export { queryOf } from './query.ts';
 export { setRecent } from './recent.ts';
 export { msOf } from './time.ts';
 export { itemOf } from './typed.ts';
+export { warnOnce } from './warn.ts';

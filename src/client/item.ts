@@ -153,10 +153,13 @@ function digitsOf(number: string): string {
   return number.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '');
 }
 
+/** Unlike `instanceof`, this recognizes objects from another realm, such as Jest's sandbox. */
+const tagOf = (value: unknown): string => ({}).toString.call(value).slice(8, -1);
+
 /** Encodes a value for storage. `description` describes the value in an error. */
 export function encodeValue(value: Value, description: string): string | Uint8Array {
   if (typeof value === 'string') return wellFormed(value, description);
-  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  if (tagOf(value).endsWith('ArrayBuffer')) return new Uint8Array(value as ArrayBuffer);
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer as ArrayBuffer, value.byteOffset, value.byteLength);
   let cause: unknown;
@@ -172,9 +175,9 @@ export function encodeValue(value: Value, description: string): string | Uint8Ar
   );
 }
 
-/** JSON would turn NaN into `null`, and a Promise, a Map or a Blob into `{}`, at any depth. */
+/** JSON would turn NaN into `null`, and a Promise, a Map or an ArrayBuffer into `{}`, at any depth. */
 function refuseLoss(_name: string, value: unknown): unknown {
-  const isSpecial = typeof value === 'object' && !/Object|Array/.test({}.toString.call(value));
+  const isSpecial = typeof value === 'object' && !/^Object$|Array$/.test(tagOf(value));
   const isLost = isSpecial
     ? JSON.stringify(value) === '{}'
     : typeof value === 'number' && !Number.isFinite(value);
@@ -188,7 +191,7 @@ export function sizeOf(data: string | Uint8Array): number {
 
 export function encodeKey(key: Key): Uint8Array {
   const bytes = typeof key === 'string' ? encoder.encode(wellFormed(key, 'a key')) : key;
-  if (!(bytes instanceof Uint8Array)) throw invalid('a key must be a string or a Uint8Array');
+  if (tagOf(bytes) !== 'Uint8Array') throw invalid('a key must be a string or a Uint8Array');
   return bytes;
 }
 

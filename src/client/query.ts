@@ -84,7 +84,7 @@ export function queryOf(values: Readonly<Record<string, Moment | boolean | undef
   return Object.entries(defined(values))
     .map(
       ([name, value]) =>
-        `${name}=${encodeURIComponent(String(value instanceof Date ? value.toJSON() : value))}`,
+        `${name}=${encodeURIComponent(String((value as Date)?.toJSON?.() ?? value))}`,
     )
     .join('&');
 }

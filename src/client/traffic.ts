@@ -112,10 +112,10 @@ export function createBreaker(emit: EventHandler) {
    * `hasFailed` is null if the result reveals nothing about the service, as when the caller
    * aborted.
    */
-  function count(hasFailed: boolean | null): void {
+  function count(permit: Permit, hasFailed: boolean | null): void {
     if (timesOpened) {
       // Results of calls that were sent before the circuit opened are ignored.
-      if (!probe) return;
+      if (permit !== probe) return;
       probe = null;
       if (hasFailed) open();
       else if (hasFailed === false) {

@@ -1,4 +1,4 @@
-/** A YAML mapping. A scalar is stored as it was written, and a list or mapping as compact JSON. */
+/** A YAML mapping. A boolean, list or mapping is stored as compact JSON, and any other value as written. */
 import { maxRequestBytes } from '../api/limits.ts';
 import {
   type Contents,
@@ -19,12 +19,14 @@ class Literal {
   }
 }
 
-const literal = /^(true|false|-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?)$/i;
+const boolean = /^([tT]rue|TRUE|[fF]alse|FALSE)$/;
+const number = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
 
 export function readYaml({ bytes, name }: Source): Contents {
-  const documents = parseText(bytes, name, (text) =>
-    literal.test(text) ? new Literal(text) : text,
-  );
+  const documents = parseText(bytes, name, (text) => {
+    if (boolean.test(text)) return new Literal(text.toLowerCase());
+    return number.test(text) ? new Literal(text) : text;
+  });
   return {
     *records() {
       for (const { value: root, at } of documents) {

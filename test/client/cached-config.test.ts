@@ -179,6 +179,19 @@ test('keeps the last version that matched the schema', async () => {
   expect(await flags({}, { schema })).toMatchObject(kept);
 });
 
+test('parses only the settings that are used, and shares no objects between calls', async () => {
+  const { admin, flags } = await setUp();
+  await admin.put('flags/list', [1]);
+  await flags();
+  using parse = vi.spyOn(JSON, 'parse');
+  const first = await flags();
+  expect([first.get('beta'), first.get('toString')]).toEqual([true, undefined]);
+  expect(parse.mock.calls).toEqual([['true']]);
+  (first.get('list') as number[]).push(2);
+  expect(first.values).toEqual({ beta: true, list: [1, 2] });
+  expect((await flags()).values).toEqual({ beta: true, list: [1] });
+});
+
 test('a burst shares one load, even if its first caller aborts', async () => {
   const { service, flags } = await setUp();
   const stop = new AbortController();

@@ -309,6 +309,24 @@ describe('the circuit breaker', () => {
     expect(events.at(-1)).toMatchObject({ type: 'circuit', state: 'closed' });
   });
 
+  test("does not take an older request's failure for the probe's", async () => {
+    const [old, probe] = [Promise.withResolvers<Response>(), Promise.withResolvers<Response>()];
+    const failures = Array<Responder>(10).fill(lost);
+    const responders = [() => old.promise, ...failures, () => probe.promise, json(item)];
+    const { db, events } = fakeService(responders);
+    const oldPut = db.put('old', '1').catch(() => {});
+    for (const _ of failures) await failed(db.put('a', '1'));
+    await pass(1_000);
+    const probing = db.get('a');
+    await pass(1);
+    old.reject(new TypeError('fetch failed'));
+    await settled(oldPut);
+    probe.resolve(Response.json(item));
+    await settled(probing);
+    const states = events.flatMap((event) => (event.type === 'circuit' ? event.state : []));
+    expect(states).toEqual(['open', 'closed']);
+  });
+
   test('does not mark an increment as retryable if it may have taken effect', async () => {
     const { db } = fakeService([lost]);
     const calls = Array.from({ length: 20 }, () =>

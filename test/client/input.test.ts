@@ -1,6 +1,8 @@
 /** The client never changes its caller's input silently, and leaves nothing behind on a shared signal. */
 import { getEventListeners } from 'node:events';
+import { runInNewContext } from 'node:vm';
 import { afterEach, describe, expect, test, vi } from 'vitest';
+import { kvNamespace } from '../../src/client/entries/kv.ts';
 import { connect } from '../../src/client/index.ts';
 import { fakeService, fakeTime, hang, json, refused, settled } from './fake.ts';
 import { inProcess } from './in-process.ts';
@@ -32,6 +34,23 @@ test.each(['a/../b', '...', '%2e', 'renew', 'a/renew', 'observe', 'campaign', 'a
     expect(await db.withLock(name, () => db.locks(), { wait: '0s' })).toMatchObject([{ name }]);
   },
 );
+
+test('bytes and dates from another realm work like any others', async () => {
+  const { db } = inProcess();
+  const bytes = runInNewContext('Uint8Array.of(7, 200)');
+  await db.put(bytes, bytes.buffer);
+  const then = [{ type: 'put', key: 'txn', value: bytes.buffer }] as const;
+  await db.txn({ then });
+  await kvNamespace(db).put('kv', bytes.buffer);
+  const items = await db.getMany([bytes, 'txn', 'kv']);
+  expect(items.map((item) => item?.bytes)).toEqual(Array(3).fill(Uint8Array.of(7, 200)));
+  expect(await db.delete(bytes)).toMatchObject({ deleted: 1 });
+  for (const inner of [bytes.buffer, new ArrayBuffer(1), new SharedArrayBuffer(1), [1].values()])
+    await expect(db.put('a', { inner })).rejects.toMatchObject(invalid);
+  const fake = fakeService([json({})]);
+  await fake.db.get('a', { at: runInNewContext('new Date(0)'), timeout: '1ms' }).catch(() => {});
+  expect(fake.sent[0]?.path).toContain('at=1970-01-01T00');
+});
 
 test('a configuration has only its own keys', async () => {
   const { db } = inProcess();

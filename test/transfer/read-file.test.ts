@@ -132,6 +132,11 @@ it('escapes commands in a .env file, and warns that programs disagree about esca
   expect(warnings).toEqual([expect.stringContaining('A needs backslash escapes')]);
 });
 
+it("stores YAML's booleans as JSON, at any depth", () => {
+  const file = 'a: False\nb: TRUE\nc: "False"\nd: fAlse\ne: [False, fAlse]\nf: 1E3\n';
+  expect(read(file).join(' ')).toBe('a=false b=true c=False d=fAlse e=[false,"fAlse"] f=1E3');
+});
+
 it('does not let a missing quote swallow the next variable', () => {
   expect(() => read('NAME="Ann\nCOLOR="#fff"\n')).toThrow('f:1: a quote is missing');
 });

@@ -4,6 +4,7 @@
  *   const auth = betterAuth({ database, secondaryStorage: quorateStorage(db) });
  */
 import type { Client, Duration } from '../index.ts';
+import { setRecent } from '../internal.ts';
 
 export interface StorageOptions {
   /** Default: `auth/`. */
@@ -13,11 +14,18 @@ export interface StorageOptions {
 /** Better Auth derives TTLs from deadlines, so 0 means that the entry is due, not that it is permanent. */
 const ttlOf = (seconds: number): Duration => `${Math.max(1, Math.ceil(seconds * 1_000))}ms`;
 
+/** Better Auth reports a sign-out as successful even if a write throws, so writes are retried. */
+const once = true;
+
 export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions = {}) {
+  /** The values that were read last. Better Auth updates an entry by calling `set` right after `get`. */
+  const seen = new Map<string, string>();
   return {
     async get(name: string) {
       // A revoked session must not be readable, whatever the client's default is.
-      return (await db.get(prefix + name, { consistency: 'linearizable' }))?.text() ?? null;
+      const text = (await db.get(prefix + name, { consistency: 'linearizable' }))?.text() ?? null;
+      if (text !== null) setRecent(seen, name, text);
+      return text;
     },
     async getAndDelete(name: string) {
       const key = prefix + name;
@@ -25,19 +33,41 @@ export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions 
         { type: 'get', key },
         { type: 'delete', key },
       ] as const;
-      const [read] = (await db.txn({ then })).results;
+      const [read] = (await db.txn({ then }, { once })).results;
       return read?.type === 'get' && read.item ? read.item.text() : null;
     },
     async increment(name: string, seconds: number) {
+      // Not retried: a flood of requests must not use up the idempotency keys that sign-outs need.
       return (await db.increment(prefix + name, { ttl: ttlOf(seconds) })).value;
     },
     async set(name: string, value: string, seconds?: number) {
-      await db.put(prefix + name, value, {
-        ttl: seconds === undefined ? undefined : ttlOf(seconds),
+      const key = prefix + name;
+      const ttl = seconds === undefined ? undefined : ttlOf(seconds);
+      const before = seen.get(name);
+      if (before && isSession(name, value)) {
+        // Tokens are never reused, so a session that has disappeared since it was read was revoked.
+        const compare = [{ key, target: 'version', op: '>', value: 0 }] as const;
+        const then = [{ type: 'put', key, value, ttl }] as const;
+        await db.txn({ compare, then });
+        return;
+      }
+      await db.put(key, value, { ttl, once }).catch((error) => {
+        // A sign-out shortens the list before it deletes the session, which works in a full tenant.
+        if (!(before && removesSessions(name, before, value))) throw error;
       });
     },
     async delete(name: string) {
-      await db.delete(prefix + name);
+      await db.delete(prefix + name, { once });
     },
   };
+}
+
+function isSession(name: string, value: string): boolean {
+  return value.startsWith('{"session":') && value.includes(`"token":${JSON.stringify(name)}`);
+}
+
+/** Whether a user's list of sessions only loses entries. Better Auth ignores those that are left over. */
+function removesSessions(name: string, before: string, after: string): boolean {
+  const isKept = (entry: unknown) => before.includes(JSON.stringify(entry));
+  return name.startsWith('active-sessions-') && JSON.parse(after).every(isKept);
 }

@@ -60,7 +60,7 @@ export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions
         forget();
     },
     async resetKey(key: string) {
-      await db.delete(prefix + key);
+      await db.delete(prefix + key, { once: true });
       refusalFor(key).forget();
     },
   };

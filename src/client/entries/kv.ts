@@ -132,7 +132,7 @@ export function kvNamespace(db: Client, { prefix = '' }: KvOptions = {}): KvName
     async delete(name) {
       const keys = [keyOf(name), metadataKeyOf(keyOf(name))];
       const then = keys.map((key) => ({ type: 'delete', key }) as const);
-      await db.txn({ then });
+      await db.txn({ then }, { once: true });
     },
     list: (options) => list(db, prefix, options ?? {}),
   };
@@ -173,7 +173,8 @@ async function bytesOf(value: KvValue): Promise<Uint8Array> {
     });
     return new Uint8Array(await new Response(value.pipeThrough(limited)).arrayBuffer());
   }
-  if (value instanceof ArrayBuffer) return new Uint8Array(value).slice();
+  if ({}.toString.call(value) === '[object ArrayBuffer]')
+    return new Uint8Array(value as ArrayBuffer).slice();
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
   if (['string', 'number', 'boolean'].includes(typeof value)) return encoder.encode(String(value));

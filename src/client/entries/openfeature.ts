@@ -3,7 +3,8 @@
  *
  *   await OpenFeature.setProviderAndWait(quorateProvider(db));
  */
-import type { CachedConfigOptions, Client, Duration } from '../index.ts';
+import type { CachedConfigOptions, Client, Duration, QuorateError } from '../index.ts';
+import { hasDefaults, warnOnce } from '../internal.ts';
 
 export interface ProviderOptions
   extends Pick<CachedConfigOptions<object>, 'waitUntil' | 'timeout'> {
@@ -13,11 +14,19 @@ export interface ProviderOptions
   readonly maxAge?: Duration | undefined;
 }
 
+/**
+ * The provider has no `initialize`. With one, an outage would stop `setProviderAndWait`, and so would
+ * the global scope of a Worker, which cannot send requests.
+ */
 export function quorateProvider(db: Client, options: ProviderOptions = {}) {
   const { prefix = 'flags/', maxAge = '10s', ...rest } = options;
+  const cached = { ...rest, maxAge, [hasDefaults]: true };
 
   async function resolve<T>(name: string, type: string) {
-    const flags = await db.config(prefix, { ...rest, maxAge }).catch((cause: Error) => {
+    const flags = await db.config(prefix, cached).catch((cause: QuorateError) => {
+      // The SDK logs nothing when an evaluation fails.
+      const problem = `the flags under ${prefix} cannot be read, so they have their default values`;
+      warnOnce(`${problem}: ${cause.message}`, problem + cause.code);
       throw failure('GENERAL', cause.message, { cause });
     });
     const item = flags.items.get(name);

@@ -4,7 +4,7 @@
  *   const storage = createStorage({ driver: quorateDriver(db) });
  */
 import { isMetadataKey } from '../adapters/metadata.ts';
-import type { Client, Value } from '../index.ts';
+import { type Client, connect, type Value } from '../index.ts';
 
 export interface DriverOptions {
   /** Default: `unstorage/`. `clear` deletes every key with this prefix. */
@@ -17,6 +17,21 @@ type Listener = (event: 'update' | 'remove', key: string) => unknown;
 
 /** Data that was imported from Workers KV may have metadata keys. */
 const isItem = ({ key }: { readonly key: string }) => !isMetadataKey(key);
+
+interface NamedOptions extends DriverOptions {
+  /** Default: the environment variable `QUORATE_URL`. */
+  readonly url?: string | readonly string[] | undefined;
+  /** Default: the environment variable `QUORATE_TOKEN`. */
+  readonly token?: string | undefined;
+  readonly tenant?: string | undefined;
+}
+
+// biome-ignore lint/style/noDefaultExport: Nitro loads a driver by its module's name, and passes only JSON
+export default function namedDriver(options: NamedOptions = {}) {
+  const env = (globalThis as { process?: { env: Record<string, string> } }).process?.env;
+  const { url = env?.QUORATE_URL ?? '', token = env?.QUORATE_TOKEN, tenant } = options;
+  return quorateDriver(connect(url, { token, tenant }), options);
+}
 
 export function quorateDriver(db: Client, { prefix = 'unstorage/', ttl }: DriverOptions = {}) {
   const watches = new Set<AbortController>();
@@ -59,14 +74,14 @@ export function quorateDriver(db: Client, { prefix = 'unstorage/', ttl }: Driver
     setItem,
     setItemRaw: setItem,
     async removeItem(key: string) {
-      await db.delete(prefix + key);
+      await db.delete(prefix + key, { once: true });
     },
     async getKeys(base = '') {
       const { items } = await db.list({ prefix: prefix + base }, { keysOnly: true });
       return items.filter(isItem).map(({ key }) => key.slice(prefix.length));
     },
     async clear(base = '') {
-      await db.delete({ prefix: prefix + base });
+      await db.delete({ prefix: prefix + base }, { once: true });
     },
     async watch(listener: Listener) {
       const controller = new AbortController();

@@ -16,10 +16,11 @@ import { quorateStore } from 'quorate-client/hono-rate-limiter';
 import { kvNamespace } from 'quorate-client/kv';
 import { quorateProvider } from 'quorate-client/openfeature';
 import { rateLimiter, slidingWindow, tokenBucket } from 'quorate-client/rate-limit';
-import { quorateDriver } from 'quorate-client/unstorage';
+import namedDriver, { quorateDriver } from 'quorate-client/unstorage';
 import { createStorage } from 'unstorage';
 import { startServer } from '../../../dist/testing/index.js';
 import { chooseSeed } from '../../support/choose-seed.ts';
+import { testFaults } from './faults.js';
 
 const testSeed = chooseSeed();
 const server = await startServer();
@@ -167,6 +168,13 @@ test('unstorage hides metadata keys, and its watch survives a listener that thro
   assert.equal(logged.mock.callCount(), 1);
 });
 
+test("unstorage's driver takes plain options, and reads its token from the environment", async (t) => {
+  process.env.QUORATE_TOKEN = await tokenFor('named/');
+  t.after(() => delete process.env.QUORATE_TOKEN);
+  await createStorage({ driver: namedDriver({ url, prefix: 'named/' }) }).setItem('a', 'b');
+  assert.equal((await (await clientFor('named/')).get('named/a')).text(), 'b');
+});
+
 test('hono-rate-limiter limits concurrent requests, refunds and resets', async () => {
   const store = quorateStore(await clientFor('hono-rate/'));
   const options = { windowMs: 3_600_000, limit: 5, skipFailedRequests: true, store };
@@ -258,3 +266,5 @@ test('the built rate limiter applies several limits', async () => {
   const decisions = await times(5, () => limiter.consume('ann'));
   assert.equal(decisions.filter(({ allowed }) => allowed).length, 2);
 });
+
+testFaults(server);
