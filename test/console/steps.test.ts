@@ -21,6 +21,11 @@ describe('splitting a large change into transactions', () => {
     ]);
   });
 
+  it('counts a companion towards the limit of its transaction', () => {
+    const pairs = names('a/', 65).map((name) => ({ ...mutation(name), companion: mutation('m') }));
+    expect(stepsOf({ mutations: pairs }).map(({ length }) => length)).toEqual([64, 1]);
+  });
+
   it('writes all keys of a move before it deletes any', () => {
     const mutations = [
       ...names('a/', 2_000).map((name) => mutation(name, null)),

@@ -41,7 +41,10 @@ export function writesOf({ key, value, metadata, expiresInMs }: Entry): [Operati
  * Returns the item's metadata, or null. Read both items at one revision. If `valueBytes` has truncated
  * the value, its checksum is not verified.
  */
-export function metadataOf(item: Item, companion: Item | null | undefined): unknown {
+export function metadataOf(
+  item: Pick<Item, 'revision' | 'size' | 'bytes'>,
+  companion: Pick<Item, 'revision' | 'text'> | null | undefined,
+): unknown {
   if (!companion || companion.revision < item.revision) return null;
   try {
     const { metadata = null, size, checksum } = JSON.parse(companion.text());

@@ -2,9 +2,11 @@
 /** The console's Keys page in a browser, against the real service. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { kvNamespace } from '../../../src/client/entries/kv.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
 import {
   accessibilityViolations,
+  checkPage,
   isBrowserMissing,
   openBrowser,
   withPage,
@@ -432,5 +434,196 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
         colorScheme: 'dark',
       },
     );
+  });
+});
+
+describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
+  const press = (page: Page, name: string | RegExp) =>
+    page.getByRole('button', { name, exact: true }).first().click();
+  const undo = (page: Page) => page.getByRole('button', { name: 'Undo' }).last().click();
+
+  async function type(page: Page, value: string) {
+    await press(page, /^Edit/);
+    await page.getByLabel('Value', { exact: true }).fill(value);
+  }
+
+  /** `state` returns a key's value, metadata and deadline, as an application sees them. */
+  function setUp(tenant: string) {
+    const db = clientOf(tenant);
+    const kv = kvNamespace(db);
+    const state = async (name: string) => {
+      const { value, metadata } = await kv.getWithMetadata(name);
+      return [value, metadata, (await db.get(name))?.expiresAt?.getTime() ?? null];
+    };
+    const becomes = (name: string, expected: unknown[]) =>
+      expect.poll(() => state(name), { timeout: 60_000 }).toEqual(expected);
+    const keys = async () => (await db.list({ prefix: '' })).items.map(({ key }) => key);
+    return { db, kv, state, becomes, keys };
+  }
+
+  it('is shown with its key, and survives edits, a deletion and their Undo', async () => {
+    const { db, kv, state, becomes, keys } = setUp('meta-edit');
+    const metadata = { plan: 'gold', password: 'hunter2' };
+    await kv.put('users/ann', 'one', { metadata, expirationTtl: 3_600 });
+    const [, , deadline] = await state('users/ann');
+    await withPage(browser, at('meta-edit', 'users/ann'), async (page) => {
+      const shown = page.getByRole('region', { name: 'Metadata' });
+      await shown.getByText('gold').waitFor();
+      expect(await shown.textContent()).not.toContain('hunter2');
+      await kv.put('users/bob', 'live', { metadata: 0 });
+      await page.getByPlaceholder('Search 2 keys').waitFor();
+      expect(await page.getByRole('treeitem').count()).toBe(3);
+      await checkPage(page, 'metadata');
+      await kv.delete('users/bob');
+
+      await press(page, /^Reveal/);
+      await type(page, 'two');
+      await press(page, /^Save/);
+      await becomes('users/ann', ['two', metadata, deadline]);
+      await page.getByText('Saved.').waitFor();
+      await undo(page);
+      await becomes('users/ann', ['one', metadata, deadline]);
+      expect((await db.get('users/ann\0metadata'))?.expiresAt).not.toBeNull();
+
+      await page.getByText('written 3 times').waitFor();
+      await press(page, 'Delete');
+      await confirm(page, 'Delete 1 key');
+      await page.getByText('Deleted.').waitFor();
+      expect(await keys()).toEqual([]);
+      await undo(page);
+      await becomes('users/ann', ['one', metadata, deadline]);
+    });
+  });
+
+  it('is not overwritten if it has changed meanwhile', async () => {
+    const { db, kv, state } = setUp('meta-race');
+    await kv.put('a', 'one', { metadata: 1 });
+    await withPage(browser, at('meta-race', 'a'), async (page) => {
+      await type(page, 'mine');
+      await kv.put('a', 'one', { metadata: 2 });
+      await press(page, 'Overwrite with mine');
+      await page.getByText('Saved.').waitFor();
+      expect(await state('a')).toEqual(['mine', 2, null]);
+      // A revert of a prefix can change only the companion.
+      await db.update<object>('a\0metadata', (record) => ({ ...record, metadata: 3 }));
+      await page.getByRole('region', { name: 'Metadata' }).getByText('3').waitFor();
+      await undo(page);
+      await page.getByText('changed in the meantime').waitFor();
+      expect(await state('a')).toEqual(['mine', 3, null]);
+    });
+  });
+
+  it('is restored with an old value, or with a deleted key and its deadline', async () => {
+    const { db, kv, state, becomes } = setUp('meta-restore');
+    await kv.put('a', 'same', { metadata: 1, expirationTtl: 3_600 });
+    const { revision } = await db.list({ prefix: '' });
+    const [, , first] = await state('a');
+    await kv.put('a', 'same', { metadata: 2, expirationTtl: 7_200 });
+    const [, , second] = await state('a');
+    const past = at('meta-restore', `a?at=${revision}`);
+    await withPage(browser, past, async (page) => {
+      await press(page, 'Restore the old value');
+      await page.getByText('Restored the value').waitFor();
+      expect(await state('a')).toEqual(['same', 1, second]);
+      await undo(page);
+      await becomes('a', ['same', 2, second]);
+
+      // Another client's write leaves an outdated companion with a lease of its own.
+      await db.put('a', 'plain');
+      await page.goto(past);
+      await page.getByText('plain').first().waitFor();
+      await press(page, 'Restore the old value');
+      await becomes('a', ['same', 1, null]);
+      expect((await db.get('a\0metadata'))?.lease).toBeNull();
+      await page.getByRole('button', { name: /^Edit/ }).waitFor();
+
+      await kv.delete('a');
+      await page.goto(past);
+      await press(page, 'Restore this key');
+      await becomes('a', ['same', 1, expect.closeTo(first as number, -5)]);
+    });
+  });
+
+  it("is reverted with a folder, even after another client's write", async () => {
+    const { db, kv, state, becomes } = setUp('meta-revert');
+    for (const name of ['f/a', 'f/b']) await kv.put(name, 'old', { metadata: 1 });
+    await kv.put('f/c', 'old', { metadata: 1, expirationTtl: 3_600 });
+    const expiring = await state('f/c');
+    const { revision } = await db.list({ prefix: '' });
+    await kv.put('f/a', 'old', { metadata: 2 });
+    await db.put('f/b', 'plain');
+    await kv.delete('f/c');
+    await kv.put('f/d', 'new', { metadata: 2 });
+    await withPage(browser, at('meta-revert', `f/?at=${revision}`), async (page) => {
+      await page.getByRole('heading', { name: '4 keys changed since' }).waitFor();
+      await press(page, 'Revert: delete 1 key, restore 3');
+      await confirm(page, 'Revert: delete 1 key, restore 3');
+      await page.getByText('Reverted to revision').waitFor();
+      const states = () => Promise.all(['f/a', 'f/b', 'f/c', 'f/d'].map(state));
+      const missing = [null, null, null];
+      expect(await states()).toEqual([['old', 1, null], ['old', 1, null], expiring, missing]);
+      await undo(page);
+      await confirm(page, 'Revert: restore 3 keys');
+      await becomes('f/d', ['new', 2, null]);
+      expect((await states()).slice(0, 2)).toEqual([
+        ['old', 2, null],
+        ['plain', null, null],
+      ]);
+    });
+  });
+
+  it('is duplicated, moved, synced and deleted with its key', async () => {
+    const { db, kv, state, becomes, keys } = setUp('meta-folders');
+    await kv.put('old/a', 'x', { metadata: 1, expirationTtl: 3_600 });
+    const original = await state('old/a');
+    // With their companions, these keys need a large transaction.
+    await Promise.all(
+      Array.from({ length: 40 }, (_, i) => kv.put(`old/k${i}`, 'y', { metadata: i })),
+    );
+    await kv.put('old/outdated', 'x', { metadata: 1 });
+    await db.put('old/outdated', 'x');
+    await withPage(browser, at('meta-folders', 'old/a'), async (page) => {
+      const transfer = async (path: string, action: string, label: string, folder: string) => {
+        await page.goto(at('meta-folders', path));
+        await press(page, 'Copy, move or import keys…');
+        await press(page, action);
+        await page.getByLabel(label).fill(folder);
+      };
+      await press(page, 'Duplicate');
+      await page.getByLabel('Name').fill('twin/a');
+      await page.getByLabel('Expires').last().selectOption('1h');
+      await press(page, /^Create/);
+      await page.getByText('Created.').waitFor();
+      expect(await state('twin/a')).toEqual(['x', 1, expect.any(Number)]);
+
+      await transfer('old/', 'Move or rename', 'Destination folder', 'new');
+      await press(page, 'Preview changes');
+      await page.getByText('new/a (with metadata)').waitFor();
+      await press(page, 'Delete 43 keys, write 42');
+      await confirm(page, 'Delete 43 keys, write 42');
+      await page.getByText('Moved.').waitFor();
+      expect(await state('new/a')).toEqual(original);
+      expect(await state('new/outdated')).toEqual(['x', null, null]);
+      expect((await keys()).filter((key) => key.startsWith('old/'))).toEqual([]);
+      await undo(page);
+      await confirm(page, 'Delete 42 keys, write 43');
+      await becomes('old/a', original);
+
+      await kv.put('twin/k0', 'y', { metadata: 'differs' });
+      await transfer('twin/', 'Sync from a tenant', 'Source folder', 'old');
+      await page.getByLabel('Also delete keys').check();
+      await press(page, 'Preview changes');
+      await press(page, 'Write 41 changes');
+      await page.getByText('Synced from').waitFor();
+      expect(await state('twin/k0')).toEqual(['y', 0, null]);
+      expect(await state('twin/a')).toEqual(['x', 1, expect.any(Number)]);
+
+      await press(page, 'Delete…');
+      await press(page, 'Delete 42 keys');
+      await confirm(page, 'Delete 42 keys');
+      await expect
+        .poll(async () => (await keys()).filter((key) => key.startsWith('twin/')))
+        .toEqual([]);
+    });
   });
 });

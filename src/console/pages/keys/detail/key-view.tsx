@@ -9,14 +9,16 @@ import { notify, notifyError } from '../../../shared/toasts.tsx';
 import { draftOf, edit } from '../edit/drafts.ts';
 import { Editor } from '../edit/editor.tsx';
 import { hasStaged, stage } from '../edit/staged.tsx';
+import { companionOf, isSameMetadata } from '../state/metadata.ts';
 import type { Store } from '../state/store.ts';
 import { goTo, revisionRange, task } from '../state/view.ts';
-import { type Item, isSameValue } from '../state/wire.ts';
+import { type Item, isSameValue, itemOf } from '../state/wire.ts';
 import { isJson } from '../text/json.ts';
 import { decodeValue, editableText, Revealed } from '../value/decode.ts';
 import { ValueDifference } from '../value/difference.tsx';
 import { TextCompare } from '../value/text-compare.tsx';
 import { comparedText, Reveal, ValueView } from '../value/value.tsx';
+import { recreation } from '../write/metadata.ts';
 import { executePlan } from '../write/plan.ts';
 import { ChangeHistory } from './change-history.tsx';
 import { LeaseTime } from './lease-time.tsx';
@@ -36,9 +38,24 @@ export function KeyView({
   const now = to === null ? store.current(name) : store.values.at(name, to);
   const then = at === null ? now : store.values.at(name, at);
   const draft = draftOf(store, name);
+  // Following `head` would read the metadata again after each change of any key.
+  const latest = useMemo(
+    () => Math.max(store.head, now?.revision ?? 0),
+    [store.head > 0, now?.revision, store.changedAt.get(companionOf(name))],
+  );
+  const metadata = then ? store.metadataAt(then, at ?? latest) : undefined;
+  const json = JSON.stringify(metadata ?? null);
+  const metadataItem = useMemo(() => itemOf(name, new TextEncoder().encode(json), 0), [json]);
   if (then === null) return <MissingKey store={store} name={name} now={now} />;
   const text = then ? editableText(then) : null;
-  const hasSecrets = [then, now].some((item) => item && decodeValue(item).secret !== 'nothing');
+  const isCurrent =
+    then &&
+    now &&
+    isSameValue(then, now) &&
+    isSameMetadata(metadata, store.metadataAt(now, to ?? latest));
+  const hasSecrets = [then, now, json !== 'null' && metadataItem].some(
+    (item) => item && decodeValue(item).secret !== 'nothing',
+  );
   const isHidden = hasSecrets && !isRevealed;
   const mayWrite = store.mayWrite(name) && at === null;
   return (
@@ -51,8 +68,8 @@ export function KeyView({
             </button>
             <button
               type="button"
-              disabled={text === null || isHidden}
-              onClick={() => (task.value = { kind: 'new', name, text: text ?? '' })}
+              disabled={text === null || isHidden || metadata === undefined}
+              onClick={() => (task.value = { kind: 'new', name, text: text ?? '', metadata })}
             >
               Duplicate
             </button>
@@ -75,17 +92,23 @@ export function KeyView({
           </>
         )}
       </Title>
-      {then && <KeyMetadata store={store} item={then} />}
+      {then && <KeyFacts store={store} item={then} />}
       {hasSecrets && <Reveal isRevealed={isRevealed} onChange={setRevealed} />}
       {draft && !isHidden ? (
         <Editor store={store} name={name} draft={draft} now={now} />
-      ) : at !== null && then && now !== undefined && !(now && isSameValue(then, now)) ? (
-        <PastValue store={store} then={then} now={now} />
+      ) : at !== null && then && now !== undefined && !isCurrent ? (
+        <PastValue store={store} then={then} now={now} metadata={metadata} />
       ) : (
         <div class="present">
           {at === null && <Glow at={store.changedAt.get(name)} />}
           <ValueView item={then} />
         </div>
+      )}
+      {json !== 'null' && (
+        <section class="life" aria-label="Metadata">
+          <h2>Metadata{at !== null && ` at revision ${count(at)}`}</h2>
+          <ValueView item={metadataItem} />
+        </section>
       )}
       <ChangeHistory store={store} path={name} />
     </Revealed.Provider>
@@ -97,7 +120,7 @@ const remove = (store: Store, item: Item): Promise<boolean> => {
   return executePlan(store.tenant, { title: 'Delete', done: 'Deleted', mutations });
 };
 
-function KeyMetadata({ store, item }: { readonly store: Store; readonly item: Item }): JSX.Element {
+function KeyFacts({ store, item }: { readonly store: Store; readonly item: Item }): JSX.Element {
   const { revision, createRevision, version, lease } = item;
   const text = editableText(item);
   const format = formatName(item);
@@ -138,13 +161,19 @@ interface PastValueProps {
   readonly store: Store;
   readonly then: Item;
   readonly now: Item | null;
+  /** The metadata of `then`, or undefined while it loads. */
+  readonly metadata: unknown;
 }
 
 /** Shows a past value next to a later one, with a button that restores it. */
-function PastValue({ store, then, now }: PastValueProps): JSX.Element {
+function PastValue({ store, then, now, metadata }: PastValueProps): JSX.Element {
   const { at, to } = revisionRange();
   const restore = async () => {
-    const mutations = [{ name: then.name, before: now, after: then.bytes }];
+    const mutations = [
+      now
+        ? { name: then.name, before: now, after: then.bytes, metadata }
+        : recreation(then, then.bytes, metadata),
+    ];
     const done = `Restored the value from revision ${count(at ?? 0)}`;
     const isDone = await executePlan(store.tenant, { title: 'Restore', done, mutations });
     if (isDone && isCurrentPage(store.tenant, 'keys')) goTo({ at: null, to: null });
@@ -177,12 +206,17 @@ function PastValue({ store, then, now }: PastValueProps): JSX.Element {
       )}
       {store.mayWrite(then.name) && to === null && (
         <div class="after">
-          <button type="button" class="is-main" onClick={() => void restore()}>
+          <button
+            type="button"
+            class="is-main"
+            disabled={metadata === undefined}
+            onClick={() => void restore()}
+          >
             {now ? 'Restore the old value' : 'Restore this key'}
           </button>
           <span>
             {now
-              ? `Overwrites the current value. If someone else changes the key in the meantime, nothing is written.`
+              ? `Overwrites the current value and metadata, and keeps the current expiry. If someone else changes the key in the meantime, nothing is written.`
               : 'This key was deleted later.'}
           </span>
         </div>

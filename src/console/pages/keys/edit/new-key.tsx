@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Duration } from '../../../../client/index.ts';
+import { msOf } from '../../../../client/time.ts';
 import { modifierName } from '../../../core/keyboard.ts';
 import { bytesOf, keyName, plainName } from '../../../core/names.ts';
 import { isCurrentPage } from '../../../core/route.ts';
@@ -11,6 +12,7 @@ import { notify, notifyError } from '../../../shared/toasts.tsx';
 import type { Store } from '../state/store.ts';
 import { select, task } from '../state/view.ts';
 import { withLineEndsOf } from '../text/layout.ts';
+import { creation } from '../write/metadata.ts';
 import { executePlan } from '../write/plan.ts';
 import { stage } from './staged.tsx';
 
@@ -23,7 +25,7 @@ const ttlOptions: readonly (readonly [Duration | '', string])[] = [
 
 interface NewKeyProps {
   readonly store: Store;
-  readonly first: { readonly name: string; readonly text: string };
+  readonly first: { readonly name: string; readonly text: string; readonly metadata?: unknown };
 }
 
 export function NewKey({ store, first }: NewKeyProps): JSX.Element {
@@ -31,21 +33,21 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
   const [text, setText] = useState(first.text);
   const name = keyName(nameInput);
   const [ttl, setTtl] = useState<Duration | ''>('');
+  const { metadata = null } = first;
   const isTaken = store.now.item(name) !== null;
   const encoded = () => new TextEncoder().encode(withLineEndsOf(first.text, text));
   const create = async () => {
     const after = encoded();
-    const isDone = ttl
-      ? await putWithTtl(store.tenant, name, after, ttl)
-      : await executePlan(store.tenant, {
-          title: 'Create',
-          done: 'Created',
-          mutations: [{ name, before: null, after }],
-        });
+    const expiresAtMs = ttl ? Date.now() + msOf(ttl) : undefined;
+    const mutations = [creation(name, after, metadata, expiresAtMs)];
+    const isDone =
+      ttl && metadata === null
+        ? await putWithTtl(store.tenant, name, after, ttl)
+        : await executePlan(store.tenant, { title: 'Create', done: 'Created', mutations });
     if (isDone && isCurrentPage(store.tenant, 'keys')) select(name);
   };
   const addToTransaction = () => {
-    stage(store, { name, before: null, after: encoded() });
+    stage(store, { name, before: null, after: encoded(), metadata });
     task.value = null;
   };
   return (
@@ -83,6 +85,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
           onInput={(event) => setText(event.currentTarget.value)}
         />
       </label>
+      {metadata !== null && <p class="hint">The new key gets the same metadata.</p>}
       <label class="short">
         Expires{' '}
         <select

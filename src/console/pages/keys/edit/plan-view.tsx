@@ -118,6 +118,9 @@ export function PlanView({
                 <bdi>
                   {displayName(mutation.name)}
                   {mutation.attributes && ` (${mutation.attributes.note})`}
+                  {after &&
+                    mutation.companion &&
+                    (mutation.companion.after ? ' (with metadata)' : ' (loses its metadata)')}
                 </bdi>
               </span>
               <span class="moment-text">

@@ -1,5 +1,6 @@
 /** Computes which keys differ between two revisions, from the changes between them. */
 import type { HistoryEntry } from './feed.ts';
+import { isSameMetadata } from './metadata.ts';
 import type { Store } from './store.ts';
 import { isSameValue } from './wire.ts';
 
@@ -31,7 +32,9 @@ export function compare(store: Store, at: number, to: number | null): Comparison
   const changed = [...marks].filter(([, { mark }]) => mark === 'changed').slice(0, comparedMax);
   for (const [name, { last }] of changed) {
     const [then, later] = [store.values.at(name, at), store.values.at(name, last)];
-    if (then && later && isSameValue(then, later)) marks.delete(name);
+    if (!then || !later || !isSameValue(then, later)) continue;
+    if (isSameMetadata(store.metadataAt(then, at), store.metadataAt(later, last)))
+      marks.delete(name);
   }
   const folders = new Map<string, number>();
   for (const name of marks.keys()) {

@@ -3,7 +3,9 @@
  * changes load on demand, and new ones load when the store reports them.
  */
 import type { V1 } from '../../../../api/responses/v1.ts';
+import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
 import { baseOf, call, type RequestError } from '../../../core/service.ts';
+import { ownerOf } from './metadata.ts';
 import { nameIn } from './wire.ts';
 
 export interface KeyEvent {
@@ -89,7 +91,7 @@ export class Feed {
       let cursor: string | null = null;
       do {
         const page = await this.page(`&from=${from}&order=asc`, cursor);
-        newer.push(...page.changes.map(entryOf));
+        newer.push(...page.changes.flatMap(entryOf));
         cursor = page.next_cursor;
         this.head = Math.max(this.head, page.revision);
       } while (cursor !== null);
@@ -109,7 +111,7 @@ export class Feed {
       this.cursor = page.next_cursor;
       this.isComplete = page.next_cursor === null;
       this.compacted = page.compact_revision ?? this.compacted;
-      const older = page.changes.map(entryOf).reverse();
+      const older = page.changes.flatMap(entryOf).reverse();
       this.entries = mergeSplitRevisions([...older, ...this.entries]);
       if (older.length > 0 || this.isComplete) return;
     }
@@ -137,17 +139,17 @@ export class Feed {
   }
 }
 
-function entryOf({ revision, time, who, events }: WireChanges['changes'][number]): HistoryEntry {
-  return {
-    revision,
-    timeMs: time === null ? null : Date.parse(time),
-    who,
-    events: events.map((event) => ({
-      name: nameIn(event),
-      isPut: event.type === 'put',
-      isNew: event.type === 'put' && event.version === 1,
-    })),
-  };
+/** A put of a companion counts as a change of its key. Its deletion, which follows the key's, is omitted. */
+function entryOf({ revision, time, who, events }: WireChanges['changes'][number]): HistoryEntry[] {
+  const names = new Set(events.map(nameIn));
+  const shown = events.flatMap((event) => {
+    const [name, isPut] = [nameIn(event), event.type === 'put'];
+    if (!isMetadataKey(name))
+      return { name, isPut, isNew: event.type === 'put' && event.version === 1 };
+    return isPut && !names.has(ownerOf(name)) ? { name: ownerOf(name), isPut, isNew: false } : [];
+  });
+  const timeMs = time === null ? null : Date.parse(time);
+  return shown.length > 0 ? [{ revision, timeMs, who, events: shown }] : [];
 }
 
 /** Merges the parts of a large revision that was split across pages. */

@@ -22,6 +22,7 @@ import { count } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
 import { Feed } from './feed.ts';
 import { covers, type KeyScope } from './key-scope.ts';
+import { companionOf, metadataIn } from './metadata.ts';
 import { type ListPage, type ListRequest, Tree, type TreeChange } from './tree.ts';
 import { Values } from './values.ts';
 import { goTo } from './view.ts';
@@ -132,6 +133,13 @@ export class Store {
     const read = this.head > 0 ? this.values.at(name, this.head) : undefined;
     if (read !== undefined) this.selectedItems.set(name, read);
     return read;
+  }
+
+  /** Returns the metadata that a key had at a revision, null for none, or undefined while it loads. */
+  metadataAt(item: Item, revision: number): unknown {
+    const name = companionOf(item.name);
+    const companion = this.mayRead(name) ? this.values.at(name, revision) : null;
+    return companion === undefined ? undefined : metadataIn(item, companion);
   }
 
   /**

@@ -3,6 +3,7 @@
  * so a store of any size shows its first rows at once. A tree is either live and applies each
  * change, or is fixed at one revision.
  */
+import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
 import { isBelow, plainName } from '../../../core/names.ts';
 import type { Item } from './wire.ts';
 
@@ -13,7 +14,7 @@ export interface Folder {
   readonly folders: Map<string, Folder>;
   /** The keys directly in this folder, by name. */
   readonly keys: Map<string, Item>;
-  /** The number of keys below the folder, or null if they have not been counted. */
+  /** The number of keys below the folder, if counted. It includes companion keys that have not loaded. */
   count: number | null;
   /** The revision at which the content was loaded. Later changes are applied to it. */
   revision: number;
@@ -125,7 +126,8 @@ export class Tree {
       folder.count = page.count;
     }
     for (const item of page.items) {
-      if (isLevel || this.isFlat) folder.keys.set(item.name, item);
+      if (isMetadataKey(item.name)) folder.count &&= folder.count - 1;
+      else if (isLevel || this.isFlat) folder.keys.set(item.name, item);
       else this.insertWithParents(folder, item, page.revision);
     }
     for (const { path, count } of page.folders) folder.folders.set(path, newFolder(path, count));
@@ -180,13 +182,15 @@ export class Tree {
   private change(folder: Folder, event: TreeEvent, revision: number): void {
     const { name, item } = event;
     if (revision <= folder.revision) return;
+    const isHidden = isMetadataKey(name);
     const isNew = item?.version === 1;
-    if (folder.count !== null) folder.count += item ? Number(isNew) : -1;
+    if (folder.count !== null && !(isHidden && folder.loaded !== 'nothing'))
+      folder.count += item ? Number(isNew) : -1;
     if (folder.loaded === 'nothing') return;
     const path = this.subfolderPath(folder, name);
     if (folder.loaded === 'some' && (path ?? name) > folder.last) return;
     if (path === null) {
-      if (item) folder.keys.set(name, item);
+      if (item && !isHidden) folder.keys.set(name, item);
       else folder.keys.delete(name);
       return;
     }

@@ -14,7 +14,12 @@ export const toggled = signal<ReadonlyMap<string, boolean>>(new Map());
 
 /** A task that temporarily replaces the selected key in the detail pane. */
 export type Task =
-  | { readonly kind: 'new'; readonly name: string; readonly text: string }
+  | {
+      readonly kind: 'new';
+      readonly name: string;
+      readonly text: string;
+      readonly metadata?: unknown;
+    }
   | { readonly kind: 'plan'; readonly plan: Plan }
   | { readonly kind: 'transfer'; readonly path: string };
 

@@ -1,7 +1,10 @@
 /** Operations on a whole folder. Each returns a plan that the user reviews before it is written. */
-import { bytesOf, displayName, isBelow, movedName } from '../../../core/names.ts';
+import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
+import { bytesOf, displayName, movedName } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
+import { companionOf, isSameMetadata, metadataIn, ownerOf } from '../state/metadata.ts';
 import { type Item, isSameValue, itemIn, itemOf } from '../state/wire.ts';
+import { withCompanion } from './metadata.ts';
 import type { Plan } from './plan.ts';
 import type { Mutation } from './steps.ts';
 
@@ -19,22 +22,41 @@ async function readFolder(tenant: string, path: string): Promise<FolderContent> 
   return { items: new Map(named), revision };
 }
 
-/**
- * Returns the mutations that give keys their `wanted` values, where null deletes a key. Keys that
- * already match are skipped.
- */
-function mutationsFor(
-  wanted: ReadonlyMap<string, Uint8Array | null>,
-  now: ReadonlyMap<string, Item>,
-): Mutation[] {
-  return [...wanted].flatMap(([name, after]) => {
-    const before = now.get(name) ?? null;
-    const isUnchanged = after && before && isSameValue(before, itemOf(name, after, 0));
-    return isUnchanged || (!before && !after) ? [] : [{ name, before, after }];
+type Items = FolderContent['items'];
+type Wanted = [name: string, state: Pick<Mutation, 'after' | 'metadata' | 'lease'>];
+
+/** Returns the mutations that give keys their `wanted` states. A key's last entry counts. */
+function mutationsFor(wanted: readonly Wanted[], now: Items): Mutation[] {
+  const mutations = [...new Map(wanted)].flatMap(([name, state]) => {
+    const [before = null, stored] = [now.get(name), now.get(companionOf(name))];
+    const isUnchanged =
+      state.after &&
+      before &&
+      isSameValue(before, itemOf(name, state.after, 0)) &&
+      isSameMetadata(metadataIn(before, stored), state.metadata);
+    return isUnchanged ? [] : withCompanion({ name, before, ...state }, stored);
   });
+  const companions = new Set(mutations.map(({ companion }) => companion?.name));
+  return mutations.filter(({ name }) => !companions.has(name));
 }
 
-const bytesIn = ({ bytes }: Item): Uint8Array => bytes ?? new Uint8Array();
+/** A companion is deleted with its key, so only outdated companions need entries of their own. */
+const deletionsOf = (items: Items): Wanted[] =>
+  [...items]
+    .filter(
+      ([name, item]) => !isMetadataKey(name) || metadataIn(items.get(ownerOf(name)), item) === null,
+    )
+    .map(([name]) => [name, { after: null }]);
+
+/** A moved key keeps its lease, but a copy gets none. */
+const copiesOf = (items: Items, from: string, to: string, isMove = false): Wanted[] =>
+  [...items]
+    .filter(([name]) => !isMetadataKey(name))
+    .map(([name, item]) => {
+      const metadata = metadataIn(item, items.get(companionOf(name)));
+      const after = item.bytes ?? new Uint8Array();
+      return [movedName(name, from, to), { after, metadata, lease: isMove ? item.lease : null }];
+    });
 
 export async function planCopy(
   tenant: string,
@@ -43,20 +65,13 @@ export async function planCopy(
   isMove: boolean,
 ): Promise<Plan> {
   const [source, target] = await Promise.all([readFolder(tenant, from), readFolder(tenant, to)]);
-  const wanted = new Map<string, Uint8Array | null>();
-  for (const [name, item] of source.items) wanted.set(movedName(name, from, to), bytesIn(item));
-  if (isMove) for (const name of source.items.keys()) if (!wanted.has(name)) wanted.set(name, null);
-  const mutations = mutationsFor(wanted, new Map([...source.items, ...target.items]));
-  // A moved key keeps its lease, but a copy gets none.
-  const leaseOf = (name: string) =>
-    isMove && isBelow(to, name) ? source.items.get(movedName(name, to, from))?.lease : null;
+  const copies = copiesOf(source.items, from, to, isMove);
+  // The copies come first in the preview, and also win if the folders overlap.
+  const wanted = isMove ? [...copies, ...deletionsOf(source.items), ...copies] : copies;
   return {
     title: `${isMove ? 'Move' : 'Copy'} ${displayName(from)} to ${displayName(to)}`,
     done: isMove ? 'Moved' : 'Copied',
-    mutations: mutations.map((mutation) => ({
-      ...mutation,
-      lease: leaseOf(mutation.name) ?? null,
-    })),
+    mutations: mutationsFor(wanted, new Map([...source.items, ...target.items])),
     seenAt: Math.min(source.revision, target.revision),
     ...(isMove && { isMove, target: to }),
   };
@@ -80,10 +95,10 @@ export async function planSync(
     readFolder(destination.tenant, destination.path),
     readFolder(source.tenant, source.path),
   ]);
-  const wanted = new Map<string, Uint8Array | null>();
-  if (deletesExtra) for (const name of destinationContent.items.keys()) wanted.set(name, null);
-  for (const [name, item] of sourceContent.items)
-    wanted.set(movedName(name, source.path, destination.path), bytesIn(item));
+  const wanted = [
+    ...(deletesExtra ? deletionsOf(destinationContent.items) : []),
+    ...copiesOf(sourceContent.items, source.path, destination.path),
+  ];
   const name = `${displayName(source.path) || 'all keys'} in ${source.tenant}`;
   return {
     title: `Sync from ${name}`,
@@ -98,7 +113,7 @@ export async function planDelete(tenant: string, path: string): Promise<Plan> {
   return {
     title: `Delete ${displayName(path)}`,
     done: 'Deleted',
-    mutations: mutationsFor(new Map([...items.keys()].map((name) => [name, null])), items),
+    mutations: mutationsFor(deletionsOf(items), items),
     seenAt: revision,
   };
 }

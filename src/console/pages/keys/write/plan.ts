@@ -11,7 +11,8 @@ import { notify } from '../../../shared/toasts.tsx';
 import { type Item, itemOf } from '../state/wire.ts';
 import { largeChangeKeys, writeLabel } from './button-labels.ts';
 import { writeLarge } from './large-txn.ts';
-import { type Changes, type Mutation, smallMax, stepsOf } from './steps.ts';
+import { withCompanions } from './metadata.ts';
+import { type Changes, type Mutation, partsOf, smallMax, stepsOf } from './steps.ts';
 
 export interface Plan extends Changes {
   /** The heading, such as "Copy flags/ to tests/". */
@@ -37,7 +38,7 @@ export async function executePlan(
   const isUndo = plan.title === 'Undo';
   if (!(await confirmWrite(tenant, plan.mutations, isUndo))) return false;
   const inverses: Mutation[] = [];
-  const steps = stepsOf(plan);
+  let steps: Mutation[][] = [];
   let last = 0;
   const run = () => {
     const mutations = inverses.toReversed();
@@ -46,6 +47,9 @@ export async function executePlan(
   };
   const undo = { tenant, page: 'keys', run };
   try {
+    // A plan with `seenAt` was made from a list, which includes the companions.
+    const mutations = plan.seenAt ? plan.mutations : await withCompanions(tenant, plan.mutations);
+    steps = stepsOf({ ...plan, mutations });
     for (const step of steps) {
       const revision = await write(tenant, step, plan.seenAt);
       if (revision === null) {
@@ -94,18 +98,19 @@ async function confirmWrite(
 }
 
 /** Returns the new revision, or null if one of the keys has changed. */
-async function write(
+export async function write(
   tenant: string,
-  mutations: readonly Mutation[],
+  step: readonly Mutation[],
   seenAt = 0,
 ): Promise<number | null> {
+  const mutations = step.flatMap(partsOf);
   if (mutations.length > smallMax) return writeLarge(tenant, mutations, seenAt);
   const client = clientOf(tenant);
   const { succeeded, revision } = await client.txn({
-    compare: mutations.map(({ name, before }) => ({
+    compare: mutations.map(({ name, before, replaces = 0 }) => ({
       key: bytesOf(name),
       target: 'mod_revision',
-      value: before?.revision ?? 0,
+      value: before?.revision ?? replaces,
     })),
     // biome-ignore lint/suspicious/noThenProperty: the field's name in the API
     then: mutations.flatMap(
@@ -125,7 +130,7 @@ function leaseOf(before: Item | null, lease: string | null = null): { lease?: st
 }
 
 function inverseOf(
-  { name, before, after, lease = null, attributes }: Mutation,
+  { name, before, after, lease = null, attributes, companion }: Mutation,
   revision: number,
 ): Mutation {
   const written = after && { ...itemOf(name, after, revision), lease: before?.lease ?? lease };
@@ -134,6 +139,7 @@ function inverseOf(
     before: written,
     after: before?.bytes ?? null,
     lease: before?.lease ?? null,
+    ...(companion && { companion: inverseOf(companion, revision) }),
     ...(attributes && { attributes: { note: '', write: attributes.undo, undo: attributes.write } }),
   };
 }

@@ -1,11 +1,16 @@
 /** Reverts a folder to a revision. The service writes all changes in one revision, or none. */
+import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
 import type { QuorateError, Reverted } from '../../../../client/index.ts';
-import { bytesOf, displayName } from '../../../core/names.ts';
+import { bytesOf, displayName, keyName } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { confirmAction, productionName } from '../../../shared/confirm.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notify, notifyError } from '../../../shared/toasts.tsx';
+import { ownerOf } from '../state/metadata.ts';
 import { largeChangeKeys, revertLabel } from './button-labels.ts';
+import { repairsAfterRevert } from './metadata.ts';
+import { write } from './plan.ts';
+import { stepsOf } from './steps.ts';
 
 interface Target {
   readonly tenant: string;
@@ -34,7 +39,8 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
   try {
     const unchangedSince = undoneRevision ?? preview.revision;
     const result = await client.revert({ ...request, unchangedSince });
-    const run = () => void revert({ ...target, at: result.revision - 1 }, result.revision);
+    const last = await repairMetadata(target, result.revision);
+    const run = () => void revert({ ...target, at: result.revision - 1 }, last);
     const undo = { tenant: target.tenant, page: 'keys', run };
     if (undoneRevision) notify({ text: 'Undone.' });
     else notify({ text: `Reverted to revision ${count(target.at)}.${leaseNote(result)}`, undo });
@@ -50,8 +56,35 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
   }
 }
 
+/** Returns the revision of the last write. The revert itself has succeeded, so this never throws. */
+async function repairMetadata(target: Target, revision: number): Promise<number> {
+  let last = revision;
+  try {
+    for (const step of stepsOf({ mutations: await repairsAfterRevert(target, revision) })) {
+      const written = await write(target.tenant, step);
+      if (written === null) throw new Error('one of the keys changed in the meantime');
+      last = written;
+    }
+  } catch (error) {
+    notifyError(error, 'The values were reverted, but some may lack their metadata');
+  }
+  return last;
+}
+
+/** Counts a key and its companion as one. A dry run lists only its first keys, so large counts stay too high. */
+function countsOf({ deleted, restored, keys = [] }: Reverted) {
+  const counts = { delete: deleted, put: restored };
+  const names = new Set(keys.map(({ key }) => (typeof key === 'string' ? keyName(key) : key)));
+  for (const { type, key } of keys)
+    if (typeof key === 'string' && isMetadataKey(key)) {
+      counts[type] -= 1;
+      if (!names.has(ownerOf(key))) counts.put += 1;
+    }
+  return { deleted: counts.delete, restored: counts.put };
+}
+
 async function confirmRevert({ tenant, path, at }: Target, preview: Reverted): Promise<boolean> {
-  const { deleted, restored } = preview;
+  const { deleted, restored } = countsOf(preview);
   const keys = path ? `The keys under ${displayName(path)}` : 'All keys';
   const deletions = deleted > 0 ? ' Keys that did not exist then will be deleted.' : '';
   return confirmAction({

@@ -11,6 +11,12 @@ export interface Mutation {
   readonly after: Uint8Array | null;
   /** The lease to attach if the key is recreated. An existing key keeps its lease. */
   readonly lease?: string | null;
+  /** The new metadata, or null for none. By default, an existing key keeps its metadata. */
+  readonly metadata?: unknown;
+  /** The change of the key that holds the metadata, which is written in the same transaction. */
+  readonly companion?: Mutation;
+  /** The revision of an outdated companion key, which is overwritten as if it did not exist. */
+  readonly replaces?: number;
   /** Present if the change also sets or removes the key's expiry or metadata. */
   readonly attributes?: {
     /** Describes them in the preview. */
@@ -59,19 +65,25 @@ export function stepsOf({ mutations, seenAt, isMove = false }: Changes): Mutatio
   return splitIntoSteps([...puts, ...deletes], smallMax);
 }
 
+export const partsOf = (mutation: Mutation): Mutation[] =>
+  mutation.companion ? [mutation, mutation.companion] : [mutation];
+
+const requestBytesOf = ({ name, after }: Mutation): number =>
+  (after?.length ?? 0) + 2 * bytesOf(name).length + frameBytes;
+
 function splitIntoSteps(mutations: readonly Mutation[], keysMax: number): Mutation[][] {
   const steps: Mutation[][] = [];
-  let bytes = 0;
+  let [keys, bytes] = [0, 0];
   for (const mutation of mutations) {
-    const size = (mutation.after?.length ?? 0) + 2 * bytesOf(mutation.name).length + frameBytes;
-    const step = steps.at(-1);
-    if (!step || step.length >= keysMax || bytes + size > bytesMax) {
-      steps.push([mutation]);
-      bytes = size;
-    } else {
-      step.push(mutation);
-      bytes += size;
+    const parts = partsOf(mutation);
+    const size = parts.reduce((sum, part) => sum + requestBytesOf(part), 0);
+    if (steps.length === 0 || keys + parts.length > keysMax || bytes + size > bytesMax) {
+      steps.push([]);
+      [keys, bytes] = [0, 0];
     }
+    steps.at(-1)?.push(mutation);
+    keys += parts.length;
+    bytes += size;
   }
   return steps;
 }
