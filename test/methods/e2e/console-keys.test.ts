@@ -87,7 +87,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
       await page.getByText('while you were editing').waitFor();
       expect(await accessibilityViolations(page)).toEqual([]);
       await page.getByRole('button', { name: 'Save both' }).click();
-      await page.getByText('Saved.').waitFor();
+      await page.getByText(/^Saved\./).waitFor();
       expect((await db.get('flag'))?.text()).toBe('{"on":true,"share":25}');
       await page.getByRole('button', { name: 'Undo' }).click();
       await page.getByText('Undone.').waitFor();
@@ -376,7 +376,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
       await db.put('news', 'after');
       await row(page, 'news').waitFor();
       await page.getByRole('button', { name: 'Save', exact: false }).first().click();
-      await page.getByText('Saved.').waitFor();
+      await page.getByText(/^Saved\./).waitFor();
     });
     expect((await db.get('note'))?.text()).toBe('written while it was gone');
   });
@@ -480,7 +480,7 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
       await type(page, 'two');
       await press(page, /^Save/);
       await becomes('users/ann', ['two', metadata, deadline]);
-      await page.getByText('Saved.').waitFor();
+      await page.getByText(/^Saved\./).waitFor();
       await undo(page);
       await becomes('users/ann', ['one', metadata, deadline]);
       expect((await db.get('users/ann\0metadata'))?.expiresAt).not.toBeNull();
@@ -502,7 +502,7 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
       await type(page, 'mine');
       await kv.put('a', 'one', { metadata: 2 });
       await press(page, 'Overwrite with mine');
-      await page.getByText('Saved.').waitFor();
+      await page.getByText(/^Saved\./).waitFor();
       expect(await state('a')).toEqual(['mine', 2, null]);
       // A revert of a prefix can change only the companion.
       await db.update<object>('a\0metadata', (record) => ({ ...record, metadata: 3 }));
