@@ -38,6 +38,14 @@ export interface ServerVariables {
 /** `quorate serve` sets this variable to declare that all bindings are Quorate's, including the internal ones. */
 export const ownBindingsName = 'QUORATE_OWN_BINDINGS';
 
+type Runtime = { Cloudflare?: { compatibilityFlags: Readonly<Record<string, boolean>> } };
+/** Whether the Worker's compatibility date and flags leave this behaviour off. False outside a Worker. */
+export const lacksFlag = (name: string) =>
+  (globalThis as Runtime).Cloudflare?.compatibilityFlags[name] === false;
+export const oldDateProblem = lacksFlag('streams_enable_constructors')
+  ? 'compatibility_date is too old for the HTTP API and watches: set it to 2022-11-30 or later'
+  : '';
+
 const prefix = 'QUORATE_';
 const optOutName = `${prefix}PREFIXED_ONLY`;
 const destinationNames = /^(?:QUORATE_)?((?:BACKUP_TO_|BACKUP_OUTSIDE_|AWS_).*)/;
@@ -84,6 +92,7 @@ function parse(env: Env, server: ServerVariables) {
     messages.push(
       'PACKED_ROWS=false has no effect: all tenants use packed rows. You can remove it.',
     );
+  if (oldDateProblem) messages.push(oldDateProblem);
   const destinations: Record<string, string> = {};
   for (const key of Object.keys(env)) {
     const name = destinationNames.exec(key)?.[1];
@@ -140,13 +149,15 @@ export function withConfig<Own extends object>(env: Own, changes: Partial<Config
 const logged = perIsolate(() => new Set<string>());
 const bindings = ['QUORATE_OLD_KV', 'BACKUPS', 'BACKUPS_EU', 'BACKUPS_US', 'BACKUPS_FEDRAMP'];
 
+export function warnOnce(problem: string): void {
+  if (!logged().has(problem)) console.warn(problem);
+  logged().add(problem);
+}
+
 const adopt = perEnv((env: Env) => {
   const isServer = env[ownBindingsName] === 'true';
   const config = parse(env, isServer ? env : {});
-  for (const problem of config.problems) {
-    if (!logged().has(problem)) console.warn(problem);
-    logged().add(problem);
-  }
+  for (const problem of config.problems) warnOnce(problem);
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
   return { ...(isServer && env), ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
 });

@@ -83,6 +83,11 @@ export const etcdErrors = {
     message:
       'quorate: the disk is full; the node recovers by itself when an operator frees up space',
   },
+  /** The Worker's binding or class is wrong (group/platform-errors.ts). */
+  Misconfigured: {
+    code: GrpcCode.FailedPrecondition,
+    message: 'quorate: the Worker is misconfigured',
+  },
   /** No member has the tenant's data any more. */
   DataLost: {
     code: GrpcCode.DataLoss,

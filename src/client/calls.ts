@@ -118,8 +118,7 @@ export class Calls {
         const response = await send(this.settings, base + request.path, sent, signal);
         this.unusable.delete(base);
         if (response.ok && type.test(response.headers.get('content-type') ?? '')) return response;
-        const body = parse(await response.text().catch(() => ''));
-        failure = refusal(base, response, body, isWrite);
+        failure = refusal(base, response, await response.text().catch(() => ''), isWrite);
       } catch (cause) {
         failure = noReply(base, cause, signal.aborted, isWrite);
       }
@@ -305,9 +304,10 @@ async function attemptAt(
         await response.body?.cancel();
         return { value: undefined };
       }
-      const value = parse(await response.text());
+      const text = await response.text();
+      const value = parse(text);
       if (response.ok && matchesShape(value, request.shape ?? {})) return { value };
-      return { failure: refusal(base, response, value, isWrite) };
+      return { failure: refusal(base, response, text, isWrite) };
     } catch (cause) {
       return { failure: noReply(base, cause, false, isWrite) };
     }

@@ -1,14 +1,15 @@
 /** Classifies a failed attempt: whether it may have taken effect, and whether a retry can help. */
 import { type Failure, QuorateError } from './errors.ts';
-import { matchesShape } from './shape.ts';
+import { matchesShape, parse } from './shape.ts';
 
 /** Converts an error response, from Quorate or from a proxy, to a failure. */
 export function refusal(
   base: string,
   response: Response,
-  body: unknown,
+  text: string,
   isWrite: boolean,
 ): AttemptFailure {
+  const body = parse(text);
   const { status, headers, redirected, url } = response;
   const waitMs = Math.min(30, Number(headers.get('retry-after')) || 0) * 1_000;
   const target = redirected ? url : headers.get('location');
@@ -23,6 +24,8 @@ export function refusal(
     const message = `${code}: ${reason}${advice[code] ?? ''}${hint}`;
     return { code, message, status, waitMs, retryable, outcome, details };
   }
+  // `wrangler dev` responds for a service binding whose Worker it cannot find.
+  if (/^Worker ".*" not found/.test(text)) return { code: 'not-quorate', message: text, status };
   // Cloudflare's edge replaces the body of a 504, which would have reported whether a write was
   // applied.
   if (status === 504) {

@@ -99,9 +99,10 @@ function checkOptions(method: string, options: object, known: string): void {
 
 function baseOf(text: string, tenant: string | undefined): string {
   const example = 'use a URL such as https://kv.example.com or https://kv.example.com/t/acme';
+  if (!URL.canParse) throw invalid('use a later compatibility_date');
   const url = URL.canParse(text) ? new URL(text) : null;
   if (!url || !/^https?:$/.test(url.protocol) || url.host.includes(','))
-    throw invalid(`${text} is not an HTTP URL; ${example}`);
+    throw invalid(`${text} is not an HTTP URL or a binding; ${example}`);
   const base = `${url.origin}${url.pathname.replace(/\/+$/, '')}`;
   if (url.username || url.search || url.hash || /\/v\d+$/.test(base))
     throw invalid(

@@ -30,6 +30,7 @@ import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
+import { setupAdvice } from '../group/platform-errors.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
 import { type Refused, refused } from '../group/result.ts';
 import { readIfFounded } from '../group/send.ts';
@@ -124,6 +125,9 @@ export async function registryExists({ env }: ControlContext): Promise<boolean> 
   cache().isKnownToExist ||= members.some((member) => 'born' in member && member.born);
   if (!cache().isKnownToExist && members.every(({ isLost }) => isLost))
     throw new RegistryError(refused('DataLost', false, ''));
+  const advice = members.map((member) => 'error' in member && setupAdvice(env, member.error));
+  if (advice[0] && advice.every(Boolean))
+    throw new RegistryError(refused('Misconfigured', false, advice[0]));
   if (!cache().isKnownToExist && members.some((member) => 'error' in member))
     throw new RegistryError(refused('NoLeader', false, 'a member could not be reached'));
   return cache().isKnownToExist;

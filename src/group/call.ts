@@ -278,7 +278,7 @@ function readReply(reply: Uint8Array): MemberResult {
     if (parts === null) return resultOf(fromBinary(MemberReplySchema, reply));
     return { kind: 'response', response: parts.response, servedBy: servers.read(parts.rest) };
   } catch (error) {
-    return faultOf(error);
+    return faultOf(new Error(`the member returned an invalid reply: ${String(error)}`));
   }
 }
 

@@ -30,6 +30,8 @@ export interface Group {
   layout: Layout | null;
   /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
+  /** What to change, if the last search for the leader has failed because the Worker is misconfigured. */
+  setupAdvice: string;
   /** Until when the tenant is rate-limited (rate.ts), or 0. */
   readonly rateLimitedUntilMs: Record<RateBucket, number>;
 }
@@ -105,6 +107,7 @@ export function groupOf(tenant: TenantId): Group {
     searcher: null,
     layout: null,
     isDeleted: false,
+    setupAdvice: '',
     rateLimitedUntilMs: { requests: 0, renewals: 0 },
   };
   cache().groups.set(tenant, group);

@@ -29,6 +29,8 @@ const searcherTimeoutMs = 1.5 * unresponsiveAfterMs;
 
 /** Only a leader with a quorum serves a ping. */
 export const ping = { case: 'ping', value: create(PingSchema) } as const;
+/** Probes a member before a write. A member that does not lead replies as it would to the write. */
+export const emptyCommand = { case: 'command', value: new Uint8Array() } as const;
 
 /** A call that has no reply yet. */
 export interface PendingCall {

@@ -4,7 +4,8 @@
  * A write only needs to know whether it may have reached a member. "No" needs proof. Everything
  * else means "maybe".
  */
-import { NotSent } from '../api/cluster/nodes.ts';
+import { nodeList } from '../api/cluster/node-list.ts';
+import { type NodesEnv, NotSent } from '../api/cluster/nodes.ts';
 
 export interface PlatformFault {
   /**
@@ -64,4 +65,20 @@ export function platformFault(error: unknown): PlatformFault {
     remote !== true && quotaMessagePrefixes.some((prefix) => error.message.startsWith(prefix));
   const reason = `${error.name}: ${error.message}`;
   return { maybeDelivered: !(isRefusal || isOverQuota), isUnreachable: false, reason };
+}
+
+/** What another Durable Object class does with a member's request. No outage has these effects. */
+const wrongClass = /does not export a fetch|returned (status 4|an invalid reply)|^SyntaxError/;
+
+/** Returns what to change if a call has failed with `reason` because of the Worker's configuration. */
+export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
+  // `quorate serve` writes a cluster's configuration, and responses between its nodes may come from a proxy.
+  if (nodeList(env) !== null) return undefined;
+  if (!env.RAFT_NODE?.idFromName)
+    return 'add a Durable Object binding with the name RAFT_NODE and the class_name RaftNode to the Wrangler configuration. Each environment needs its own';
+  if (reason.includes('SQL is not enabled'))
+    return 'RaftNode needs SQLite: list it under new_sqlite_classes in migrations, or give it the storage "sqlite" in exports';
+  if (wrongClass.test(reason))
+    return "the class of the binding RAFT_NODE is not Quorate's: set class_name to RaftNode, and export that class of quorate/worker";
+  return undefined;
 }

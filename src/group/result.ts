@@ -106,6 +106,7 @@ export const inconclusiveErrors: ReadonlySet<EtcdErrorName> = new Set([
   'DiskFull',
   'InvalidAuthToken',
   'LeaderChanged',
+  'Misconfigured',
   'NoLeader',
   'NoSpace',
   'NotCapable',

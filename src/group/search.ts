@@ -27,8 +27,8 @@ import {
   recordServed,
   unresponsiveAfterMs,
 } from './group.ts';
-import { HedgeTimer, type PendingCall, ping, pingAfterMs } from './hedge-timer.ts';
-import type { PlatformFault } from './platform-errors.ts';
+import { emptyCommand, HedgeTimer, type PendingCall, ping, pingAfterMs } from './hedge-timer.ts';
+import { type PlatformFault, setupAdvice } from './platform-errors.ts';
 import {
   type GroupRequest,
   type GroupResult,
@@ -49,19 +49,13 @@ const hintCheckMs = 100;
 /** How long a write waits for a deposed leader, which may still report the write's outcome. */
 const graceMs = 500;
 
-/** Probes a member before a write. A member that does not lead replies as it would to the write. */
-const emptyCommand = { case: 'command', value: new Uint8Array() } as const;
-
 interface Call extends PendingCall {
   readonly suspect: boolean;
   /** The highest term that was known when the call was sent. */
   readonly term: bigint;
 }
 
-interface CallResult {
-  readonly call: Call;
-  readonly reply: MemberResult;
-}
+type CallResult = { readonly call: Call; readonly reply: MemberResult };
 
 /** The final result of the search, or 'continue'. */
 type SearchStep = GroupResult | 'continue';
@@ -94,6 +88,8 @@ export class LeaderSearch {
   private supersededMs: number | null = null;
   private lastRefusal: Refused | null = null;
   private lastFault = '';
+  /** The slots whose calls have failed because of the Worker's configuration. */
+  private readonly misconfigured = new Set<number>();
 
   constructor(request: GroupRequest, group: Group, inFlight?: InFlight) {
     const hint = inFlight?.hint ?? group.hint;
@@ -121,6 +117,7 @@ export class LeaderSearch {
           step = event === 'quiet' ? this.onNoReply() : this.handleReply(event);
         }
       }
+      this.group.setupAdvice = !step.ok && step.error === 'Misconfigured' ? step.detail : '';
       return this.once.finalResult(step);
     } finally {
       for (const cancellation of this.cancellations) cancellation.cancel();
@@ -322,6 +319,10 @@ export class LeaderSearch {
     const { maybeDelivered, isUnreachable: isNodeUnreachable, reason } = fault;
     counters.faults += 1;
     this.lastFault = reason;
+    const advice = setupAdvice(this.request.env, reason);
+    // During a gradual deployment, one member may be broken while the others serve.
+    if (advice && this.misconfigured.add(call.slot).size > 1)
+      return refused('Misconfigured', false, advice);
     if (!maybeDelivered && !isNodeUnreachable) {
       if (this.calls.size > 0) return this.keepWaiting();
       // Nobody knows whether a leader is there, so the next request calls another member.

@@ -1,5 +1,5 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
-import { configOf, ownEnv, perEnv, withConfig } from '../api/config.ts';
+import { configOf, lacksFlag, ownEnv, perEnv, withConfig } from '../api/config.ts';
 import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts';
 import { RecentMap } from '../api/util/recent-map.ts';
 import type { ControlEnv } from '../control/env.ts';
@@ -32,13 +32,11 @@ export interface RequestRuntime {
   readonly abort: (reason: string) => void;
 }
 
-const flags = (globalThis as { Cloudflare?: Cloudflare }).Cloudflare?.compatibilityFlags;
 /**
  * A request may settle the promises of other requests. They are resumed only with this runtime
  * flag, which a Worker with an early compatibility date lacks.
  */
-export const hasCrossRequestPromises =
-  flags === undefined || flags.handle_cross_request_promise_resolution;
+export const hasCrossRequestPromises = !lacksFlag('handle_cross_request_promise_resolution');
 
 const confinedEnvs = perEnv(() => new RecentMap<string, RouterEnv>(1_000));
 

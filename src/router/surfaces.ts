@@ -58,7 +58,11 @@ export const etcdSurface: Surface = {
           GrpcCode.InvalidArgument,
           `quorate: invalid tenant name "${tenant}": ${tenantRule}`,
         ),
-  registryUnavailable: ({ message }) => gatewayError(GrpcCode.Unavailable, `quorate: ${message}`),
+  registryUnavailable: ({ message, refused }) =>
+    gatewayError(
+      refused.error === 'Misconfigured' ? GrpcCode.FailedPrecondition : GrpcCode.Unavailable,
+      `quorate: ${message}`,
+    ),
 };
 
 const restSurface: Surface = {
@@ -79,7 +83,8 @@ const restSurface: Surface = {
     tenantPattern.test(tenant)
       ? problem('tenant-not-found', `tenant ${tenant} does not exist`)
       : problem('bad-request', `invalid tenant name "${tenant}": ${tenantRule}`),
-  registryUnavailable: ({ message }) => problem('not-ready', message),
+  registryUnavailable: ({ message, refused }) =>
+    problem(refused.error === 'Misconfigured' ? 'misconfigured' : 'not-ready', message),
 };
 
 export const etcdCalls: Surface = { ...etcdSurface, takesTokens: true };

@@ -193,7 +193,7 @@ export class MemberConnection implements Connection {
     let hasTried = false;
     for (let failures = this.quickLosses; !this.isClosed; failures += 1) {
       // The client's next request finds the tenant's successor, if it has one.
-      const isGone = hasTried && isDeleted(tenant);
+      const isGone = hasTried && (isDeleted(tenant) || groupOf(tenant).setupAdvice !== '');
       hasTried = true;
       if (failures > failuresMax || isGone) {
         this.listener.failed('unserved');

@@ -304,7 +304,8 @@ function refusal(refused: Refused | Response): Response {
   if (refused instanceof Response) return refused;
   const { error, messageBytes } = refused;
   if (messageBytes !== undefined) return messageTooLarge(messageBytes, maxMessageBytes);
-  return namedError(error);
+  // Clients compare the messages of etcd's own errors.
+  return namedError(error, error === 'Misconfigured' ? refused.detail : '');
 }
 
 function isReadOfKeys(prepared: PreparedRequest): boolean {

@@ -72,6 +72,7 @@ export const problems = {
     retryable: false,
   },
   'data-corrupt': { status: 500, title: 'Data corruption detected', retryable: false },
+  misconfigured: { status: 500, title: 'The Worker is misconfigured', retryable: false },
   'internal-error': { status: 500, title: 'Internal error', retryable: false },
   'backup-storage-failed': {
     status: 503,
@@ -124,6 +125,7 @@ const codeOf: Readonly<Record<EtcdErrorName, ProblemCode>> = {
   WritesRefused: 'overloaded',
   DiskFull: 'disk-full',
   DataLost: 'data-corrupt',
+  Misconfigured: 'misconfigured',
   ReplyTooLarge: 'reply-too-large',
   TooManyChanges: 'txn-too-large',
   TooManyVisits: 'txn-too-large',

@@ -4,14 +4,16 @@
  * seen and resumes after it.
  */
 
+import { oldDateProblem } from '../../../api/config.ts';
 import { confirmedError } from '../../../control/tenants/names.ts';
+import { groupOf } from '../../../group/group.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import { prefers } from '../../http/accept.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
 import { type Call, safeNumber } from '../../routing/call.ts';
 import { eventId, laterRevision, type QueryOf } from '../../routing/params.ts';
-import { problem, problemOf, storeRefusal } from '../../routing/problems.ts';
+import { problem, problemOf, Refusal, storeRefusal } from '../../routing/problems.ts';
 import { changesOf, jsonFields, specOf, type watchQuery } from './watch-events.ts';
 
 /** A member has to accept the watch within this time. */
@@ -24,6 +26,7 @@ const retryMs = 2_000;
 
 export function serveWatch(call: Call, query: QueryOf<typeof watchQuery>): Promise<Response> {
   const { request, env, tenant, credentials, keepBatch } = call;
+  if (oldDateProblem) throw new Refusal('misconfigured', oldDateProblem);
   const byHeader = eventId(request.headers.get('last-event-id'), 'Last-Event-ID');
   const spec = specOf(query, laterRevision(byHeader, query.lastEventId));
   const session = new WatchSession({
@@ -57,7 +60,8 @@ async function begin(
     const message = await session.next();
     if (message === null) {
       clearTimeout(timer);
-      return unavailable(request);
+      const { setupAdvice } = groupOf(call.tenant);
+      return setupAdvice ? problem('misconfigured', setupAdvice) : unavailable(request);
     }
     if (message.type === 'located') break;
     if (message.type === 'compacted') {
