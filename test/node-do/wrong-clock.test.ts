@@ -162,3 +162,13 @@ describe('without a majority of clocks', () => {
     });
   });
 });
+
+it("a recovery does not record the survivor's time", async () => {
+  const cluster = await start();
+  cluster.refuse = ({ from, to }) => from !== to;
+  cluster.skew(2, weekMs);
+  const { groupId } = cluster.status(2);
+  await cluster.world.settle(cluster.instance(2).member.recovery.recover(groupId ?? ''));
+  expect(cluster.status(2).voters).toEqual([2]);
+  expect(machineAt(cluster, 2).latestTime).toBeLessThanOrEqual(cluster.world.now);
+});

@@ -155,7 +155,7 @@ async function recoverAlone(state: SlotState, replica: Replica): Promise<string>
     saveIncarnation(sql, incarnation);
     const alone = { voters: [memberId(slot, incarnation)], outgoing: [], learners: [] };
     const now = state.platform.wallTime();
-    const commands = firstCommands(replica.rules, replica.machine.revision, now);
+    const commands = firstCommands(replica.rules, replica.machine.revision, state.platform);
     takeOver(sql, withReadLease(alone, replica.core.configuration.readLeaseMs), commands, now);
   });
   replica.stop();

@@ -7,6 +7,7 @@
 import { revisionFloor } from '../../api/revision-floor.ts';
 import { encodeBatch, recoveryRulesVersion } from '../../kv/common/batch.ts';
 import { encodeCommand } from '../commands.ts';
+import type { Clock } from '../platform.ts';
 
 /** The revision rises by at least this much, which is more than any turn applies. */
 export const skippedRevisions = 1_000_000;
@@ -15,11 +16,17 @@ export const skippedRevisions = 1_000_000;
  * Returns the data of a log entry. `rules` is the newest version that the survivor may write.
  *
  * The new revision depends on the clock. So it is unused even if the new group is lost too, and
- * another survivor of the old group starts the next one without knowing of it.
+ * another survivor of the old group starts the next one without knowing of it. The entry has no time
+ * if nothing can confirm the clock (consensus rule 21).
  */
-export function firstCommands(rules: number, revision: number, wallTime: number): Uint8Array {
+export function firstCommands(
+  rules: number,
+  revision: number,
+  clock: Pick<Clock, 'wallTime' | 'hasOwnClock'>,
+): Uint8Array {
+  const wallTime = clock.wallTime();
   const value = { by: BigInt(Math.max(skippedRevisions, revisionFloor(wallTime) - revision)) };
   const command = encodeCommand({ case: 'bumpRevision', value });
-  const origin = { timeMs: wallTime, isByOperator: () => true };
+  const origin = { timeMs: clock.hasOwnClock ? 0 : wallTime, isByOperator: () => true };
   return encodeBatch([command], Math.max(rules, recoveryRulesVersion), origin);
 }

@@ -642,7 +642,9 @@ describe('one socket', () => {
   it('is closed after a recovery raises the revision, because it may have seen writes that were lost', () => {
     const fixture = start();
     const seen = watching(fixture, 'a', { from: 6n });
-    fixture.machine.applyEntry(firstCommands(currentRulesVersion, 3, 0));
+    fixture.machine.applyEntry(
+      firstCommands(currentRulesVersion, 3, { wallTime: () => 0, hasOwnClock: false }),
+    );
     fixture.hub.afterTurn();
     expect(seen.closed).toBe('1012 the state was replaced');
     const back = fixture.open();
