@@ -143,12 +143,16 @@ groups:
           description: Run `quorate status` for the tenant, and check the CPU usage of the nodes.
 
       - alert: QuorateTenantNearlyFull
-        expr: max by (job, tenant) (quorate_member_size_bytes / quorate_member_quota_bytes) > 0.9
+        expr: >-
+          max by (job, tenant) (
+            (quorate_member_size_bytes - quorate_member_reclaimable_bytes or quorate_member_size_bytes)
+            / quorate_member_quota_bytes
+          ) > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its quota.
-          description: Compact its history, delete keys or raise its quota. If its history setting is fit, act only if its Overview also warns.
+          description: Compact its history, delete keys or raise its quota.
 
       - alert: QuorateTenantAlarm
         expr: max by (job, tenant, alarm) (quorate_member_alarm) == 1

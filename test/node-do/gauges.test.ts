@@ -1,6 +1,8 @@
 /** The gauges that members on a self-hosted node keep for scrapes. */
+
 import { expect, it } from 'vitest';
 import { localMembers } from '../../src/api/cluster/local-members.ts';
+import { tenantChange } from '../kv/tenant/support.ts';
 import { compactOp, getOp, put, sendUntilServed, startCluster } from '../sim/support.ts';
 
 const membersOf = (tenant: string) =>
@@ -50,4 +52,18 @@ it('most requests read no additional rows', { tags: 'long' }, async () => {
     return cluster.status(1).counters.rowsRead - before;
   };
   expect((await rowsRead(true)) - (await rowsRead(false))).toBeLessThanOrEqual(4);
+});
+
+it('history that a tenant compacts by itself is reclaimable', { tags: 'long' }, async () => {
+  const quotaBytes = 1024 ** 2;
+  const options = { tenant: 'fitting', hasGauges: true, settings: { quotaBytes } };
+  const cluster = await startCluster({ ...options, size: 1 });
+  const value = tenantChange({ case: 'applySettings', value: { revision: 1n, history: 'fit' } });
+  await cluster.world.settle(cluster.request(1, { case: 'command', value }, { operator: true }));
+  for (let n = 0; n < 22; n++) await put(cluster, 1, 'a', String(n % 10).repeat(40_000));
+  await cluster.world.pass(2_000);
+  await put(cluster, 1, 'b', '');
+  const { sizeBytes = 0, reclaimableBytes = 0 } = membersOf('fitting')[0] ?? {};
+  expect(sizeBytes).toBeGreaterThan(0.8 * quotaBytes);
+  expect(Number(sizeBytes) - reclaimableBytes).toBeLessThan(0.3 * quotaBytes);
 });

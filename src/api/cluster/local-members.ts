@@ -19,6 +19,8 @@ export interface MemberGauges {
   revision: number;
   /** The size that the quota applies to. Null until it is first measured. */
   sizeBytes: number | null;
+  /** The part of the size that a nearly full tenant frees by itself when a write needs it. */
+  reclaimableBytes: number;
   quotaBytes: number;
   /** etcd's names: NOSPACE, CORRUPT. */
   alarms: readonly string[];
@@ -71,6 +73,7 @@ export function registerMember(
     isLeaderless: false,
     revision: 0,
     sizeBytes: null,
+    reclaimableBytes: known?.gauges.reclaimableBytes ?? 0,
     quotaBytes: 0,
     alarms: [],
     ...(known && { sizeBytes: known.gauges.sizeBytes, alarms: known.gauges.alarms }),

@@ -6,13 +6,16 @@ import { systemTenant, tenantPattern } from '../../api/member.ts';
 import type { Component } from '../component.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
+import { neededBytesOf } from './history-policy.ts';
 import { quotaBytesOf } from './quota.ts';
 
 /** Measuring the size reads the database, so most turns skip it. */
 const measureEveryMs = 1_000;
 const growthBytesMax = 256 * 1_024;
 
-type Observed = Pick<LocalMember, 'core' | 'machine' | 'stateBytes'> & { readonly isIdle: boolean };
+type Observed = Pick<LocalMember, 'birth' | 'core' | 'machine' | 'stateBytes'> & {
+  readonly isIdle: boolean;
+};
 
 export class Gauges implements Component {
   private readonly platform: Platform;
@@ -79,7 +82,10 @@ export class Gauges implements Component {
     // A compaction has freed its space once the member is idle again.
     const hasShrunk = compactRevision !== measured.compactRevision && member.isIdle;
     if (now - measured.at < measureEveryMs && !hasGrown && !hasShrunk) return;
-    gauges.sizeBytes = member.stateBytes;
+    const { stateBytes } = member;
+    const { neededBytes = stateBytes } = neededBytesOf(member, this.platform);
+    gauges.sizeBytes = stateBytes;
+    gauges.reclaimableBytes = stateBytes - neededBytes;
     measured.at = now;
     if (hasGrown) measured.logBytes = logBytes;
     if (hasShrunk) measured.compactRevision = compactRevision;

@@ -76,6 +76,11 @@ const gauges = [
   ['is_leader', '1 if the member is the leader.', 'isLeader'],
   ['leaderless', '1 while the member is searching for a leader.', 'isLeaderless'],
   ['size_bytes', 'Size of the database without the Raft log.', 'sizeBytes'],
+  [
+    'reclaimable_bytes',
+    'History that a nearly full tenant can compact by itself.',
+    'reclaimableBytes',
+  ],
   ['quota_bytes', 'Storage quota of the tenant.', 'quotaBytes'],
 ] as const;
 

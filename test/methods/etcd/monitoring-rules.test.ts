@@ -157,6 +157,13 @@ const cases: readonly (readonly [name: string, changes: Series, ...firing: strin
   ['slow calls', durations('etcdserverpb.KV', 950), 'SlowRequests'],
   ['no leader', { [member('member_leaderless', 'b')]: flat(1) }, 'TenantLeaderless'],
   ['timeouts', { [member('tenant_timeouts_total')]: rising(1) }, 'TenantTimeouts'],
+  [
+    'a large tenant that compacts by itself',
+    {
+      [member('member_size_bytes', 'b')]: flat(99),
+      [member('member_reclaimable_bytes', 'b')]: flat(10),
+    },
+  ],
   ['a large tenant', { [member('member_size_bytes', 'b')]: flat(91) }, 'TenantNearlyFull'],
   ['an alarm', { [alarm]: flat(1) }, 'TenantAlarm'],
   ['a silent member', { [attention('silent-member')]: flat(1) }, 'TenantNeedsAttention'],
