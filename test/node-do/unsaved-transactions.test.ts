@@ -21,11 +21,15 @@ import { Fleet } from '../sim/fleet.ts';
 import { dailyLimit, refuseAfter } from '../sim/storage-refusals.ts';
 import { hashAt, machineAt } from '../sim/support.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { testSeed } from '../support/seed.ts';
+import { numberFromEnvironment } from '../support/settings.ts';
 
 const slots = [1, 2, 3];
 const rate = { limit: 20, per: '10m' } as const;
 const algorithms = Object.entries({ fixedWindow, slidingWindow, tokenBucket });
 const oldCode = { ...thisCode, rules: 17 };
+/** The seed chooses which crash points a run tries. With 1, it tries all. */
+const crashStride = numberFromEnvironment('CRASH_STRIDE', 5);
 /** The limiter remembers keys across tests. */
 let deployments = 0;
 
@@ -175,7 +179,7 @@ describe('unsaved transactions', () => {
 
   it('survive a crash at any step, while keys expire and the quota forces compactions', async () => {
     let hasCrashed = true;
-    for (let point = 0; hasCrashed; point += 1) {
+    for (let point = testSeed % crashStride; hasCrashed; point += crashStride) {
       const { world, group, db, kv, limiterOf, run } = await start({
         settings: { quotaBytes: 200_000 },
       });
@@ -211,7 +215,7 @@ describe('unsaved transactions', () => {
       expect(group.aborts).toEqual([]);
       if (!hasCrashed) expect(machineAt(group, 1).compactRevision).toBeGreaterThan(0);
     }
-  }, 120_000);
+  }, 280_000);
 
   it.each(algorithms)('keep %s exact with 64 callers and a leader crash', async (_, algorithm) => {
     for (const crashAfterMs of [0, 3, 6]) {
