@@ -27,7 +27,7 @@ export class Greeter extends DurableObject { fetch() { return new Response('hell
 export class Rpc extends DurableObject {}
 const api = serviceAt('/kv');
 const served = (env, ctx, path, init) =>
-  Promise.resolve(api.fetch(new Request('http://a/kv' + path, init), { ...env, OPEN_DEFAULT: 'true' }, ctx))
+  Promise.resolve(api.fetch(new Request('http://a/kv' + path, init), { ...env, QUORATE_OPEN_DEFAULT: 'true' }, ctx))
     .then(async (response) => response.ok || Promise.reject(new Error(await response.text())));
 const calls = {
   default: (env) => connect(openStore(env)).increment('visits'),
@@ -78,7 +78,7 @@ function harnessOf(configs: readonly string[]): TestHarness {
 const changed = (from: string | RegExp, to = '') => toml.replace(from, to);
 const dated = (date: string) => changed(/"2026.*\n.*/, `"${date}"`);
 const boundTo = (name: string) => toml.replaceAll('RaftNode', name);
-const migrations = /\[\[migrations.*/s;
+const migrations = /\[\[migrations.*?"\]/s;
 const embedded = ['default', 'tenant', 'admin', 'watch', 'rest', 'etcd'];
 const bound = ['get', 'put'];
 const works = /^works$/;
@@ -94,7 +94,7 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ['a misspelled binding', changed('RAFT_NODE', 'STORE'), noBinding],
   [
     'a variable instead of the binding',
-    changed(/\[\[durable.*?RaftNode"/s, '[vars]\nRAFT_NODE = "RaftNode"'),
+    changed(/\[\[durable.*?RaftNode"/s).replace('[vars]', '[vars]\nRAFT_NODE = "RaftNode"'),
     noBinding,
   ],
   ['no migration', changed(migrations), noSqlite],
