@@ -42,7 +42,7 @@ import { checkFounding } from '../../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { Batches } from '../../../src/group/batches.ts';
-import type { Platform } from '../../../src/node-do/platform.ts';
+import type { Founding, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
@@ -50,6 +50,9 @@ import { InvocationMeter } from '../../support/platform-limits.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';
 import { Bucket, Deployment, minute } from '../disaster.ts';
+
+/** Everything that connects a member to the control plane. The rest of `Reports` is only output. */
+type ControlPlane = Founding & Omit<Reports, 'log' | 'beginSpan' | 'registerGauges'>;
 
 export interface Layout {
   /** The number of nodes, or 0 on Cloudflare. */
@@ -286,7 +289,7 @@ export class Sites extends Deployment {
   }
 
   /** Connects a member to the control plane, as src/member-node.ts does. */
-  private controlPlaneOf(group: Cluster, instance: Instance): Partial<Platform> {
+  private controlPlaneOf(group: Cluster, instance: Instance): ControlPlane {
     const id = group.tenant as TenantId;
     const site = this.siteOf(id, instance.slot);
     const env = {
@@ -302,14 +305,18 @@ export class Sites extends Deployment {
     const run = <T>(work: (env: RouterEnv) => Promise<T>) => running.run(isolate, work, env);
     const start = (work: (env: RouterEnv) => Promise<unknown>) =>
       void run(work).catch((error) => console.error(error));
+    const succeeds = (work: () => Promise<unknown>) =>
+      run(work).then(
+        () => true,
+        () => false,
+      );
     const jobs: RunningJobs = new Map();
     return {
-      ...(id === systemTenant && { runJobs: () => start(() => runDueJobs(env, jobs)) }),
-      reportUsage: (usage) =>
-        run(() => reportUsage(env, usage)).then(
-          () => true,
-          () => false,
-        ),
+      runJobs: () => start(() => runDueJobs(env, jobs)),
+      reportUsage: (usage) => succeeds(() => reportUsage(env, usage)),
+      // Metering is not simulated: its reports would change what every recorded seed does.
+      reportUse: null,
+      isBackedUp: group.isBackedUp,
       reportUnresponsiveVoter: (name, isDamaged = false) => {
         if (isDamaged) this.onDamageReport(group, instance.slot);
         start(() => watchVoters(env, id, name, isDamaged));
