@@ -5,6 +5,7 @@ import { quorateStore } from '../../src/client/entries/hono-rate-limiter.ts';
 import {
   fixedWindow,
   type Limit,
+  type RateLimiter,
   rateLimiter,
   slidingWindow,
   tokenBucket,
@@ -147,6 +148,36 @@ describe.each<[string, Record<string, Limit>, number[]]>([
     expect([await admitted(1), await admitted(1)]).toEqual([1, 1]);
   });
 
+  test('peeks without a write, and says when the budget is whole again', async () => {
+    const { consume, peek, advance, db } = open(limits);
+    expect(await peek('ann')).toMatchObject({ allowed: true, remaining: 10, resetsInMs: 0 });
+    const { resetsInMs } = await consume('ann', { cost: 7 });
+    expect(resetsInMs).toBeGreaterThan(6 * minute);
+    const { revision } = db;
+    const seen = await peek('ann', { cost: 3 });
+    expect(seen).toMatchObject({ allowed: true, remaining: 3, retryInMs: 0 });
+    expect(seen.resetsInMs).toBeCloseTo(resetsInMs, -2);
+    const { allowed, retryInMs } = await peek('ann', { cost: 4 });
+    expect([allowed, db.revision]).toEqual([false, revision]);
+    advance(1_000);
+    expect((await consume('ann', { cost: 4 })).retryInMs).toBeCloseTo(retryInMs - 1_000, -2);
+    advance(resetsInMs - 1_500);
+    expect(await peek('ann', { cost: 10 })).toMatchObject({ allowed: false });
+    advance(600);
+    expect(await peek('ann')).toMatchObject({ remaining: 10, resetsInMs: 0 });
+  });
+
+  test('resets one ID, and forgets its refusals at every cost', async () => {
+    const { consume, reset, advance } = open(limits);
+    advance(10 * minute - 500);
+    for (const id of ['ann', 'bob']) await consume(id, { cost: 10 });
+    advance(600);
+    for (const cost of [4, 6]) expect((await consume('ann', { cost })).allowed).toBe(false);
+    await reset('ann');
+    for (const cost of [4, 6]) expect((await consume('ann', { cost })).allowed).toBe(true);
+    expect((await consume('bob')).allowed).toBe(false);
+  });
+
   test('loses nothing when another limit refuses', async () => {
     const { consume, db } = open({ ...limits, all: fixedWindow({ limit: 1, per: '1d' }) });
     const ids = (id: string) => ({ a: id, b: id, c: id, all: '' });
@@ -194,6 +225,29 @@ test('a bucket that an old client with a fast clock has closed opens again', asy
   expect([allowed, Math.round(retryInMs / minute)]).toEqual([false, 10]);
   advance(retryInMs);
   expect(await consume('ann')).toMatchObject({ allowed: true });
+});
+
+test('a reset can name some of the limits', async () => {
+  const { consume, reset } = open({
+    user: fixedWindow(rate),
+    ip: tokenBucket({ ...rate, burst: 20 }),
+  });
+  const ids = { user: 'ann', ip: '::1' };
+  await consume(ids, { cost: 10 });
+  await consume(ids);
+  await reset({ user: 'ann' });
+  expect((await consume(ids)).limits).toMatchObject({
+    user: { remaining: 9 },
+    ip: { remaining: 9 },
+  });
+  for (const wrong of [{}, { usr: 'ann' }, { user: undefined }, undefined])
+    await expect(reset(wrong as never)).rejects.toThrow('must be a string');
+});
+
+test("a limiter with the released types' fields compiles", () => {
+  const budget = { remaining: 1, retryInMs: 0 };
+  const consume = async () => ({ ...budget, allowed: true, limits: { a: budget }, error: null });
+  expectTypeOf({ consume }).toExtend<RateLimiter<'a'>>();
 });
 
 test('a Worker does not compare its clock', async () => {
@@ -249,6 +303,16 @@ describe('a small sliding window', () => {
       advance(1);
       expect(await admitted(4)).toBe(1);
     }
+  });
+
+  test('resets a period after its last request, and leaves no times behind a reset', async () => {
+    const { consume, reset, advance, db, prefix } = small(2);
+    for (const _ of [1, 2]) {
+      advance(6 * minute);
+      expect((await consume('ann')).resetsInMs).toBe(10 * minute);
+    }
+    await reset('ann');
+    expect((await db.list({ prefix: `${prefix}a/sliding` })).items).toEqual([]);
   });
 
   test("does not trust another tenant's times", async () => {
@@ -311,6 +375,29 @@ describe('a remembered refusal', () => {
     expect(fetch).toHaveBeenCalledTimes(9);
     await rateLimiter(connect(store('c'), { token: () => 'two' }), { limits }).consume('ann');
     expect(fetch).toHaveBeenCalledTimes(10);
+  });
+
+  test('does not survive a reset that overtakes it, even one that throws', async () => {
+    const fetch = refusingService();
+    const db = connect({ fetch });
+    const [limiter, store] = [rateLimiter(db, { limits }), quorateStore(db)];
+    store.init({ windowMs: minute, limit: 1 });
+    for (const [ask, reset, body] of [
+      [limiter.consume, limiter.reset, refused],
+      [store.increment, store.resetKey, { ...refused.results[0], created: false, revision: 1 }],
+    ] as const) {
+      const late = Promise.withResolvers<Response>();
+      fetch.mockClear().mockReturnValueOnce(late.promise);
+      fetch.mockResolvedValueOnce(new Response('', { status: 400 }));
+      const asked = ask('ann');
+      await vi.waitFor(() => expect(fetch).toHaveBeenCalled(), { interval: 1 });
+      await expect(reset('ann')).rejects.toThrow('400');
+      late.resolve(Response.json(body));
+      await asked;
+      fetch.mockResolvedValueOnce(Response.json(body));
+      await ask('ann');
+      expect(fetch).toHaveBeenCalledTimes(3);
+    }
   });
 
   test('takes bounded memory', async () => {

@@ -1,9 +1,9 @@
 /** Operations that share a transaction with a rate limit's check, and so run only if it admits them. */
 import type { Duration, Item, Key, Operation, Schema, TxnResult, Value } from '../index.ts';
 import { invalid, itemOf } from '../internal.ts';
-import type { Decision } from './limits.ts';
+import type { TimedDecision } from './limits.ts';
 
-export type Guarded<Result, Name extends string = string> = Decision<Name> &
+export type Guarded<Result, Name extends string = string> = TimedDecision<Name> &
   (
     | { readonly allowed: true; readonly result: Result }
     | { readonly allowed: false; readonly result: undefined }
@@ -29,7 +29,7 @@ export interface Guard<Name extends string = string> {
 }
 
 export interface Outcome<Name extends string> {
-  readonly decision: Decision<Name>;
+  readonly decision: TimedDecision<Name>;
   readonly results: readonly TxnResult[];
   readonly revision: number;
 }

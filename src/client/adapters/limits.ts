@@ -29,6 +29,17 @@ export interface Decision<Name extends string = string> extends Budget {
   readonly error: QuorateError | null;
 }
 
+/** Not part of `Budget` and `Decision`, so that code which creates them still compiles. */
+export interface TimedBudget extends Budget {
+  /** Milliseconds until the whole budget is available again, or 0 if it is now. */
+  readonly resetsInMs: number;
+}
+
+/** `resetsInMs` is the highest of all limits. */
+export interface TimedDecision<Name extends string = string> extends Decision<Name>, TimedBudget {
+  readonly limits: Readonly<Record<Name, TimedBudget>>;
+}
+
 export interface Demand {
   /** Returns the key of one of this limit's counters. */
   keyOf(counter: string): string;
@@ -47,7 +58,7 @@ export interface Step {
   /** Numbers to write along with the operation. */
   readonly stamps?: readonly Put[];
   /** `counter` is the operation's result. For a put that did not run, its value is 0. */
-  budget(counter: Pick<Counter, 'value' | 'exceeded' | 'resetsInMs'>): Budget;
+  budget(counter: Pick<Counter, 'value' | 'exceeded' | 'resetsInMs'>): TimedBudget;
   /** The key gets this TTL again once half of it has passed. */
   readonly keepMs?: number;
   /** A higher value comes from a wrong clock, so its key is left to expire. */
@@ -57,6 +68,8 @@ export interface Step {
 export interface Plan {
   readonly guards: readonly Compare[];
   readonly step: Step;
+  /** The keys that a reset deletes. Default: the step's key. */
+  readonly keys?: () => string[];
   /** An alternative that needs no guess, but takes both branches of the transaction. */
   readonly fork?: { readonly guard: Compare; readonly ifTrue: Step; readonly ifFalse: Step };
 }
@@ -90,7 +103,7 @@ export function fixedWindow(rate: Rate): Limit {
       step: {
         operation: increment(keyOf(`fixed-${periodMs}`), cost, limit, periodMs),
         budget: ({ value, exceeded, resetsInMs }) =>
-          budgetOf(limit - value, exceeded, resetsInMs ?? periodMs),
+          budgetOf(limit - value, exceeded, resetsInMs ?? periodMs, resetsInMs ?? 0),
       },
     }),
   };
@@ -138,12 +151,12 @@ export function slidingWindow(rate: Rate): Limit {
     const waitMs = (count: number, room: number, goneInMs: number, stays: number[]) =>
       Math.min(goneInMs - (periodMs * room) / count, stays[count - room - 1] ?? Infinity);
     const budget: Step['budget'] = ({ value, exceeded }) => {
-      const room = limit - cost - value;
-      const ms =
-        room >= 0
-          ? waitMs(previous ?? 1, room, endsInMs, stays)
-          : waitMs(value, limit - cost, endsInMs + periodMs, staysOf(index));
-      return budgetOf(max - value, exceeded, ms);
+      const admitsInMs = (amount: number) =>
+        limit - amount >= value
+          ? waitMs(previous ?? 1, limit - amount - value, endsInMs, stays)
+          : waitMs(value, limit - amount, endsInMs + periodMs, staysOf(index));
+      const resetsInMs = max - value < limit ? admitsInMs(limit) : 0;
+      return budgetOf(max - value, exceeded, admitsInMs(cost), resetsInMs);
     };
     const atMs = Math.max(nowMs, index * periodMs);
     const ownPart = Math.floor(((atMs % periodMs) * parts) / periodMs);
@@ -160,6 +173,7 @@ export function slidingWindow(rate: Rate): Limit {
     return {
       guards,
       step: { operation: increment(keyAt(index), cost, max, ttlMs), stamps, budget },
+      keys: () => [index - 1, index, index + 1].flatMap((at) => [keyAt(at), ...stampKeys(at)]),
     };
   }
   return { capacity: limit, settings: `sliding ${limit} ${periodMs}`, usesClock: true, plan };
@@ -185,12 +199,12 @@ export function tokenBucket(rate: Rate & { readonly burst?: number | undefined }
     // Expiry refills the bucket, so the key must outlive the time that it stores.
     const keepMs = 4 * (Math.ceil(usFor(burst) / 1_000) + slackMs);
     const keepUpTo = max + slackMs * 1_000;
-    const budget: Step['budget'] = ({ value, exceeded, resetsInMs }) =>
-      budgetOf(
-        (max - Math.max(value, nowUs)) / usFor(1),
-        exceeded,
-        Math.min((value + usFor(cost) - max) / 1_000, (value > keepUpTo && resetsInMs) || Infinity),
-      );
+    const budget: Step['budget'] = ({ value, exceeded, resetsInMs }) => {
+      const inMs = (us: number) =>
+        Math.min(us / 1_000, (value > keepUpTo && resetsInMs) || Infinity);
+      const tokens = (max - Math.max(value, nowUs)) / usFor(1);
+      return budgetOf(tokens, exceeded, inMs(value + usFor(cost) - max), inMs(value - nowUs));
+    };
     const drain = { operation: increment(key, usFor(cost), max, keepMs), budget, keepMs, keepUpTo };
     const restart: Step = {
       operation: { type: 'put', key, value: nowUs + usFor(cost), ttl: `${keepMs}ms` },
@@ -216,9 +230,10 @@ function parseRate({ limit, per }: Rate) {
   return { limit: positive('limit', limit), periodMs };
 }
 
-function budgetOf(remaining: number, exceeded: boolean, waitMs: number): Budget {
+function budgetOf(remaining: number, exceeded: boolean, waitMs: number, fullInMs: number) {
   const retryInMs = exceeded ? Math.max(1, Math.ceil(waitMs)) : 0;
-  return { remaining: Math.max(0, Math.floor(remaining)), retryInMs };
+  const resetsInMs = Math.max(retryInMs, Math.ceil(fullInMs));
+  return { remaining: Math.max(0, Math.floor(remaining)), retryInMs, resetsInMs };
 }
 
 function increment(key: string, by: number, max: number, ttlMs: number): IncrementOperation {

@@ -22,6 +22,15 @@ interface Entry<T> {
 const entries = new Map<string, Entry<unknown>>();
 const ownerIds = new WeakMap<object, number>();
 let owners = 0;
+const lastResets = new Map<string, number>();
+let resets = 0;
+
+/** As part of a subject, this lets `noteReset` void its refusals, including those that are in flight. */
+export const lastResetOf = (id: string) => lastResets.get(id);
+
+export function noteReset(id: string): void {
+  if (id.length <= nameLengthMax) setRecent(lastResets, id, ++resets);
+}
 
 /** `subject` is everything that the refusal depends on. Call this before sending the request. */
 export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions = {}) {

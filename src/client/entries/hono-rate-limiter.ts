@@ -3,7 +3,7 @@
  *
  *   app.use(rateLimiter({ windowMs: 60_000, limit: 100, keyGenerator, store: quorateStore(db) }));
  */
-import { refusalOf } from '../adapters/refusals.ts';
+import { lastResetOf, noteReset, refusalOf } from '../adapters/refusals.ts';
 import type { Client } from '../index.ts';
 
 export interface StoreOptions {
@@ -20,7 +20,7 @@ interface Refusal {
 export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions = {}) {
   let windowMs = 60_000;
   let limit: number | undefined;
-  const refusalFor = (key: string) => refusalOf<Refusal>(db, prefix + key);
+  const refusalFor = (key: string) => refusalOf<Refusal>(db, [prefix + key, lastResetOf(key)]);
   const isRefused = (hits: number) => hits > (limit ?? Infinity);
   return {
     prefix,
@@ -60,8 +60,7 @@ export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions
         forget();
     },
     async resetKey(key: string) {
-      await db.delete(prefix + key, { once: true });
-      refusalFor(key).forget();
+      await db.delete(prefix + key, { once: true }).finally(() => noteReset(key));
     },
   };
 }

@@ -7,14 +7,15 @@
  */
 import { type Guard, guardOf, type Outcome } from '../adapters/guard.ts';
 import {
-  type Budget,
   type Decision,
   type Limit,
   type Plan,
   positive,
   type Step,
+  type TimedBudget,
+  type TimedDecision,
 } from '../adapters/limits.ts';
-import { refusalOf } from '../adapters/refusals.ts';
+import { lastResetOf, noteReset, refusalOf } from '../adapters/refusals.ts';
 import { clockErrorMs, serviceTime } from '../adapters/service-clock.ts';
 import type {
   CallOptions,
@@ -27,7 +28,7 @@ import type {
 import { invalid, msOf, QuorateError } from '../internal.ts';
 
 export type { Guard, Guarded } from '../adapters/guard.ts';
-export type { Budget, Decision, Limit, Rate } from '../adapters/limits.ts';
+export type { Budget, Decision, Limit, Rate, TimedDecision } from '../adapters/limits.ts';
 // biome-ignore lint/performance/noBarrelFile: an entry point of the package
 export { fixedWindow, slidingWindow, tokenBucket } from '../adapters/limits.ts';
 
@@ -44,6 +45,7 @@ export interface RateLimiterOptions<Name extends string> {
 
 /** Who is limited, either for all limits or for each one. */
 type Ids<Name extends string> = string | Readonly<Record<Name, string>>;
+type Limits<Name extends string> = TimedDecision<Name>['limits'];
 type CheckOptions = Pick<CallOptions, 'signal'> & { readonly cost?: number | undefined };
 
 export interface RateLimiter<Name extends string = string> {
@@ -53,6 +55,11 @@ export interface RateLimiter<Name extends string = string> {
 
 /** Not part of `RateLimiter`, so that other implementations of that type still compile. */
 export interface GuardingLimiter<Name extends string = string> extends RateLimiter<Name> {
+  consume(id: Ids<Name>, options?: CheckOptions): Promise<TimedDecision<Name>>;
+  /** Returns the current budgets, and whether they would admit `cost`. It takes nothing. */
+  peek(id: Ids<Name>, options?: CheckOptions): Promise<TimedDecision<Name>>;
+  /** Restores the whole budget of all limits, or of those that `id` names. */
+  reset(id: Partial<Ids<Name>>, options?: Pick<CallOptions, 'signal'>): Promise<void>;
   /** Returns operations that each call `consume`, and run in the same request if it admits them. */
   guard(id: Ids<Name>, options?: CheckOptions): Guard<Name>;
 }
@@ -74,53 +81,79 @@ export function rateLimiter<Name extends string>(
   const timeoutMs = Math.ceil(msOf(timeout));
   const slackMs = timeoutMs + clockErrorMs;
 
-  const decisionOf = (budgets: readonly Budget[], error: QuorateError | null): Decision<Name> => ({
+  const decisionOf = (budgets: readonly TimedBudget[], error: QuorateError | null) => ({
     allowed: budgets.every(({ retryInMs }) => retryInMs === 0),
     remaining: Math.min(...budgets.map(({ remaining }) => remaining)),
     retryInMs: Math.max(...budgets.map(({ retryInMs }) => retryInMs)),
-    limits: Object.fromEntries(names.map((name, i) => [name, budgets[i]])) as Record<Name, Budget>,
+    resetsInMs: Math.max(...budgets.map(({ resetsInMs }) => resetsInMs)),
+    limits: Object.fromEntries(names.map((name, i) => [name, budgets[i]])) as Limits<Name>,
     error,
   });
 
-  const withoutResults = (budgets: readonly Budget[], error: QuorateError | null) => ({
+  const withoutResults = (budgets: readonly TimedBudget[], error: QuorateError | null) => ({
     decision: decisionOf(budgets, error),
     results: [],
     revision: 0,
   });
 
+  function subjectOf(ids: Partial<Ids<Name>>, name: Name) {
+    const id = typeof ids === 'string' ? ids : (ids as Partial<Record<Name, string>>)?.[name];
+    if (typeof id !== 'string') throw invalid(`the ID for the limit ${name} must be a string`);
+    const keyOf = (counter: string) => `${prefix}${name}/${counter}/${id}`;
+    return { name, id, keyOf, limit: limits[name] };
+  }
+
+  async function reset(ids: Partial<Ids<Name>>, { signal }: CheckOptions = {}): Promise<void> {
+    const named = names.filter((name) => typeof ids !== 'string' && name in Object(ids));
+    const subjects = (named.length > 0 ? named : names).map((name) => subjectOf(ids, name));
+    const options = { timeout, signal };
+    const clockKey = subjects.find(({ limit }) => limit.usesClock)?.keyOf('clock');
+    const nowMs = clockKey ? await serviceTime(db, clockKey, options) : 0;
+    const demand = { guess: () => undefined, cost: 1, nowMs, slackMs };
+    const then = subjects.flatMap(({ limit, keyOf }) => {
+      const plan = limit.plan({ ...demand, keyOf });
+      const keys = plan.keys?.() ?? [String(plan.step.operation.key)];
+      for (const key of keys) remember(key, undefined);
+      return keys.map((key) => ({ type: 'delete', key }) as const);
+    });
+    // A reset that throws may have taken effect.
+    await db.txn({ then }, { ...options, once: true }).finally(() => {
+      for (const { id } of subjects) noteReset(id);
+    });
+  }
+
   async function check(
     ids: Ids<Name>,
     { cost = 1, signal }: CheckOptions,
     guarded: readonly Operation[],
+    isPeek = false,
   ): Promise<Outcome<Name>> {
     let nowMs = 0;
     let clockKey: string | undefined;
-    const idOf = (name: Name) => (typeof ids === 'string' ? ids : ids?.[name]);
-    const planners = names.map((name) => {
-      const id = idOf(name);
-      if (typeof id !== 'string') throw invalid(`the ID for the limit ${name} must be a string`);
-      if (positive('cost', cost) > limits[name].capacity)
+    const subjects = names.map((name) => subjectOf(ids, name));
+    const planners = subjects.map(({ name, limit, keyOf }) => {
+      if (positive('cost', cost) > limit.capacity)
         throw invalid(`the limit ${name} can never admit a cost of ${cost}`);
-      const keyOf = (counter: string) => `${prefix}${name}/${counter}/${id}`;
-      if (limits[name].usesClock) clockKey = keyOf('clock');
-      return (guess: Guess) => limits[name].plan({ keyOf, guess, cost, nowMs, slackMs });
+      if (limit.usesClock || isPeek) clockKey = keyOf('clock');
+      return (guess: Guess) => limit.plan({ keyOf, guess, cost, nowMs, slackMs });
     });
     const endMs = performance.now() + timeoutMs;
     const callOptions = (): CallOptions => ({
       timeout: `${Math.max(1, Math.ceil(endMs - performance.now()))}ms`,
       signal,
     });
-    const subject = [prefix, cost, names.map((name) => [name, limits[name].settings, idOf(name)])];
-    const refusal = refusalOf<Budget[]>(db, subject, callOptions());
+    const all = subjects.map(({ name, id }) => [name, limits[name].settings, id, lastResetOf(id)]);
+    const refusal = refusalOf<TimedBudget[]>(db, [prefix, cost, all], callOptions());
     try {
-      const known = await refusal.recall();
+      const known = isPeek ? null : await refusal.recall();
       if (known)
         return withoutResults(
           known.value.map((budget) => aged(budget, known.ageMs)),
           null,
         );
       if (clockKey) nowMs = await serviceTime(db, clockKey, callOptions());
-      const { budgets, ...response } = await run(db, planners, guarded, callOptions);
+      const peekAtMs = isPeek ? nowMs : null;
+      const { budgets, ...response } = await run(db, planners, guarded, callOptions, peekAtMs);
       const decision = decisionOf(budgets, null);
       if (decision.allowed) refusal.forget();
       else await refusal.remember(budgets, decision.retryInMs);
@@ -131,7 +164,8 @@ export function rateLimiter<Name extends string>(
       const writes = guarded.some(({ type }) => type === 'put' || type === 'delete');
       if (onOutage === 'admit' ? guarded.length > 0 : writes && error.outcome === 'unknown')
         throw error;
-      const budget = { remaining: 0, retryInMs: onOutage === 'admit' ? 0 : outageRetryMs };
+      const retryInMs = onOutage === 'admit' ? 0 : outageRetryMs;
+      const budget = { remaining: 0, retryInMs, resetsInMs: retryInMs };
       return withoutResults(
         names.map(() => budget),
         error,
@@ -141,12 +175,15 @@ export function rateLimiter<Name extends string>(
 
   return {
     consume: async (ids, options = {}) => (await check(ids, options, [])).decision,
+    peek: async (ids, options = {}) => (await check(ids, options, [], true)).decision,
+    reset,
     guard: (ids, options = {}) => guardOf((operations) => check(ids, options, operations)),
   };
 }
 
-function aged({ remaining, retryInMs }: Budget, ageMs: number): Budget {
-  return { remaining, retryInMs: Math.max(0, Math.ceil(retryInMs - ageMs)) };
+function aged({ remaining, retryInMs, resetsInMs }: TimedBudget, ageMs: number): TimedBudget {
+  const left = (ms: number) => Math.max(0, Math.ceil(ms - ageMs));
+  return { remaining, retryInMs: left(retryInMs), resetsInMs: left(resetsInMs) };
 }
 
 /** A wrong token or argument is not an outage, because admitting every request would hide it. */
@@ -171,15 +208,18 @@ function remember(key: string, value: number | undefined): void {
   if (lastSeen.size > lastSeenMax) lastSeen.delete(lastSeen.keys().next().value as string);
 }
 
-/** Repeats the transaction until its guards hold. A round with a wrong guess only reads. */
+/** Repeats the transaction until its guards hold. A round with a wrong guess only reads, and so does a peek. */
 async function run(
   db: Client,
   planners: readonly ((guess: Guess) => Plan)[],
   guarded: readonly Operation[],
   callOptions: () => CallOptions,
+  peekAtMs: number | null,
 ) {
   const operationsOf = (steps: readonly Step[]) => [
-    ...steps.flatMap(({ operation, stamps = [] }) => [operation, ...stamps]),
+    ...steps.flatMap(({ operation, stamps = [] }): (Operation | Step['operation'])[] =>
+      peekAtMs === null ? [operation, ...stamps] : [{ type: 'get', key: operation.key }],
+    ),
     ...guarded,
   ];
   const read = new Map<string, number | undefined>();
@@ -197,14 +237,17 @@ async function run(
       results,
       revision,
     } = await db.txn(
-      { compare, then, else: fallback, all_or_nothing: true },
+      { compare, then, else: fallback, all_or_nothing: peekAtMs === null },
       { ...callOptions(), once: false },
     );
     // A refusal does not name its branch, but the branches differ in their number of increments.
     const increments = then.filter(({ type }) => type === 'increment').length;
     const chosen = succeeded || (exceeded && results.length === increments) ? steps : otherwise;
     if (chosen) {
-      const budgets = await settle(db, chosen, results, exceeded, callOptions());
+      const budgets =
+        peekAtMs === null
+          ? await settle(db, chosen, results, exceeded, callOptions())
+          : chosen.map((step, i) => peeked(step, results[i], peekAtMs));
       return {
         budgets,
         results: results.slice(results.length - guarded.length) as TxnResult[],
@@ -232,6 +275,16 @@ function combine(plans: readonly Plan[]) {
   };
 }
 
+/** Returns the budget that the step would report if another limit refused the request. */
+function peeked({ operation, budget }: Step, read: unknown, nowMs: number): TimedBudget {
+  if (operation.type === 'put') return budget({ value: 0, exceeded: false, resetsInMs: null });
+  const { item } = read as Extract<TxnResult, { type: 'get' }>;
+  const value = Number(item?.text() ?? 0);
+  const resetsInMs = item?.expiresAt ? item.expiresAt.getTime() - nowMs : null;
+  const exceeded = value + Number(operation.by) > Number(operation.max);
+  return budget({ value, exceeded, resetsInMs });
+}
+
 /** Returns each step's budget, and renews the keys that must not expire yet. */
 function settle(
   db: Client,
@@ -239,7 +292,7 @@ function settle(
   results: readonly (TxnResult | IncrementResult)[],
   isRefused: boolean,
   options: CallOptions,
-): Promise<Budget[]> {
+): Promise<TimedBudget[]> {
   const counters = results.filter((result) => result.type === 'increment');
   const budgets = steps.map(
     async ({ operation, stamps = [], budget, keepMs, keepUpTo = Infinity }) => {
