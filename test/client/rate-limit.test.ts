@@ -227,6 +227,16 @@ test('a bucket that an old client with a fast clock has closed opens again', asy
   expect(await consume('ann')).toMatchObject({ allowed: true });
 });
 
+test('a very long ID takes no memory for guesses', async () => {
+  const { consume, advance, checks } = open({ a: slidingWindow(rate) });
+  const id = 'x'.repeat(1_000);
+  await consume(id);
+  advance(10 * minute);
+  expect(await consume(id)).toMatchObject({ allowed: true, remaining: 8 });
+  // The second check has to read the previous window.
+  expect(checks).toHaveLength(3);
+});
+
 test('a reset can name some of the limits', async () => {
   const { consume, reset } = open({
     user: fixedWindow(rate),
@@ -398,6 +408,23 @@ describe('a remembered refusal', () => {
       await ask('ann');
       expect(fetch).toHaveBeenCalledTimes(3);
     }
+  });
+
+  test('is kept for each token', async () => {
+    const fetch = refusingService();
+    const binding = { fetch };
+    for (const token of ['one', 'two', 'one', 'two'])
+      await rateLimiter(connect(binding, { token }), { limits }).consume('ann');
+    expect(fetch).toHaveBeenCalledTimes(2);
+  });
+
+  test('is not used by the parallel requests of a visitor who returns later', async () => {
+    const { consume, admitted, advance, db, prefix } = open({ a: fixedWindow(rate) });
+    expect(await admitted(11)).toBe(10);
+    await db.delete({ prefix });
+    advance(2_100);
+    expect(await admitted(6)).toBe(6);
+    expect(await consume('ann')).toMatchObject({ remaining: 3 });
   });
 
   test('takes bounded memory', async () => {

@@ -41,7 +41,9 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
   const { cacheKey } = Object(binding);
   const [owner, tenant] = Array.isArray(cacheKey) ? cacheKey : [binding ?? entries];
   if (!ownerIds.has(owner)) ownerIds.set(owner, ++owners);
-  const name = JSON.stringify([ownerIds.get(owner), tenant, calls?.settings.bases, subject]);
+  const text = JSON.stringify(subject);
+  const { bases, token } = calls?.settings ?? {};
+  const name = JSON.stringify([ownerIds.get(owner), tenant, bases, token]) + text;
   const currentToken = () => calls?.token(calls.begin(options));
   const sentMs = performance.now();
   const last = entries.get(name) as Entry<T> | undefined;
@@ -54,15 +56,16 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
       // A token can select a tenant.
       if (last.token !== (await currentToken())) return null;
       if (sentMs < last.askAtMs) return { value: last.value, ageMs: sentMs - last.sentMs };
-      last.askAtMs = sentMs + askEveryMs;
+      // Only a steady flood keeps the refusal in use while one request asks again.
+      if (sentMs < last.askAtMs + askEveryMs) last.askAtMs = sentMs + askEveryMs;
       return null;
     },
     /** `retryInMs` counts from when the request was sent, so that the entry never outlasts the refusal. */
     async remember(value: T, retryInMs: number) {
-      if (name.length > nameLengthMax) return;
+      if (text.length > nameLengthMax) return;
       const times = { sentMs, retryInMs, askAtMs: performance.now() + askEveryMs };
       await currentToken()?.then(
-        (token) => setRecent(entries, name, { value, token, ...times }),
+        (current) => setRecent(entries, name, { value, token: current, ...times }),
         () => {},
       );
     },

@@ -201,10 +201,12 @@ type Guess = (key: string) => number | undefined;
  */
 const lastSeen = new Map<string, number | undefined>();
 const lastSeenMax = 10_000;
+/** Visitors may choose their IDs. */
+const keyLengthMax = 500;
 
 function remember(key: string, value: number | undefined): void {
   lastSeen.delete(key);
-  if (value !== undefined) lastSeen.set(key, value);
+  if (value !== undefined && key.length <= keyLengthMax) lastSeen.set(key, value);
   if (lastSeen.size > lastSeenMax) lastSeen.delete(lastSeen.keys().next().value as string);
 }
 
