@@ -8,6 +8,7 @@
  * it.
  */
 import { steadyMs } from '../api/clock.ts';
+import { maxReplyBytes } from '../api/limits.ts';
 import { namespaceIdOf } from '../api/stubs.ts';
 import type { KeepAlive } from './env.ts';
 import { type Group, groupOf } from './group.ts';
@@ -49,6 +50,8 @@ const lostMs = 90_000;
 const requestsMax = 256;
 /** The total size of the requests in one call. */
 export const callBytesMax = 1024 * 1024;
+/** The reply that any request in a batch may have. Both sides hold a whole batch in memory. */
+export const sharedReplyBytesMax = 16 * 1024;
 
 /** One request in a batch. */
 export interface BatchedRequest {
@@ -58,6 +61,8 @@ export interface BatchedRequest {
   readonly body: Uint8Array<ArrayBuffer>;
   /** The request's deadline. After that it is not sent. */
   readonly untilMs: number;
+  /** The largest reply of a write that returns values. Together they must fit into one reply. */
+  readonly replyBytes?: number;
   resolve(reply: Uint8Array): void;
   reject(error: unknown): void;
 }
@@ -65,6 +70,7 @@ export interface BatchedRequest {
 interface Batch {
   readonly requests: BatchedRequest[];
   bytes: number;
+  replyBytes: number;
   readonly openedMs: number;
   /** Whether the batch is waiting for more requests. */
   isGathering: boolean;
@@ -96,14 +102,17 @@ export class Batches {
   add(request: BatchedRequest, keepAlive: KeepAlive): void {
     const { open } = this;
     const { length: bytes } = request.body;
+    const { replyBytes = 0 } = request;
     if (
       open &&
       !open.isSent &&
       open.bytes + bytes <= callBytesMax &&
+      open.replyBytes + replyBytes <= maxReplyBytes &&
       isSameNamespace(open, request)
     ) {
       open.requests.push(request);
       open.bytes += bytes;
+      open.replyBytes += replyBytes;
       if (this.isFull(open) || (open.isGathering && (this.isComplete(open) || isOverdue(open))))
         keepAlive(this.send(open));
       return;
@@ -112,6 +121,7 @@ export class Batches {
     const batch = {
       requests: [request],
       bytes,
+      replyBytes,
       openedMs: steadyMs(),
       isGathering: false,
       seen: null,
@@ -171,7 +181,8 @@ export class Batches {
     for (const { reject } of batch.requests.filter(isLate))
       reject(new Error('the deadline passed before the request was sent'));
     const waiting = batch.requests.filter((request) => !isLate(request));
-    const [first] = waiting;
+    // A large reply waits for memory by this request's deadline, and must reach each write in time.
+    const [first] = batch.replyBytes ? waiting.toSorted((a, b) => a.untilMs - b.untilMs) : waiting;
     if (first === undefined) return;
     const end = this.inFlight.begin(nowMs);
     try {

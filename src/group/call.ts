@@ -23,7 +23,7 @@ import { joinBytes } from '../api/util/bytes.ts';
 import { encodeRange } from '../api/wire/fast-path-messages.ts';
 import { CachingDecoder, joinRequest, splitReply } from '../api/wire/member-messages.ts';
 import { NoMemory } from '../api/wire/short-messages.ts';
-import { batchesOf } from './batches.ts';
+import { batchesOf, sharedReplyBytesMax } from './batches.ts';
 import type { CallBatch } from './call-batch.ts';
 import type { Credentials } from './credentials.ts';
 import { type Cancellation, TimeIsUp, withTimeout } from './deadline.ts';
@@ -78,6 +78,8 @@ export interface MemberCall {
   readonly callBatch?: CallBatch | null;
   /** Replaces `memberPaths.client` in an unbatched call. */
   readonly path?: string;
+  /** An upper bound on the reply's size, whatever the store holds (api/wire/response-size.ts). */
+  readonly replyBytesBound?: number;
   /** A read with a larger reply fails with ReplyTooLarge. */
   readonly replyBytesMax?: number;
   /** A range returns a KeyList whose values are truncated to this many bytes. */
@@ -176,14 +178,18 @@ export function send(call: RoutedCall, slot: number, timeoutMs: number): Promise
     if (!keepBatch) return postRequest(to, body, call.path).then(readReply, faultOf);
     // A promise made by `new Promise` loses the context of its request when another one resolves it.
     const { promise, resolve } = Promise.withResolvers<MemberResult>();
+    const { replyBytesBound: bound = 0 } = call;
+    const replyBytes = kind === 'write' && bound > sharedReplyBytesMax ? bound : 0;
     const waiting = {
       to,
       body,
       untilMs,
+      replyBytes,
       resolve: (reply: Uint8Array) => resolve(readReply(reply)),
       reject: (error: unknown) => resolve(faultOf(error)),
     };
-    batchesOf(to, batchKind).add(waiting, keepBatch);
+    // No put waits for the transfer of a large value.
+    batchesOf(to, replyBytes > 0 ? `${batchKind} with values` : batchKind).add(waiting, keepBatch);
     // If the client disconnects, the runtime would drop the rest of this request, and log a warning.
     keepBatch(promise);
     return promise;

@@ -67,6 +67,8 @@ export interface Sendable {
    * An upper bound on the reply's size, regardless of the store's contents (api/wire/response-size.ts).
    */
   readonly replyBytesBound?: number;
+  /** A rate limit's check, which may share a batch even if it returns values. */
+  readonly isCheck?: boolean;
 }
 
 export interface Unsendable {
@@ -201,8 +203,9 @@ export function prepareWrite(
   if (size > maxRequestBytes) return { kind: 'refused', error: 'RequestTooLarge' };
   const replyBytesBound = responseBytesFor(command.op);
   const mayFallBack = op.case === 'update';
-  if (once === null)
-    return { kind: 'write', op: { case: 'command', value: bytes }, replyBytesBound, mayFallBack };
+  const isCheck = op.case === 'update' && op.value.allOrNothing === true;
+  const plain = { case: 'command', value: bytes } as const;
+  if (once === null) return { kind: 'write', op: plain, replyBytesBound, mayFallBack, isCheck };
   const { keyHash, requestHash, timeMs } = once;
   const value = create(OnceSchema, { keyHash, requestHash, timeMs: BigInt(timeMs), command });
   const marked = create(CommandSchema, { op: { case: 'once', value } });

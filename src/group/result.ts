@@ -14,10 +14,6 @@ export interface GroupRequest extends MemberCall {
   /** NotCapable from the leader is final, so that the caller has time to send an older command. */
   readonly mayFallBack?: boolean | undefined;
   /**
-   * An upper bound on the reply's size, regardless of the store's contents (api/wire/response-size.ts).
-   */
-  readonly replyBytesBound?: number;
-  /**
    * The member that a read tries before the leader. A number selects that member only. The default
    * depends on the tenant (nearby-reads.ts).
    */

@@ -9,17 +9,13 @@ import { type Command, CommandSchema } from '../api/gen/command_pb.js';
 import { maxMessageBytes, maxRequestBytes } from '../api/limits.ts';
 import { systemTenant } from '../api/member.ts';
 import { smallResponseBytes } from '../api/wire/response-size.ts';
+import { sharedReplyBytesMax } from './batches.ts';
 import { remainingMs } from './deadline.ts';
 import { unresponsiveAfterMs } from './group.ts';
 import { mayWait } from './nearby-reads.ts';
 import type { PreparedRequest, Sendable, Unsendable } from './prepare.ts';
 import type { GroupRequest, GroupResult, Refused } from './result.ts';
 import { sendToLeader } from './send.ts';
-
-/**
- * The largest reply that may share a batch. The member and the router hold a whole batch in memory.
- */
-const sharedReplyBytesMax = 16 * 1024;
 
 /** A request with less time left is not batched. */
 const batchedTimeLeftMinMs = 2 * unresponsiveAfterMs;
@@ -51,13 +47,16 @@ export async function sendPrepared(
     return refusalOf({ kind: 'refused', error: 'RequestTooLarge' }, bytesMax);
   const { kind, op, repeatable = false, replyBytesBound = Number.POSITIVE_INFINITY } = prepared;
   const isSmall = replyBytesBound <= sharedReplyBytesMax;
-  const mayShare = isSmall || (kind !== 'write' && replyBytesBound < smallResponseBytes);
+  const isRead = kind !== 'write';
+  const mayShare =
+    isSmall || ((isRead || prepared.isCheck) && replyBytesBound < smallResponseBytes);
   const { withoutCount, freshness, via, valueBytes, timer } = options;
   // The leader learns the deadline of an unbatched request, and reports in time that it is busy.
   const canBatch =
     mayShare && remainingMs(deadline) >= batchedTimeLeftMinMs && typeof via !== 'number';
   const keepBatch = canBatch && !mayWait(env, tenant, options) ? keepShared : null;
-  const isLimited = keepBatch !== null && !isSmall;
+  // A write cannot be repeated without the limit, so its batch leaves room for its largest reply.
+  const isLimited = keepBatch !== null && !isSmall && isRead;
   // Every field is named, because V8 is slow to build and read objects that are spread together.
   const request: GroupRequest = {
     env,

@@ -26,19 +26,26 @@ const decoder = new TextDecoder();
 function createQueue(takesMs = 10, onReply: (name: string) => void = () => {}) {
   const left: string[][] = [];
   const failed: string[] = [];
-  const batches = new Batches(async (_, bodies) => {
+  const deadlines: unknown[] = [];
+  const batches = new Batches(async ({ memoryWait }, bodies) => {
     const names = bodies.map((body) => decoder.decode(body).trimEnd());
     left.push(names);
+    deadlines.push(memoryWait?.untilMs);
     await new Promise((resolve) => setTimeout(resolve, takesMs));
     if (names.includes('bad')) throw new Error('broken');
     return bodies;
   });
-  const add = (name: string, { untilMs = steadyMs() + 5_000, bytes = name.length } = {}) => {
+  const add = (
+    name: string,
+    { untilMs = steadyMs() + 5_000, bytes = name.length, replyBytes = 0 } = {},
+  ) => {
     const body = encoder.encode(name.padEnd(bytes));
     const resolve = () => onReply(name);
-    batches.add({ to, body, untilMs, resolve, reject: () => failed.push(name) }, () => {});
+    const reject = () => failed.push(name);
+    const from = { ...to, memoryWait: { untilMs, isWrite: true } };
+    batches.add({ to: from, body, untilMs, replyBytes, resolve, reject }, () => {});
   };
-  return { left, failed, add };
+  return { left, failed, deadlines, add };
 }
 
 const advance = (ms: number) => vi.advanceTimersByTimeAsync(ms);
@@ -59,6 +66,17 @@ test('requests that are added in the same tick share a batch', async () => {
   for (const name of ['a', 'b', 'c']) add(name);
   await advance(0);
   expect(left).toEqual([['a', 'b', 'c']]);
+});
+
+test('writes that return values share no more than one reply can hold, and the earliest deadline', async () => {
+  const { left, deadlines, add } = createQueue();
+  const nowMs = steadyMs();
+  const replyBytes = 6 * 1024 * 1024;
+  for (const [name, leftMs] of Object.entries({ a: 9_000, b: 3_000, c: 5_000 }))
+    add(name, { untilMs: nowMs + leftMs, replyBytes });
+  await advance(30);
+  expect(left).toEqual([['a', 'b'], ['c']]);
+  expect(deadlines).toEqual([nowMs + 3_000, nowMs + 5_000]);
 });
 
 test('while a batch is in flight, later requests gather briefly and do not wait for it to complete', async () => {

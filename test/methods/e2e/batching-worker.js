@@ -119,6 +119,35 @@ const scenarios = {
     return [await read(db), await read(other)];
   },
 
+  /** Sends 25 guarded gets at once, of which every fifth returns a megabyte. */
+  async guarded(env, db, { searchParams }) {
+    const id = `guest-${crypto.randomUUID()}`;
+    const limits = { visitor: fixedWindow({ limit: 100, per: '1h' }) };
+    const limiterOf = (client) => rateLimiter(client, { limits, timeout: '30s' });
+    await Promise.all([db.put('small', 'x'), db.put('large', 'x'.repeat(1e6))]);
+    await limiterOf(db).consume(id);
+    const sizes = [];
+    const watched = open(env, async (body, send) => {
+      const size = body.split(id).length - 1;
+      const response = await send();
+      // Each check names its key twice.
+      if (size > 0) sizes.push(size / 2);
+      if (size === 0 || !searchParams.has('lose')) return response;
+      await response.arrayBuffer();
+      throw new Error('Network connection lost.');
+    });
+    const guard = limiterOf(watched).guard(id);
+    const gets = Array.from({ length: 25 }, (_, i) =>
+      guard.get(i % 5 ? 'small' : 'large').then(
+        ({ result }) => result.text().length,
+        ({ outcome }) => outcome,
+      ),
+    );
+    const results = distinct(await Promise.all(gets));
+    const { remaining } = await limiterOf(db).peek(id);
+    return { results, remaining, largestCall: Math.max(...sizes) };
+  },
+
   async flood(env) {
     const counts = { admitted: 0, calls: 0 };
     const count = (body, send) => {

@@ -116,6 +116,14 @@ describe('concurrent calls of openStore', { tags: 'long' }, () => {
     expect(await run(worker, 'twoStores')).toEqual([['first'], ['second']]);
   });
 
+  it.each([
+    ['guarded', [1e6, 1]],
+    ['guarded?lose', ['unknown']],
+  ])('hold up to ten guarded gets, and count each once (%s)', async (scenario, results) => {
+    const largestCall = expect.toSatisfy((size: number) => size > 1 && size <= 10);
+    expect(await run(worker, scenario)).toEqual({ results, remaining: 74, largestCall });
+  });
+
   it('are not sent for a visitor who has just been refused', async () => {
     // A stall adds one call for each second.
     const calls = expect.toSatisfy((count: number) => count >= 2 && count < 15);
