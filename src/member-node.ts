@@ -31,7 +31,7 @@ export class RaftNode extends Node {
 
   /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
   private controlEnv(): ControlEnv {
-    const env = this.env as ControlEnv;
+    const env = this.currentEnv() as ControlEnv;
     if (configOf(env).isSelfHosted || configOf(env).locationHints) return env;
     const ownHints = () => hintsAround(this.ownRegion());
     let hints: string | undefined;

@@ -13,15 +13,11 @@ import { admitNode } from './router/admin/admit-node.ts';
 import type { RouterEnv } from './router/env.ts';
 
 export class PeerDoor extends Door<RouterEnv> {
-  constructor(ctx: ExecutionContext, env: RouterEnv) {
-    super(ctx, ownEnv(env));
-  }
-
   protected override admit(request: Request): Promise<Response> {
-    return admitNode(request, this.env);
+    return admitNode(request, ownEnv(this.env));
   }
 
   protected override copyVerdict(tenant: TenantId): Promise<CopyVerdict> {
-    return copyVerdictOf(this.env, tenant);
+    return copyVerdictOf(ownEnv(this.env), tenant);
   }
 }

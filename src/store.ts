@@ -277,8 +277,8 @@ export class StoreError extends Error {
 const ownSecret = 'store.ts';
 
 const storeEnvOf = perEnv((env: QuorateEnv) => ({
-  ...withConfig(ownEnv(env), { apiToken: ownSecret }),
-  ticketSecret: configOf(ownEnv(env)).apiToken,
+  ...withConfig(env, { apiToken: ownSecret, hasApiToken: true }),
+  ticketSecret: configOf(env).apiToken,
 }));
 
 function ownRequest(url: string, init: RequestInit = {}): Request {
@@ -311,7 +311,7 @@ export function openStore(
   };
   if (create && !tenantPattern.test(tenant))
     throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
-  const storeEnv = storeEnvOf(env);
+  const storeEnv = storeEnvOf(ownEnv(env));
   configureClock(configOf(storeEnv));
 
   const envFor = (request: Request, init?: RequestInit) =>

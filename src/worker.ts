@@ -5,6 +5,7 @@
  * The types use no other file but store.ts, so the package contains only these two.
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
+import { ownEnv } from './api/config.ts';
 import { tenantPattern } from './api/member.ts';
 import { KV as Namespace } from './kv-entrypoint.ts';
 import { RaftNode as Member } from './member-node.ts';
@@ -61,7 +62,7 @@ export function tenantServiceAt(prefix: string): TenantService {
     fetch(tenant, request, env, ctx) {
       if (typeof tenant !== 'string' || !tenantPattern.test(tenant))
         throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
-      return serve(request, confinedEnv(env, tenant), ctx);
+      return serve(request, confinedEnv(ownEnv(env), tenant), ctx);
     },
   };
 }

@@ -49,14 +49,18 @@ export const oldDateProblem = lacksFlag('streams_enable_constructors')
 const prefix = 'QUORATE_';
 const optOutName = `${prefix}PREFIXED_ONLY`;
 const destinationNames = /^(?:QUORATE_)?((?:BACKUP_TO_|BACKUP_OUTSIDE_|AWS_).*)/;
-/** Messages omit these values, which may be or contain secrets. */
+/** Messages omit these values, which may be or contain secrets, and any URL with a user or a query. */
 const hiddenNames = /(SECRET|URL|KEYS|ENDPOINT)$/;
 
-/** Returns the name under which a setting is read. A mistyped opt-out still opts out. */
+const withPrefix = (name: string) => (name.startsWith(prefix) ? name : prefix + name);
+/** A mistyped opt-out still opts out. */
+const isPrefixedOnly = (optOut: unknown) =>
+  !/^(false)?$/.test(String(trimmed(optOutName, optOut ?? '')));
+
+/** Returns the name under which a setting is read. */
 function nameIn(env: Env, name: string): string {
-  if (name.startsWith(prefix)) return name;
-  const isPrefixedOnly = !/^(false)?$/.test(String(trimmed(optOutName, env[optOutName] ?? '')));
-  return isPrefixedOnly || (env[prefix + name] ?? null) !== null ? prefix + name : name;
+  const prefixed = withPrefix(name);
+  return isPrefixedOnly(env[optOutName]) || (env[prefixed] ?? null) !== null ? prefixed : name;
 }
 
 /** Returns the typed settings, and a message for each invalid one. Each message starts with the variable's name. */
@@ -70,7 +74,7 @@ export function readSettings(env: Env) {
     const isIgnored = !setting.takesJson && typeof (value ?? '') !== 'string';
     const text = isIgnored ? '' : textOf(name);
     const isUsed = !needs || textOf(needs) !== '';
-    const shown = hiddenNames.test(name) ? given : `${given}=${text}`;
+    const shown = hiddenNames.test(name) || /[@?]/.test(text) ? given : `${given}=${text}`;
     if (isUsed && isIgnored)
       problems.set(name, { message: `${given} is ignored: expected a string, in quotes`, effect });
     else if (isUsed && text && isValid?.(text, textOf) === false)
@@ -97,7 +101,9 @@ function parse(env: Env, server: ServerVariables) {
   for (const key of Object.keys(env)) {
     const name = destinationNames.exec(key)?.[1];
     const value = name && trimmed(name, env[nameIn(env, name)]);
-    if (name && value) destinations[name] = String(value);
+    if (name === 'BACKUP_OUTSIDE_JURISDICTION' && value && typeof value !== 'string')
+      messages.push(`${key} is ignored: expected a string, in quotes`);
+    else if (name && value) destinations[name] = String(value);
   }
   return {
     ...values,
@@ -154,18 +160,53 @@ export function warnOnce(problem: string): void {
   logged().add(problem);
 }
 
-const adopt = perEnv((env: Env) => {
-  const isServer = env[ownBindingsName] === 'true';
-  const config = parse(env, isServer ? env : {});
+function adopt(env: Env): Env {
+  const server = env[ownBindingsName] === 'true' ? env : {};
+  const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
-  return { ...(isServer && env), ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
-});
+  return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
+}
+
+/** An env that has been validated, as with envalid, throws for the names that it lacks. */
+function valueIn(env: Env, name: string): unknown {
+  try {
+    return env[name];
+  } catch (error) {
+    if (name in env) throw error;
+    return undefined;
+  }
+}
+
+const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
+const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
+const allNames = [...prefixedNames, ...bareNames];
+
+function namesToRead(env: Env): string[] {
+  if (valueIn(env, ownBindingsName) === 'true') return Object.keys(env);
+  const names = isPrefixedOnly(valueIn(env, optOutName)) ? prefixedNames : allNames;
+  return names.concat(Object.keys(env).filter((key) => destinationNames.test(key)));
+}
+
+/** Found by their values, because an application may change its env, or copy it for each request. */
+const recentEnvs = perIsolate((): { given: [string, unknown][]; own: Env }[] => []);
 
 /**
- * Returns Quorate's part of a Worker's `env`: its bindings and its configuration. The same `env` always
- * gives the same object. Logs each invalid setting once in each isolate.
+ * Returns Quorate's part of a Worker's `env`: its bindings and its configuration. The same values give
+ * the same object. Logs each invalid setting once in each isolate.
  */
 export function ownEnv<Own extends object>(env: Own = noEnv as Own): Own {
-  return parsed in env ? env : (adopt(env as Env) as Own);
+  if (Object.hasOwn(env, parsed)) return env;
+  const given: [string, unknown][] = [];
+  for (const name of namesToRead(env as Env)) {
+    const value = valueIn(env as Env, name);
+    if (value !== undefined) given.push([name, value]);
+  }
+  const isSame = ([name, value]: [string, unknown], at: number) =>
+    name === given[at]?.[0] && value === given[at][1];
+  const recent = recentEnvs();
+  const known = recent.find((one) => one.given.length === given.length && one.given.every(isSame));
+  const own = known?.own ?? adopt(Object.fromEntries(given));
+  if (!known && recent.unshift({ given, own }) > 8) recent.pop();
+  return own as Own;
 }

@@ -56,10 +56,18 @@ const isInteger =
   (text: string) =>
     Number.isInteger(Number(text)) && Number(text) >= min && Number(text) <= max;
 const isDays = (text: string) => /^\d{1,3}$/.test(text) && Number(text) <= 365;
-const isHttpUrl = (text: string) => URL.canParse(text) && /^https?:$/.test(new URL(text).protocol);
-const isOrigin = (text: string) =>
-  /^\*?$/.test(text) || (URL.canParse(text) && new URL(text).origin === text);
+const isHttpUrl = (text: string) => /^https?:$/.test(urlIn(text)?.protocol ?? '');
+const isOrigin = (text: string) => /^\*?$/.test(text) || urlIn(text)?.origin === text;
 const hourMs = 3_600_000;
+
+/** `openStore` also works under compatibility dates that lack `URL.canParse`. */
+function urlIn(text: string): URL | null {
+  try {
+    return new URL(text);
+  } catch {
+    return null;
+  }
+}
 
 /** The default is long enough for a reboot or a short outage, neither of which is worth copying a tenant's data. */
 function replaceAfterMs(text: string): number | 'off' {
@@ -142,7 +150,7 @@ const plain = {
   }),
   jwtIssuer: setting(
     'JWT_ISSUER',
-    (text, value) => (Array.isArray(value) ? (value as string[]) : text),
+    (text, value) => (Array.isArray(value) ? (value as string[]) : value ? text : ''),
     json,
   ),
   jwtAudience: setting('JWT_AUDIENCE', asIs),
@@ -212,6 +220,8 @@ export const settings = {
   ),
   chaos: flag('CHAOS'),
   apiToken: setting('API_TOKEN', asIs),
+  /** A value that is not a string admits nobody, but still closes what only a deployment without a token allows. */
+  hasApiToken: setting('API_TOKEN', (_, value) => Boolean(value)),
   openDefault: flag('OPEN_DEFAULT'),
   locationHints: setting('LOCATION_HINTS', asIs, {
     expected: 'member IDs with regions, such as 1=weur,2=enam',

@@ -56,6 +56,7 @@ import { hintsOfSlot } from '../api/spread.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
 import { depthHeader, type SubrequestEnv } from '../api/subrequests.ts';
 import { beginSpan, type Span, type SpanEnv } from '../api/tracing/spans.ts';
+import { trimmedVariables } from '../api/trim-settings.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
 import { abortAfter } from '../api/util/abort-after.ts';
 import {
@@ -112,7 +113,11 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   private readonly onClients: Slot['onClients'] = (body, isWaitedFor) =>
     this.member.onClients(body, isWaitedFor);
   private readonly counters = newCounters();
-  private readonly invocation: Invocation;
+  private readonly invocation = new Invocation(() => this.member.arrangeAlarm());
+  /** Background work receives this env, so all of its calls count against the invocation. */
+  protected readonly currentEnv = () => ({ ...ownEnv(this.env), subrequests: this.invocation });
+  /** The configuration that this instance started with. */
+  private readonly quorateEnv: RaftNodeEnv = this.currentEnv();
   /**
    * The last caller's location hints. A tenant's own regions arrive this way, so they override
    * LOCATION_HINTS.
@@ -124,11 +129,9 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   private readonly sockets = new Map<WebSocket, WatchSocket>();
 
   constructor(ctx: DurableObjectState, workerEnv: RaftNodeEnv) {
-    const env = ownEnv(workerEnv);
-    const invocation = new Invocation(() => this.member.arrangeAlarm());
-    // Background work receives this env, so all of its calls count against the invocation.
-    super(ctx, { ...env, subrequests: invocation });
-    this.invocation = invocation;
+    // A subclass finds the application's bindings in `this.env`, and may change its copy.
+    super(ctx, { ...workerEnv, ...trimmedVariables(workerEnv) });
+    const env = this.quorateEnv;
     configureMemory(configOf(env).memoryBudgetBytes);
     configureClock(configOf(env));
     const name = parseMemberName(ctx.id.name ?? '');
@@ -151,7 +154,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     const tenant = host.tenant as TenantId;
     if (isScratchId(tenant))
       this.drill = new Drill(host, (slot) =>
-        stubOf(this.env, tenant, slot, this.hintFor(tenant, slot)),
+        stubOf(this.quorateEnv, tenant, slot, this.hintFor(tenant, slot)),
       );
     this.member = new Slot(host, this.counters);
   }
@@ -216,7 +219,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         return Response.json({ ...status, ...lags, region: this.regionOf(status) });
       }
     }
-    if (configOf(this.env).chaos && request.url === `${memberPaths.chaos}?do=abort`)
+    if (configOf(this.quorateEnv).chaos && request.url === `${memberPaths.chaos}?do=abort`)
       this.ctx.abort('aborted by request');
     return unknownPathResponse();
   }
@@ -228,8 +231,9 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   /** The caller's hints cover the founding slots. Later members belong near the group instead. */
   private hintFor(tenant: TenantId, slot: number): LocationHint | null {
-    if (configOf(this.env).isSelfHosted) return hintOf(this.hints, slot);
-    const list = (slot <= foundingSlots.length && this.hints) || configOf(this.env).locationHints;
+    const { isSelfHosted, locationHints } = configOf(this.quorateEnv);
+    if (isSelfHosted) return hintOf(this.hints, slot);
+    const list = (slot <= foundingSlots.length && this.hints) || locationHints;
     return hintsOfSlot(list || hintsAround(this.ownRegion()), tenant, slot).hint;
   }
 
@@ -241,7 +245,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   /** Returns where this object is, or null if that is unknown. LOCATION_HINTS may be newer than the object. */
   private regionOf({ region }: MemberStatus): string | null {
-    const node = nodeList(this.env)?.nodes.find(({ number }) => number === configOf(this.env).node);
+    const env = this.quorateEnv;
+    const node = nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node);
     return node?.name ?? region ?? null;
   }
 
@@ -303,14 +308,16 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   private platform(name: MemberName, sql: DurableObjectSql): Platform {
     const { storage } = this.ctx;
+    const env = this.quorateEnv;
+    const config = configOf(env);
     const timers = new Timers({
       now: () => this.clock.now(),
       onTimer: () => this.member.onTimer(),
       needsExactTimers: () => this.member.needsExactTimers,
       awaitIo: hasCloudflareClock() ? () => storage.sync() : null,
     });
-    const isStandalone = configOf(this.env).isSelfHosted && nodeList(this.env) === null;
-    const isSelfHosted = Boolean(this.env.SERVING_TIME);
+    const isStandalone = config.isSelfHosted && nodeList(env) === null;
+    const isSelfHosted = Boolean(env.SERVING_TIME);
     const peerStubs = isStandalone ? new PeerStubs(() => this.clock.now()) : null;
     return {
       tenant: name.tenant,
@@ -326,8 +333,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       disk: null,
       noteError: () => false,
       wallTime: dateMs,
-      hasRegions: !configOf(this.env).isSelfHosted,
-      clockSetAt: isSelfHosted ? () => clockSetAt(this.env) : null,
+      hasRegions: !config.isSelfHosted,
+      clockSetAt: isSelfHosted ? () => clockSetAt(env) : null,
       hasOwnClock: isSelfHosted && !isStandalone,
       isClockWrong: isSelfHosted && name.tenant !== systemTenant ? () => this.isClockWrong() : null,
       registerGauges: () =>
@@ -335,8 +342,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       now: () => this.clock.now(),
       random: () => Math.random(),
       randomId: () => crypto.randomUUID().replaceAll('-', '').slice(0, 16),
-      preferredSlots: configOf(this.env).preferredSlots,
-      settings: name.tenant === systemTenant ? registrySettings(this.env) : settingsOf(this.env),
+      preferredSlots: config.preferredSlots,
+      settings: name.tenant === systemTenant ? registrySettings(env) : settingsOf(env),
       setAlarm: (at) => this.setAlarm(at),
       setTimer: (at) => timers.set(at),
       yieldTurn: (pauseMs = 0) => timers.pause(pauseMs),
@@ -347,13 +354,13 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       call: (slot, path, body, timeoutMs, hint) => {
         // Any other call goes to a member, whose object exists.
         const at = path === 'birth' ? (hint ?? this.hintFor(name.tenant, slot)) : null;
-        const create = () => stubOf(this.env, name.tenant, slot, at);
+        const create = () => stubOf(env, name.tenant, slot, at);
         const call = (stub: MemberStub) => this.call(stub, path, body, timeoutMs, at);
         // Raft repeats a message that a broken stub has lost. A relayed write cannot be repeated.
         return peerStubs && path === 'peer' ? peerStubs.use(slot, create, call) : call(create());
       },
       // A drill's faults must not affect what other tenants know about the link.
-      sharedLink: (slot) => (this.drill ? null : linkToNode(nodeOf(this.env, name.tenant, slot))),
+      sharedLink: (slot) => (this.drill ? null : linkToNode(nodeOf(env, name.tenant, slot))),
       sockets: () => this.ctx.getWebSockets().map((socket) => this.socketOf(socket)),
       setPong: (text) =>
         this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair(watchPing, text)),
@@ -361,7 +368,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         this.runJobs().catch((error) => console.error('background jobs failed:', error));
       },
       reportUsage: (usage) => this.reportUsage(usage).catch(() => false),
-      isBackedUp: Boolean(configOf(this.env).backupEvery),
+      isBackedUp: Boolean(config.backupEvery),
       reportUse: (use) => this.reportUse(use).catch(() => false),
       reportUnresponsiveVoter: (known, isDamaged = false) => {
         // A member that a drill has cut off needs no replacement.
@@ -374,12 +381,12 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         const isVoter = voters.some((id) => slotOf(id) === name.place);
         this.onMemberStart(name.tenant, isVoter ? learners.map(slotOf) : null);
       },
-      mayFound: async () => !haveNodesChanged(this.env) || isAcceptedByMajority(this.env),
-      furtherSlots: () => furtherSlots(this.env),
-      founderSlots: () => founderSlots(this.env, name.tenant),
-      isInherited: () => isInherited(this.env, name.tenant, name.place),
-      witnessSlots: () => witnessSlots(this.env, name.tenant),
-      nodeNameOf: (slot) => nodeNameOf(this.env, name.tenant, slot),
+      mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
+      furtherSlots: () => furtherSlots(env),
+      founderSlots: () => founderSlots(env, name.tenant),
+      isInherited: () => isInherited(env, name.tenant, name.place),
+      witnessSlots: () => witnessSlots(env, name.tenant),
+      nodeNameOf: (slot) => nodeNameOf(env, name.tenant, slot),
       checkFounding: () => this.checkFounding(name.tenant, this.invocation.depth),
       log: (change) => logChange(name.tenant, change),
       failedConversions,
@@ -389,7 +396,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   }
 
   private beginSpan(name: string, traceparent: string): Span | null {
-    const { env, ctx } = this;
+    const { quorateEnv: env, ctx } = this;
     const waitUntil = (work: Promise<unknown>) => ctx.waitUntil(work);
     const span = beginSpan({ env, keepGoing: waitUntil }, name, 'server', traceparent);
     if (span === null) return null;
@@ -398,22 +405,17 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     return { ...span, end };
   }
 
-  /**
-   * Called when a member starts here. A voter also passes the slots of the learners that it knows.
-   */
+  // This layer has no control plane, so src/member-node.ts overrides the protected methods below.
+
+  /** Called when a member starts here. A voter also passes the slots of the learners that it knows. */
   protected onMemberStart(_tenant: TenantId, _learners: readonly number[] | null): void {}
 
   protected async checkFounding(_tenant: TenantId, _depth: number): Promise<FoundingVerdict> {
     return 'allowed';
   }
 
-  /**
-   * Runs the jobs of the registry's members. This layer has none, so src/member-node.ts overrides
-   * it.
-   */
   protected async runJobs(): Promise<void> {}
 
-  /** Reports to the registry. Like the following methods, src/member-node.ts overrides it. */
   protected async reportUsage(_usage: TenantUsage): Promise<boolean> {
     return true;
   }

@@ -1,5 +1,5 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
-import { configOf, lacksFlag, ownEnv, perEnv, withConfig } from '../api/config.ts';
+import { configOf, lacksFlag, perEnv, withConfig } from '../api/config.ts';
 import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts';
 import { RecentMap } from '../api/util/recent-map.ts';
 import type { ControlEnv } from '../control/env.ts';
@@ -40,11 +40,11 @@ export const hasCrossRequestPromises = !lacksFlag('handle_cross_request_promise_
 
 const confinedEnvs = perEnv(() => new RecentMap<string, RouterEnv>(1_000));
 
-/** Admits any caller of a Worker with this env, but only to one tenant. The router caches by env, so the result is reused. */
+/** Admits any caller, but only to one tenant. `env` is a result of `ownEnv`. The router caches by env, so the result is reused. */
 export function confinedEnv(env: RouterEnv, onlyTenant: string): RouterEnv {
   const known = confinedEnvs(env).get(onlyTenant);
   if (known) return known;
-  const confined = { ...withConfig(ownEnv(env), { openDefault: true }), onlyTenant };
+  const confined = { ...withConfig(env, { openDefault: true }), onlyTenant };
   confinedEnvs(env).set(onlyTenant, confined);
   return confined;
 }

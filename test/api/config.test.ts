@@ -382,6 +382,52 @@ describe("in an application's env", () => {
   });
 });
 
+describe('an env that is not a plain, constant object', () => {
+  it('is read again after a change, and a copy is parsed only if it differs', () => {
+    const app: Record<string, string> = { API_TOKEN: 'first' };
+    expect(ownEnv({ ...app, REQUEST_ID: '1' })).toBe(ownEnv(app));
+    expect(read({ ...app, API_TOKEN: 'other' }).apiToken).toBe('other');
+    app.AWS_REGION = 'auto';
+    expect(read(app)).toMatchObject({ apiToken: 'first', destinations: { AWS_REGION: 'auto' } });
+    delete app.API_TOKEN;
+    expect(read(app).apiToken).toBe('');
+  });
+
+  const values: Record<string | symbol, unknown> = { RAFT_NODE: {}, API_TOKEN: 'sesame' };
+  const strictly = (target: typeof values, name: string | symbol) => {
+    if (!(name in target)) throw new ReferenceError(`${String(name)} is not declared`);
+    return target[name];
+  };
+  it.each([
+    ['inherited, and so not enumerable', () => Object.create(values)],
+    ['behind a Proxy', () => new Proxy({}, { get: (_, name) => values[name], has: () => true })],
+    ['behind a Proxy that throws for other names', () => new Proxy(values, { get: strictly })],
+  ])('may have bindings that are %s', (_, create) => {
+    expect(ownEnv(create()).RAFT_NODE).toBe(values.RAFT_NODE);
+    expect(read(create()).apiToken).toBe('sesame');
+  });
+});
+
+it('a value that is not a string allows nothing that 0.4.0 refused', () => {
+  const config = read({ BACKUP_OUTSIDE_JURISDICTION: ['eu'], JWT_ISSUER: false });
+  expect([config.destinations, config.jwtIssuer]).toEqual([{}, '']);
+  expect(config.problems.join()).toContain('BACKUP_OUTSIDE_JURISDICTION is ignored');
+});
+
+it('no problem shows a secret, even one in the wrong variable', () => {
+  const everywhere = Object.values(settings).map(({ name }) => [name, 'ftp://me:hush@a.test']);
+  const { problems } = read(Object.fromEntries(everywhere));
+  expect(problems.length).toBeGreaterThan(20);
+  expect(problems.join()).not.toContain('hush');
+});
+
+it('URLs are validated under a compatibility date without URL.canParse', ({ onTestFinished }) => {
+  const { canParse } = URL;
+  onTestFinished(() => void Object.assign(URL, { canParse }));
+  Object.assign(URL, { canParse: undefined });
+  expect(read({ CORS_ORIGINS: 'https://a.test', ALERT_URL: 'pager' }).problems).toHaveLength(1);
+});
+
 describe('quorate serve', () => {
   it('takes any spelling of an integer, and ignores what does not apply', () => {
     const unused = {

@@ -28,7 +28,7 @@ import {
   rotationPath,
   tenantsPath,
 } from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
+import { configOf, ownEnv } from '../../api/config.ts';
 import { parseMemberName, type TenantId } from '../../api/member.ts';
 import { stubOf } from '../../api/stubs.ts';
 
@@ -36,7 +36,7 @@ const encoder = new TextEncoder();
 
 export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<Env> {
   override async fetch(request: Request): Promise<Response> {
-    const { env } = this;
+    const env = ownEnv(this.env);
     const header = (name: keyof typeof nodeHeaders) => request.headers.get(nodeHeaders[name]) ?? '';
     const { clusterId, clusterSecret, clientUrl, node } = configOf(env);
     const secret = encoder.encode(clusterSecret);
@@ -80,11 +80,11 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
    * removed.
    */
   private hasLeft(from: string): boolean {
-    return from !== '' && isRemoved(nodeList(this.env) as NodeList, Number(from));
+    return from !== '' && isRemoved(nodeList(ownEnv(this.env)) as NodeList, Number(from));
   }
 
   private respond(status: number, headers: Readonly<Record<string, string>> = {}): Response {
-    const all = { ...headers, [nodeHeaders.nodes]: encodeList(this.env) };
+    const all = { ...headers, [nodeHeaders.nodes]: encodeList(ownEnv(this.env)) };
     return new Response(null, { status, headers: all });
   }
 

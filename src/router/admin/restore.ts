@@ -105,7 +105,8 @@ const findForClient = createRouteFinder([
       const { name } = call.site;
       const check = (record: TenantRecord | null) => {
         // Without API_TOKEN, the record comes from an earlier restore, which may have been canceled.
-        if (record !== null && (record.modRevision === 0n || !configOf(call.env).apiToken)) return;
+        if (record !== null && (record.modRevision === 0n || !configOf(call.env).hasApiToken))
+          return;
         const detail = `the name ${name} is registered; restore under a different name, or send API_TOKEN and, if the tenant has data, pass --replace (replace=1)`;
         throw new Refusal('tenant-exists', detail);
       };

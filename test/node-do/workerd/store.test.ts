@@ -286,3 +286,29 @@ it('our own overrides win over the prefixed names, which win over those of the a
   const response = await tenantServiceAt('').fetch('prefixed', overview, app);
   expect(await response.json()).toMatchObject({ members: [{ region: 'apac' }] });
 });
+
+it('a change to env applies to the next call', async () => {
+  const app = { RAFT_NODE: env.RAFT_NODE, OPEN_DEFAULT: 'true', API_TOKEN: '', CONSOLE: 'on' };
+  const status = async (path: string, authorization: string) =>
+    (await service.fetch(new Request(`http://app${path}`, { headers: { authorization } }), app))
+      .status;
+  const consoleStatus = async () =>
+    (await tenantServiceAt('').fetch('default', new Request('http://app/console/'), app)).status;
+  const put = () => openStore(app).put('changed', 'x'.repeat(100));
+  expect([await status('/v1/me', ''), await consoleStatus()]).toEqual([200, 200]);
+  await put();
+  Object.assign(app, { OPEN_DEFAULT: 'false', API_TOKEN: 'first' });
+  expect([await status('/v1/me', ''), await status('/admin/me', 'first')]).toEqual([401, 200]);
+  Object.assign(app, { API_TOKEN: 'second', CONSOLE: 'off', MAX_REQUEST_BYTES: '50' });
+  expect(await status('/admin/me', 'first')).toBe(401);
+  expect(await consoleStatus()).toBe(404);
+  await expect(put()).rejects.toMatchObject({ status: 413 });
+});
+
+it('an API_TOKEN that is not a string still keeps anonymous callers from registered names', async () => {
+  await connectAdmin(openStore(env)).tenants.create('registered');
+  const app = { RAFT_NODE: env.RAFT_NODE, OPEN_DEFAULT: 'true', API_TOKEN: { get() {} } as never };
+  const post = async (path: string, body: string) =>
+    (await service.fetch(new Request(`http://app${path}`, { method: 'POST', body }), app)).json();
+  expect(await post('/t/registered/v1/restore', 'x')).toMatchObject({ code: 'tenant-exists' });
+});

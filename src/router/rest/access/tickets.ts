@@ -60,7 +60,7 @@ export async function issueTicket(
 ): Promise<Response> {
   if (call.credentials.apiToken) return issueForToken(call, call.credentials.apiToken, scope, ttl);
   if (!call.credentials.operator) {
-    if (configOf(call.env).apiToken)
+    if (configOf(call.env).hasApiToken)
       return problem('unauthenticated', 'tickets require API_TOKEN to be set');
     await checkCaller(call);
   }
