@@ -18,7 +18,6 @@ export interface ServerVariables {
   readonly NODES?: string;
   /** The number of this node. */
   readonly NODE?: string;
-  /** The wall time since which clients can reach the service. */
   readonly SERVING_SINCE?: string;
   /** Identifies a standalone server's data directory. */
   readonly DIRECTORY_ID?: string;
@@ -116,6 +115,7 @@ function parse(env: Env, server: ServerVariables) {
     tokenName: nameIn(env, 'API_TOKEN'),
     openName: nameIn(env, 'OPEN_DEFAULT'),
     isSelfHosted: Boolean(server.SERVING_SINCE),
+    /** The wall time since which clients can reach the service. It is 0 on Cloudflare, where they always can. */
     servingSince: Number(server.SERVING_SINCE) || 0,
     nodes: server.NODES,
     /** NaN outside a cluster. */

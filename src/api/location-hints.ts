@@ -58,14 +58,6 @@ export function assignedRegion(foundingRegions: readonly string[], slot: number)
   return foundingRegions[(slot - 1) % foundingRegions.length] ?? null;
 }
 
-/** Reads `PREFERRED_LEADERS`: "2,1,3". */
-export function preferredSlots(list: string): number[] {
-  return list
-    .split(',')
-    .map(Number)
-    .filter((slot) => Number.isInteger(slot) && slot > 0);
-}
-
 /**
  * Reads `LOCATION_HINTS`: "1=weur,2=enam". Invalid entries are ignored, because a hint promises
  * nothing.

@@ -6,7 +6,7 @@
  * The package ships this file's declarations, so they must not refer to another file.
  */
 import { maxQuotaBytes, maxRequestBytes } from './limits.ts';
-import { isLocationHint, preferredSlots } from './location-hints.ts';
+import { isLocationHint } from './location-hints.ts';
 import { budgetBytesMin } from './memory/budget.ts';
 import { durationMs } from './util/parse-time.ts';
 
@@ -55,6 +55,7 @@ const isInteger =
   (min: number, max = Number.POSITIVE_INFINITY) =>
   (text: string) =>
     Number.isInteger(Number(text)) && Number(text) >= min && Number(text) <= max;
+const isSlot = (slot: number) => Number.isInteger(slot) && slot > 0;
 const isDays = (text: string) => /^\d{1,3}$/.test(text) && Number(text) <= 365;
 const isHttpUrl = (text: string) => /^https?:$/.test(urlIn(text)?.protocol ?? '');
 const isOrigin = (text: string) => /^\*?$/.test(text) || urlIn(text)?.origin === text;
@@ -119,7 +120,7 @@ const keepsHistory = { ...json, effect: 'History is not compacted until you corr
 const plain = {
   preferredSlots: setting(
     'PREFERRED_LEADERS',
-    preferredSlots,
+    (text) => listOf(text).map(Number).filter(isSlot),
     syntax('a list of member IDs such as 2,1,3', (text) =>
       /^[1-9]\d{0,2}(,[1-9]\d{0,2})*$/.test(text),
     ),

@@ -1,8 +1,8 @@
 /** Reads OpenTelemetry's variables for `quorate serve`. */
-import type { Telemetry } from '../serving/workerd-config.ts';
+import { settings, type Variables } from '../api/settings.ts';
 
 /** Returns null if tracing is disabled. */
-export function telemetryIn(env: Readonly<Record<string, string | undefined>>): Telemetry | null {
+export function telemetryIn(env: Readonly<Record<string, string | undefined>>): Variables | null {
   const { OTEL_EXPORTER_OTLP_ENDPOINT: endpoint, OTEL_TRACES_EXPORTER: exporter } = env;
   if (!endpoint || exporter === 'none' || env.OTEL_SDK_DISABLED === 'true') return null;
   if (exporter && exporter !== 'otlp')
@@ -14,14 +14,9 @@ export function telemetryIn(env: Readonly<Record<string, string | undefined>>): 
       protocol,
       'http/json, which collectors usually serve on port 4318',
     );
-  const { OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: share } = env;
-  return {
-    endpoint,
-    headers: env.OTEL_EXPORTER_OTLP_HEADERS || undefined,
-    serviceName: env.OTEL_SERVICE_NAME || undefined,
-    sampler: sampler || undefined,
-    samplerArg: share || undefined,
-  };
+  const given = Object.values(settings).filter(({ name }) => name.startsWith('OTEL_') && env[name]);
+  const variables = Object.fromEntries(given.map(({ name }) => [name, env[name]]));
+  return { ...variables, OTEL_TRACES_EXPORTER: 'otlp' };
 }
 
 function invalidValue(name: string, value: string, allowed: string): Error {

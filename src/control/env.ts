@@ -17,8 +17,6 @@ export interface ControlEnv extends GroupEnv, DestinationVariables, Jurisdiction
   readonly BACKUP_DIRECTORY?: Pick<Fetcher, 'fetch'>;
   /** Like `ALERTS`, for S3. */
   readonly BACKUP_NETWORK?: Pick<Fetcher, 'fetch'>;
-  /** A binding to the `quorate serve` process. It does not exist on Cloudflare. */
-  readonly SERVING_TIME?: Pick<Fetcher, 'fetch'>;
 }
 
 /** Ignores names that are not regions. A cluster of nodes has no regions, and so no replicas. */

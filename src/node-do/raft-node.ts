@@ -70,14 +70,14 @@ import { watchPing } from '../api/wire/watch-pong.ts';
 import { type Counters, newCounters } from './counters.ts';
 import { sharedHolder } from './damage/mark.ts';
 import { slotOf } from './ids.ts';
-import { clockSetAt, type SetClockEnv } from './leases/clock-jumps.ts';
+import { clockSetAt } from './leases/clock-jumps.ts';
 import { Drill } from './peers/drill.ts';
 import { Invocation } from './peers/invocation.ts';
 import { PeerStubs } from './peers/peer-stubs.ts';
 import type { MemberPath, Platform, WatchSocket } from './platform.ts';
 import { Timers } from './replica/timers.ts';
 import { countReplication, peerMessageIn, serveClientCall } from './service/call-memory.ts';
-import { registrySettings, settingsOf } from './settings.ts';
+import { registrySettings } from './settings.ts';
 import { Slot } from './slot/slot.ts';
 import { LocalDatabaseFile } from './storage/database-file.ts';
 import { DurableObjectSql } from './storage/do-sql.ts';
@@ -86,7 +86,7 @@ import { logChange } from './upkeep/change-log.ts';
 import { closeCode } from './watch/messages.ts';
 import { writeRefusal } from './write-refusals.ts';
 
-export interface RaftNodeEnv extends NodesEnv, SpanEnv, SetClockEnv, SubrequestEnv {}
+export interface RaftNodeEnv extends NodesEnv, SpanEnv, SubrequestEnv {}
 
 /** The delay before retrying an alarm whose handler failed. */
 const alarmRetryMs = 60_000;
@@ -343,7 +343,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       random: () => Math.random(),
       randomId: () => crypto.randomUUID().replaceAll('-', '').slice(0, 16),
       preferredSlots: config.preferredSlots,
-      settings: name.tenant === systemTenant ? registrySettings(env) : settingsOf(env),
+      settings: name.tenant === systemTenant ? registrySettings(config) : config,
       setAlarm: (at) => this.setAlarm(at),
       setTimer: (at) => timers.set(at),
       yieldTurn: (pauseMs = 0) => timers.pause(pauseMs),

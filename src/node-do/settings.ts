@@ -1,27 +1,11 @@
 /** A deployment's settings for its members. */
-import { configOf } from '../api/config.ts';
-import type { AutoCompaction } from '../api/settings.ts';
+import { type Config, configOf } from '../api/config.ts';
 
-export interface MemberSettings {
-  /** The limit on the database's used size. It must exceed the size of an empty database. */
-  readonly quotaBytes: number;
-  /** Null if only clients compact. */
-  readonly autoCompaction: AutoCompaction | null;
-  /**
-   * The wall time since which clients can reach the service. It is 0 on Cloudflare, where they
-   * always can.
-   */
-  readonly servingSince: number;
-}
+export type MemberSettings = Pick<Config, 'quotaBytes' | 'autoCompaction' | 'servingSince'>;
 
-export function settingsOf(env: object): MemberSettings {
-  const { quotaBytes, autoCompaction, servingSince } = configOf(env);
-  return { quotaBytes, autoCompaction, servingSince };
-}
-
-export const defaultSettings = settingsOf({});
+export const defaultSettings: MemberSettings = configOf();
 
 /** The registry's old revisions are never read, and each usage report creates one. */
-export function registrySettings(env: object): MemberSettings {
-  return { ...settingsOf(env), autoCompaction: { mode: 'revision', revisions: 1_000 } };
+export function registrySettings(config: Config): MemberSettings {
+  return { ...config, autoCompaction: { mode: 'revision', revisions: 1_000 } };
 }

@@ -27,7 +27,7 @@ import { credentialsOf } from './auth/credentials.ts';
 import { isAuthorized } from './auth/gate.ts';
 import { presentedCredentials, tokenOf } from './auth/token-format.ts';
 import { serveChaos } from './chaos.ts';
-import { hasConsole, isBrowser, type PageName, redirectToPage, servePage } from './console.ts';
+import { isBrowser, type PageName, redirectToPage, servePage } from './console.ts';
 import { hasCrossRequestPromises, locatedEnv, type RequestRuntime, type RouterEnv } from './env.ts';
 import { batchPath } from './etcd/batch.ts';
 import { gatewayError } from './etcd/errors.ts';
@@ -249,13 +249,13 @@ function addPages(app: RouterApp, root: string, notFound: HonoHandler): void {
     const { request, env, site } = incoming;
     if (site.namedBy === 'path') return redirectTo(name)(incoming);
     const tenant = site.namedBy === 'host' ? site.name : undefined;
-    return servePage(name, request, file, { tenant, console: hasConsole(env) });
+    return servePage(name, request, file, { tenant, console: configOf(env).hasConsole });
   };
   const pageHandler =
     (name: PageName, handler: (incoming: RequestContext, file: string) => Response): HonoHandler =>
     (c) => {
       const incoming = requestContextOf(c);
-      const isServed = name === 'docs' || hasConsole(c.env);
+      const isServed = name === 'docs' || configOf(c.env).hasConsole;
       if (!isServed || !tenantPattern.test(incoming.site.name)) return notFound(c);
       const response = handler(incoming, c.req.param('file') ?? '');
       countRequest('open', response.status);

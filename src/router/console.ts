@@ -3,9 +3,7 @@
  * client. They need no authentication, because they contain no data of this deployment. `CONSOLE` =
  * "off" disables the console.
  */
-import { configOf } from '../api/config.ts';
 import { type PageFile, pages } from '../api/gen/console.ts';
-import type { RouterEnv } from './env.ts';
 import { getOnly, pageNotFound } from './etcd/headers.ts';
 import { acceptsGzip, prefers } from './http/accept.ts';
 import { packedBytes, unpacked } from './http/packed.ts';
@@ -32,8 +30,6 @@ const commonHeaders = {
 };
 
 export type PageName = keyof typeof pages;
-
-export const hasConsole = (env: RouterEnv): boolean => configOf(env).hasConsole;
 
 /**
  * Returns true if the client explicitly prefers HTML. A client that accepts any type does not count

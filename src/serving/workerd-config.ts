@@ -70,22 +70,12 @@ export interface WorkerSettings {
    */
   readonly evictIdle: boolean;
   readonly backups?: BackupSettings | null;
-  /** If this is not set, nothing is traced. */
-  readonly telemetry?: Telemetry | null;
+  /** OpenTelemetry's variables. If this is not set, nothing is traced. */
+  readonly telemetry?: Variables | null;
   /** Private CAs that the webhook, the identity provider and the collector may use, in PEM. */
   readonly authorities?: readonly string[];
   /** Not set on a standalone server, which hosts all slots of all tenants. */
   readonly node?: NodeSettings;
-}
-
-/** OpenTelemetry's settings for spans (src/api/tracing/spans.ts). */
-export interface Telemetry {
-  readonly endpoint: string;
-  /** The headers may contain a secret, so they are passed in the environment. */
-  readonly headers?: string | undefined;
-  readonly serviceName?: string | undefined;
-  readonly sampler?: string | undefined;
-  readonly samplerArg?: string | undefined;
 }
 
 /** Backups of tenants (src/control/backups/storage.ts). */
@@ -199,6 +189,8 @@ export function plainVariables(variables: Variables = {}): Variables {
 }
 
 function variableBindings(settings: WorkerSettings): string {
+  // The headers may contain a secret, so they are passed in the environment.
+  const { OTEL_EXPORTER_OTLP_HEADERS: headers, ...tracing } = settings.telemetry ?? {};
   const variables = {
     // Nodes may join later, so the Worker counts them.
     MEMBERS: String(settings.members ?? (settings.node ? '' : 1)),
@@ -210,8 +202,7 @@ function variableBindings(settings: WorkerSettings): string {
     ...(settings.directoryId && { DIRECTORY_ID: settings.directoryId }),
     ...settings.backups?.variables,
   };
-  const all = { ...variables, ...nodeVariables(settings), ...telemetryVariables(settings) };
-  const lines = Object.entries(all).map(
+  const lines = Object.entries({ ...variables, ...nodeVariables(settings), ...tracing }).map(
     ([name, value]) => `    (name = ${text(name)}, text = ${text(value, name)}),`,
   );
   for (const { number } of peersWithIpAddress(settings))
@@ -234,7 +225,7 @@ function variableBindings(settings: WorkerSettings): string {
       lines.push(`    (name = "${name}", fromEnvironment = "${name}"),`);
   }
   if (settings.variables?.JWT_KEYS) lines.push('    (name = "JWT_NETWORK", service = "outside"),');
-  if (settings.telemetry?.headers)
+  if (headers)
     lines.push(`    (name = "OTEL_EXPORTER_OTLP_HEADERS", fromEnvironment = "${headersName}"),`);
   if (settings.bridgeSecret)
     lines.push('    (name = "QUORATE_BRIDGE_SECRET", fromEnvironment = "QUORATE_BRIDGE_SECRET"),');
@@ -244,22 +235,6 @@ function variableBindings(settings: WorkerSettings): string {
 
 /** The variable that passes OTEL_EXPORTER_OTLP_HEADERS to the Worker. workerd would read that name itself. */
 export const headersName = 'QUORATE_OTLP_HEADERS';
-
-/** Omits the variables that are not set, so that requests spend no time on them. */
-function telemetryVariables({ telemetry }: WorkerSettings): Record<string, string> {
-  const { endpoint, serviceName, sampler, samplerArg } = telemetry ?? {};
-  const named = {
-    OTEL_TRACES_EXPORTER: telemetry ? 'otlp' : undefined,
-    OTEL_EXPORTER_OTLP_ENDPOINT: endpoint,
-    OTEL_SERVICE_NAME: serviceName,
-    OTEL_TRACES_SAMPLER: sampler,
-    OTEL_TRACES_SAMPLER_ARG: samplerArg,
-  };
-  const given = Object.entries(named).flatMap(([name, value]) =>
-    value === undefined ? [] : [[name, value]],
-  );
-  return Object.fromEntries(given);
-}
 
 /** These variables are described in src/api/config.ts. */
 function nodeVariables({ node }: WorkerSettings): Record<string, string> {

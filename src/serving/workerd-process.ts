@@ -338,7 +338,7 @@ async function spawnWorkerd(
       env: {
         ...withoutTelemetry(process.env),
         ...(hasApiToken && { API_TOKEN: apiToken }),
-        ...(settings.telemetry?.headers && { [headersName]: settings.telemetry.headers }),
+        [headersName]: settings.telemetry?.OTEL_EXPORTER_OTLP_HEADERS,
         ...(settings.bridgeSecret && { QUORATE_BRIDGE_SECRET: settings.bridgeSecret }),
         ...(node && { CLUSTER_SECRET: node.cluster.secret }),
       },

@@ -4,10 +4,10 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
+import { configOf } from '../../src/api/config.ts';
 import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
 import { type MemberRequest, PingSchema } from '../../src/api/gen/member_pb.js';
 import type { AutoCompaction } from '../../src/api/settings.ts';
-import { settingsOf } from '../../src/node-do/settings.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { raise } from '../kv/maintenance.ts';
 import type { Cluster } from '../sim/cluster.ts';
@@ -145,7 +145,7 @@ describe('periodic auto-compaction', () => {
     const cluster = await withCompaction(null);
     await puts(cluster, 20);
     await cluster.world.pass(48 * hourMs);
-    cluster.settings = settingsOf({ AUTO_COMPACTION_RETENTION: '1d' });
+    cluster.settings = configOf({ AUTO_COMPACTION_RETENTION: '1d' });
     cluster.evictIdle();
     for (const hours of [23, 2]) {
       await puts(cluster, 3);

@@ -8,8 +8,8 @@
 
 import { create } from '@bufbuild/protobuf';
 import { memberUrl, nodeHeaders, pingStatus, tenantsPath } from '../../src/api/cluster/nodes.ts';
+import { configOf } from '../../src/api/config.ts';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { preferredSlots } from '../../src/api/location-hints.ts';
 import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/api/member.ts';
 import { hintsOfSlot } from '../../src/api/spread.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
@@ -174,7 +174,7 @@ export class Fleet {
       ...(isRegistry && { doChores }),
       ...(this.reportsUsage && { reportUsage: report, reportSilentVoter }),
     };
-    const preferred = preferredSlots(this.vars.PREFERRED_LEADERS ?? '');
+    const preferred = configOf(this.vars).preferredSlots;
     const group = new Cluster({
       world: this.world,
       tenant,

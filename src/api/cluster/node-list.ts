@@ -48,6 +48,8 @@ export interface ListEnv extends ServerVariables {
   readonly NOTES?: Pick<Fetcher, 'fetch'>;
   /** `quorate serve`, for requests about the data directory (slot-notes.ts, disk.ts). */
   readonly DATA_FILES?: Pick<Fetcher, 'fetch'>;
+  /** A binding to the `quorate serve` process. It does not exist on Cloudflare. */
+  readonly SERVING_TIME?: Pick<Fetcher, 'fetch'>;
 }
 
 export const firstSlotOfJoined = 1_000;

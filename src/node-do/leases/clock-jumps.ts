@@ -4,12 +4,9 @@
  */
 
 import { dateMs } from '../../api/clock.ts';
+import type { ListEnv } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
-
-export interface SetClockEnv {
-  readonly SERVING_TIME?: Pick<Fetcher, 'fetch'>;
-}
 
 /** A slewed clock drifts by less than this between two checks. */
 const differenceMsMax = 1_000;
@@ -20,7 +17,7 @@ let offsetMs = 0;
 let setAt = 0;
 
 /** Returns the wall time at which a jump was last detected, or 0 if none was. */
-export async function clockSetAt(env: SetClockEnv): Promise<number> {
+export async function clockSetAt(env: ListEnv): Promise<number> {
   const { SERVING_TIME } = env;
   if (!SERVING_TIME) return 0;
   const sentAt = dateMs();
