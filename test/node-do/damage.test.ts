@@ -4,6 +4,8 @@ import { describe, expect, it } from 'vitest';
 import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
 import { ChangeMembershipSchema, type MemberRequest } from '../../src/api/gen/member_pb.js';
 import { DamagedRow } from '../../src/kv/storage/bytes.ts';
+import { Salvage, type SlotContext } from '../../src/node-do/damage/salvage.ts';
+import type { Platform } from '../../src/node-do/platform.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import {
   busyTables,
@@ -279,4 +281,13 @@ describe('without a healthy majority', () => {
     await cluster.world.pass(2_000);
     expect(await outcomeOf(cluster, 2, getOp('a'), { serializable: true })).toBe('Stopped');
   });
+});
+
+it('a salvaged replica counts as read-only, and waits for no alarm', async () => {
+  const cluster = await startCluster();
+  const { platform, counters, code } = cluster.instance(1).member as unknown as SlotContext;
+  const deep = { ...platform, depth: () => 9 };
+  const replica = Salvage.open({ platform: deep, counters, code, tuning })?.replica;
+  expect(replica?.isWritable).toBe(false);
+  expect((replica as unknown as { platform: Platform }).platform.depth()).toBe(0);
 });

@@ -73,7 +73,7 @@ export class Salvage {
     if (!identity?.birth) throw new Error('the slot has no member');
     this.hasLog = hasLog;
     const disabled = { setAlarm: ignore, sockets: () => [], registerGauges: () => null };
-    const platform = { ...context.platform, sql, ...disabled };
+    const platform = { ...context.platform, sql, depth: () => 0, ...disabled };
     const events = {
       writeTombstone: ignore,
       onRemoved: ignore,

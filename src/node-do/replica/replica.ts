@@ -403,7 +403,7 @@ export class Replica implements LocalMember {
   }
 
   get isWritable(): boolean {
-    return this.guard.state.kind === 'writable';
+    return !this.guard.hasRefused && this.refusal === null;
   }
 
   get isStopped(): boolean {
