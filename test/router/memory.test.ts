@@ -155,6 +155,43 @@ it.each([
   expect((await settle(stalled({ 'content-length': '1500000' }))).status).toBe(tooLarge);
 });
 
+describe('guarded gets that share a call', () => {
+  /** Returns the length of the value, or the outcome of the failure. */
+  async function guardedGet(key: string, timeout = '5s'): Promise<number | string> {
+    const then = [
+      { type: 'increment', key: 'count', max: 100, ttl: '1h' },
+      { type: 'get', key },
+    ];
+    const body = JSON.stringify({ then, all_or_nothing: true });
+    const { text } = await fetchText('POST', `/v1/txn?timeout=${timeout}`, { body });
+    const { results, outcome } = JSON.parse(text);
+    return outcome ?? results[1].item.value.length;
+  }
+  beforeEach(async () => {
+    await put(cluster, 1, 'large', value);
+    await put(cluster, 1, 'small', 'x');
+    await settle(guardedGet('small'));
+  });
+
+  it('all get their results in time, although a large one finds no memory', async () => {
+    onReply = () => void fill('responses');
+    const gets = [guardedGet('large', '30s'), guardedGet('small', '3s')];
+    expect(await settle(Promise.all(gets))).toEqual([value.length, 1]);
+    expect(await get(cluster, 1, 'count')).toBe('3');
+  });
+
+  it.each([1, 3])('count at most once if the leader stops after %i ms', async (ms) => {
+    const gets = Array.from({ length: 25 }, () => guardedGet('small'));
+    await cluster.world.pass(ms);
+    cluster.stop(1);
+    const results = await settle(Promise.all(gets));
+    const countOf = (result: unknown) => results.filter((one) => one === result).length;
+    const counted = Number((await settle(fetchText('GET', '/v1/kv/count'))).text) - 1;
+    expect(counted).toBeGreaterThanOrEqual(countOf(1));
+    expect(counted).toBeLessThanOrEqual(countOf(1) + countOf('unknown'));
+  });
+});
+
 describe('a large reply without memory', () => {
   beforeEach(() => put(cluster, 1, 'k', value));
   const fillOnReply = () => {
