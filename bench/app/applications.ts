@@ -1,0 +1,86 @@
+/** The Workers that the benchmark compares, and how each is deployed. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parse } from 'yaml';
+import { type Bundle, bundleFile, bundleReadme } from './bundle.ts';
+import { Cloud, type Deployment, type Isolate } from './cloud.ts';
+
+export interface Application extends Deployment {
+  /** The settings of the tenants that it stores keys in. `default` creates itself. */
+  readonly tenants: Readonly<Record<string, object>>;
+}
+
+const token = 'secret';
+export const asOperator = { authorization: `Bearer ${token}` };
+
+const onQuorate = (
+  bundle: Bundle,
+  tenants: Application['tenants'] = { default: {} },
+  vars = {},
+) => ({
+  bundle,
+  classes: { RAFT_NODE: 'RaftNode' },
+  vars: { ...vars, API_TOKEN: token },
+  tenants,
+});
+
+const operationsBundle = await bundleFile('bench/app/operations.worker.ts');
+const readExample = (file: string) =>
+  readFileSync(join(import.meta.dirname, '../../examples/homes', file), 'utf8');
+const exampleVars = [...readExample('wrangler.toml').matchAll(/^([A-Z_]+) = "(.*)"$/gm)];
+
+export const applications = {
+  readme: onQuorate(await bundleReadme()),
+  homes: onQuorate(
+    await bundleFile('examples/homes/worker.ts'),
+    parse(readExample('tenants.yaml')).tenants,
+    Object.fromEntries(exampleVars.map(([, name, value]) => [name, value])),
+  ),
+  plain: {
+    bundle: await bundleFile('bench/app/plain.worker.ts'),
+    classes: { VISITORS: 'Visitor', SESSIONS: 'Session' },
+    tenants: {},
+  },
+  operations: onQuorate(operationsBundle),
+} satisfies Record<string, Application>;
+
+/** A deployed application, with an operator in Europe. */
+export class Site extends Cloud {
+  readonly tenants: readonly string[];
+  private operator: Isolate | undefined;
+
+  static async deploy(application: Application): Promise<Site> {
+    const site = new Site(application);
+    for (const [name, settings] of Object.entries(application.tenants))
+      if (name !== 'default') await site.operate('PUT', `/admin/tenants/${name}`, settings);
+    return site;
+  }
+
+  private constructor(application: Application) {
+    super(application);
+    this.tenants = Object.keys(application.tenants);
+  }
+
+  /** Sends a request to Quorate's API and returns its JSON. Throws unless it succeeds. */
+  async operate<Result>(method: string, path: string, body?: object): Promise<Result> {
+    this.operator ??= this.newIsolate('weur', operationsBundle);
+    const init = { method, headers: asOperator, body: body ? JSON.stringify(body) : null };
+    const response = await this.world.settle(this.operator(`/quorate${path}`, init));
+    const text = await this.world.settle(response.text());
+    if (!response.ok) throw new Error(`${method} ${path} returned ${response.status}: ${text}`);
+    return JSON.parse(text);
+  }
+}
+
+/** Deploys the application for the duration of `work`. */
+export async function withSite<Result>(
+  application: Application,
+  work: (site: Site) => Promise<Result>,
+): Promise<Result> {
+  const site = await Site.deploy(application);
+  try {
+    return await work(site);
+  } finally {
+    site.close();
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * Emulates Cloudflare in virtual time, for whole Workers: isolates and Durable Objects in several regions.
+ * Unlike test/sim/fleet.ts, it runs a bundle as it would be deployed, so it can run any application.
+ * It has no WebSockets and injects no faults.
+ */
+import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
+import { World } from '../../test/sim/world.ts';
+import { type Region, roundTripMs } from '../wan/round-trips.ts';
+import type { Bundle } from './bundle.ts';
+import { EmulatedObject, type Instance, type Usage } from './object.ts';
+
+/** The `request.cf` of a visitor in each region. */
+const origins = {
+  weur: { continent: 'EU', longitude: '4.9', latitude: '52.4' },
+  enam: { continent: 'NA', longitude: '-77.5', latitude: '39.0' },
+  apac: { continent: 'AS', longitude: '139.7', latitude: '35.7' },
+};
+export type Origin = keyof typeof origins;
+
+export interface Deployment {
+  readonly bundle: Bundle;
+  /** The class of each Durable Object binding. */
+  readonly classes: Readonly<Record<string, string>>;
+  readonly vars?: Readonly<Record<string, string>>;
+}
+
+/** Sends a request to one isolate of a Worker. */
+export type Isolate = (path: string, init?: RequestInit) => Promise<Response>;
+
+interface Handler {
+  fetch(request: Request, env: object, ctx: object): Promise<Response>;
+}
+
+class Entrypoint {
+  readonly ctx: object;
+  readonly env: object;
+
+  constructor(ctx: object, env: object) {
+    this.ctx = ctx;
+    this.env = env;
+  }
+}
+
+/** No request is canceled, so its background work always continues. */
+const waitUntil = () => {};
+const runtime = { DurableObject: Entrypoint, WorkerEntrypoint: Entrypoint, waitUntil };
+
+export class Cloud {
+  readonly world = new World(1);
+  readonly usage: Usage = { workerRequests: 0, objectRequests: 0, rowsWritten: 0, billedMs: 0 };
+  /** Keyed by binding and name. */
+  readonly objects = new Map<string, EmulatedObject>();
+  private readonly deployment: Deployment;
+
+  constructor(deployment: Deployment) {
+    this.deployment = deployment;
+    runOnClockOf(this.world);
+  }
+
+  /** Another bundle is another Worker with the same bindings. */
+  newIsolate(region: Origin, bundle = this.deployment.bundle): Isolate {
+    const handler = this.load(bundle, null).default as Handler;
+    const env = this.envOf(region, null);
+    return async (path, init) => {
+      this.usage.workerRequests += 1;
+      const request = new Request(`https://app${path}`, init);
+      return handler.fetch(Object.assign(request, { cf: origins[region] }), env, { waitUntil });
+    };
+  }
+
+  /** The totals of all objects so far. */
+  readUsage(): Usage {
+    for (const object of this.objects.values()) object.updateBill();
+    return { ...this.usage };
+  }
+
+  /** Frees the databases. */
+  close(): void {
+    for (const { sql } of this.objects.values()) sql.close();
+  }
+
+  /** Each object has its own isolate, so that its timers are billed to it. */
+  private load(bundle: Bundle, owner: EmulatedObject | null) {
+    return bundle({
+      require: () => runtime,
+      performance: { now: () => Date.now() },
+      setTimeout: (run, ms = 0) => {
+        const done = owner?.stayAwake();
+        const timer = this.world.schedule(ms, () => {
+          done?.();
+          run();
+        });
+        return () => {
+          done?.();
+          timer.cancelled = true;
+        };
+      },
+      clearTimeout: (cancel: (() => void) | undefined) => cancel?.(),
+    });
+  }
+
+  private envOf(region: Region, caller: EmulatedObject | null): object {
+    const namespaceOf = (binding: string) => ({
+      idFromName: (name: string) => name,
+      get: (name: string, { locationHint = region }: { locationHint?: Region } = {}) => ({
+        fetch: (url: string, init?: RequestInit) =>
+          this.call(caller, region, this.objectOf(binding, name, locationHint), url, init),
+      }),
+    });
+    const { classes, vars } = this.deployment;
+    const bindings = Object.keys(classes).map((binding) => [binding, namespaceOf(binding)]);
+    return { ...vars, ...Object.fromEntries(bindings) };
+  }
+
+  /** The first call decides where an object runs. */
+  private objectOf(binding: string, name: string, region: Region): EmulatedObject {
+    const known = this.objects.get(`${binding} ${name}`);
+    if (known) return known;
+    const object = new EmulatedObject(this, name, region, (state) => new Class(state, env));
+    const { bundle, classes } = this.deployment;
+    const Class = this.load(bundle, object)[String(classes[binding])] as new (
+      state: object,
+      env: object,
+    ) => Instance;
+    const env = this.envOf(region, object);
+    this.objects.set(`${binding} ${name}`, object);
+    return object;
+  }
+
+  private call(
+    caller: EmulatedObject | null,
+    from: Region,
+    target: EmulatedObject,
+    url: string,
+    { signal, ...init }: RequestInit = {},
+  ): Promise<Response> {
+    const oneWayMs = roundTripMs(from, target.region) / 2;
+    const request = new Request(url, init);
+    const response = new Promise<Response>((resolve, reject) => {
+      signal?.addEventListener('abort', () => reject(signal.reason));
+      const arrive = () =>
+        target
+          .serve((instance) => instance.fetch(request))
+          .then(
+            (reply) => target.afterWork(oneWayMs, () => resolve(reply)),
+            (error) => target.afterWork(oneWayMs, () => reject(error)),
+          );
+      if (caller) caller.afterWork(oneWayMs, arrive);
+      else this.world.schedule(oneWayMs, arrive);
+    });
+    return caller ? response.finally(caller.stayAwake()) : response;
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [prices]
+ * By default, it runs all parts but the last.
+ */
+import { applications } from './applications.ts';
+import type { Bill } from './bill.ts';
+import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
+import {
+  measureNewTenantBytes,
+  measurePrice,
+  reads,
+  scrapes,
+  sessionsAndLimits,
+  type Workload,
+  writes,
+} from './prices.ts';
+
+const isolates = 32;
+const readme = { name: "The README's Worker", application: applications.readme, isolates };
+const homes = { name: 'Eight homes', application: applications.homes, isolates };
+const plain = { name: 'Plain Durable Objects', application: applications.plain, isolates };
+const secondsPerMonth = 30 * 24 * 3_600;
+
+type Cells = readonly (string | number)[];
+
+async function printTable<Row extends { readonly name: string }>(
+  headings: Cells,
+  rows: readonly Row[],
+  cellsOf: (row: Row) => Promise<Cells>,
+): Promise<void> {
+  const print = (cells: Cells) =>
+    console.log(`| ${cells.map((cell) => cell.toLocaleString('en')).join(' | ')} |`);
+  console.log();
+  print(headings);
+  console.log(`|${'---|'.repeat(headings.length)}`);
+  for (const row of rows) print([row.name, ...(await cellsOf(row))]);
+}
+
+const billHeadings = ['Object requests', 'Rows', 'Billed time (ms)', 'Dollars per million'];
+const billCells = ({ objectRequests, rowsWritten, billedMs, dollarsPerMillion }: Bill) => [
+  objectRequests.toFixed(1),
+  rowsWritten.toFixed(1),
+  Math.round(billedMs),
+  dollarsPerMillion.toFixed(2),
+];
+
+async function monthlyCells(workload: Workload): Promise<Cells> {
+  const bill = await measurePrice(workload);
+  const monthly = (bill.dollarsPerMillion * workload.perSecond * secondsPerMonth) / 1e6;
+  return [...billCells(bill), monthly.toFixed(2)];
+}
+
+/** At the higher rates, a run-in as long as a session would take too much CPU time. */
+const loads = [
+  { perSecond: 1, count: 2_800, runInSeconds: 1_800 },
+  { perSecond: 10, count: 1_200 },
+  { perSecond: 100, count: 2_000 },
+];
+
+async function steadyCells(setup: Setup): Promise<Cells> {
+  const latencies = [];
+  const dollars = [];
+  for (const load of loads) {
+    const hasLatency = load.perSecond === 10;
+    // The other rates would double the benchmark's CPU time.
+    if (setup === homes && !hasLatency) {
+      dollars.push('Not measured');
+      continue;
+    }
+    const { latencyMs, bill } = await measureSteadyLoad(setup, load);
+    if (hasLatency) latencies.push(latencyMs('weur'), latencyMs('enam'), latencyMs('apac'));
+    dollars.push(`$${bill.dollarsPerMillion.toFixed(2)}`);
+  }
+  return [...latencies.map((ms) => `${Math.round(ms)} ms`), ...dollars];
+}
+
+const parts: Record<string, () => Promise<void>> = {
+  steady: () =>
+    printTable(
+      [
+        ...['Application', 'Europe', 'North America', 'Asia'],
+        ...loads.map(({ perSecond }) => `A million at ${perSecond}/s`),
+      ],
+      [readme, homes, plain],
+      steadyCells,
+    ),
+  flood: () =>
+    printTable(
+      ['Flood', 'Admitted', "Other visitors' requests", 'Of which failed', 'Object requests'],
+      [readme, plain],
+      async (setup) => {
+        const { admitted, others, othersFailed, objectRequests } = await measureFlood(setup, 10);
+        return [admitted, others, othersFailed, objectRequests];
+      },
+    ),
+  rate() {
+    let ofOne = 0;
+    return printTable(
+      ['Application', 'Highest rate per second'],
+      [readme, homes],
+      async (setup) => {
+        if (setup === homes) return [await measureHighestRate(homes, 6 * ofOne)];
+        ofOne = await measureHighestRate(readme, 500);
+        return [ofOne];
+      },
+    );
+  },
+  async prices() {
+    const cellsOf = async (workload: Workload) => billCells(await measurePrice(workload));
+    const monthly = [...billHeadings, 'Dollars per month'];
+    await printTable(['Writes per minute', ...monthly], writes, monthlyCells);
+    await printTable(['Workload', ...billHeadings], sessionsAndLimits, cellsOf);
+    await printTable(['Read', ...billHeadings], reads, cellsOf);
+    await printTable(['Workload', ...monthly], scrapes, monthlyCells);
+    console.log(`\nA new tenant takes ${Math.round((await measureNewTenantBytes()) / 1_000)} KB.`);
+  },
+};
+
+const chosen = process.argv.slice(2);
+if (!chosen.every((name) => Object.hasOwn(parts, name))) {
+  console.error(`Usage: npm run bench:app -- [${Object.keys(parts).join('] [')}]`);
+  process.exit(2);
+}
+console.log("All figures are emulated in virtual time. None was measured on Cloudflare's network.");
+for (const [name, run] of Object.entries(parts))
+  if (chosen.length === 0 ? name !== 'prices' : chosen.includes(name)) await run();

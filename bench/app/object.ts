@@ -1,0 +1,145 @@
+/** One emulated Durable Object: its queue, storage, alarm, hibernation and bill. */
+import type { Cancellable, World } from '../../test/sim/world.ts';
+import type { Region } from '../wan/round-trips.ts';
+import { EmulatedSql } from './storage.ts';
+
+/** What Cloudflare bills. */
+export interface Usage {
+  workerRequests: number;
+  /** Includes alarms. */
+  objectRequests: number;
+  /** Includes each call of `setAlarm`. */
+  rowsWritten: number;
+  billedMs: number;
+}
+
+export interface Instance {
+  fetch(request: Request): Response | Promise<Response>;
+  alarm(): unknown;
+}
+
+/**
+ * The cap. Cloudflare states a soft limit of 1,000 requests a second for an object, and expects at most
+ * 500 if they write. So a request occupies the object for 1 ms, and a commit for another.
+ */
+const requestMs = 1;
+const commitMs = 1;
+/** A request that has waited this long is rejected. Cloudflare does not publish its threshold. */
+const overloadedMs = 5_000;
+const hibernatesAfterMs = 10_000;
+
+export class EmulatedObject {
+  readonly region: Region;
+  readonly sql = new EmulatedSql((rows) => this.commit(rows));
+  /** The longest that a request has waited in the queue. */
+  longestWaitMs = 0;
+  private readonly world: World;
+  private readonly usage: Usage;
+  private readonly create: (state: object) => Instance;
+  private readonly state: object;
+  private instance: Instance | null = null;
+  private readonly queue: (() => void)[] = [];
+  private busyUntil = 0;
+  private committedAt = 0;
+  private alarm: Cancellable | null = null;
+  /** The number of pending requests, calls and timers. The object is billed while it has any. */
+  private pending = 0;
+  private billedUntil = 0;
+
+  constructor(
+    { world, usage }: { world: World; usage: Usage },
+    name: string,
+    region: Region,
+    create: (state: object) => Instance,
+  ) {
+    this.world = world;
+    this.usage = usage;
+    this.region = region;
+    this.create = create;
+    const storage = {
+      sql: this.sql,
+      transactionSync: (work: () => unknown) => this.sql.transaction(work),
+      sync: () => new Promise<void>((resolve) => this.afterWork(0, resolve)),
+      setAlarm: async (at: number) => this.setAlarm(at),
+      deleteAlarm: async () => this.setAlarm(null),
+    };
+    this.state = {
+      id: { name },
+      storage,
+      getWebSockets: () => [],
+      setWebSocketAutoResponse() {},
+      waitUntil: (work: Promise<unknown>) => void work.finally(this.stayAwake()),
+      abort(reason: string) {
+        throw new Error(`${name} aborted itself: ${reason}`);
+      },
+    };
+  }
+
+  /** Bills the object until the returned function is first called. */
+  stayAwake(): () => void {
+    if (this.pending++ === 0) this.billedUntil = this.world.now;
+    let isOver = false;
+    return () => {
+      if (isOver) return;
+      isOver = true;
+      this.updateBill();
+      this.pending -= 1;
+    };
+  }
+
+  updateBill(): void {
+    if (this.pending === 0) return;
+    this.usage.billedMs += this.world.now - this.billedUntil;
+    this.billedUntil = this.world.now;
+  }
+
+  /** The output gate: a message leaves when the object has finished the work before it. */
+  afterWork(delayMs: number, run: () => void): void {
+    this.world.schedule(Math.max(0, this.busyUntil - this.world.now) + delayMs, run);
+  }
+
+  /** Queues a request or an alarm. */
+  serve<T>(event: (instance: Instance) => T | Promise<T>): Promise<T> {
+    const arrivedAt = this.world.now;
+    if (this.pending === 0 && arrivedAt - this.billedUntil >= hibernatesAfterMs)
+      this.instance = null;
+    const done = this.stayAwake();
+    this.usage.objectRequests += 1;
+    const run = async () => {
+      const waitedMs = this.world.now - arrivedAt;
+      this.longestWaitMs = Math.max(this.longestWaitMs, waitedMs);
+      if (waitedMs > overloadedMs)
+        throw Object.assign(new Error('Durable Object is overloaded'), { overloaded: true });
+      this.busyUntil = this.world.now + requestMs;
+      this.instance ??= this.create(this.state);
+      return event(this.instance);
+    };
+    return new Promise<T>((resolve) => {
+      if (this.queue.push(() => resolve(run())) === 1) this.runNext();
+    }).finally(() => this.afterWork(0, done));
+  }
+
+  private runNext(): void {
+    const waitMs = this.busyUntil - this.world.now;
+    if (waitMs > 1e-6) return void this.world.schedule(waitMs, () => this.runNext());
+    this.queue.shift()?.();
+    if (this.queue.length > 0) this.runNext();
+  }
+
+  /** All writes of one instant share a commit. */
+  private commit(rows: number): void {
+    this.usage.rowsWritten += rows;
+    if (this.committedAt === this.world.now) return;
+    this.committedAt = this.world.now;
+    this.busyUntil = Math.max(this.busyUntil, this.world.now) + commitMs;
+  }
+
+  private setAlarm(at: number | null): void {
+    if (this.alarm) this.alarm.cancelled = true;
+    if (at === null) return;
+    this.usage.rowsWritten += 1;
+    this.alarm = this.world.schedule(at - this.world.now, () => {
+      void this.serve((instance) => instance.alarm());
+    });
+  }
+}

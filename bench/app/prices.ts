@@ -1,0 +1,91 @@
+/** The prices of single operations in docs/reference/costs.md. */
+import { systemTenant } from '../../src/api/member.ts';
+import { applications, asOperator, withSite } from './applications.ts';
+import { type Bill, billOf, type Load } from './bill.ts';
+import type { Origin } from './cloud.ts';
+import type { Operation } from './operations.worker.ts';
+
+export interface Workload extends Load {
+  readonly name: string;
+  readonly operation: Operation | 'scrape';
+  /** Otherwise, the operations start at random times. */
+  readonly isEvenlySpaced?: boolean;
+  /** The tenant's settings. */
+  readonly settings?: object;
+  readonly origin?: Origin;
+}
+
+export const writes: readonly Workload[] = [1, 10, 100].map((perMinute) => ({
+  name: String(perMinute),
+  operation: 'put',
+  perSecond: perMinute / 60,
+  count: 300,
+  runInSeconds: (100 * 60) / perMinute,
+  isEvenlySpaced: true,
+}));
+
+const sparse = { perSecond: 0.1, count: 250, runInSeconds: 700 };
+const busy = { perSecond: 10, count: 1_200 };
+
+export const sessionsAndLimits: readonly Workload[] = [
+  { name: 'A session every 10 s', operation: 'session', ...sparse },
+  { name: '10 sessions a second', operation: 'session', ...busy },
+  { name: 'The same through `kvNamespace`', operation: 'kvSession', ...busy },
+  { name: '10 checks a second, `fixedWindow`', operation: 'fixedWindow', ...busy },
+  { name: 'The same with `slidingWindow`', operation: 'slidingWindow', ...busy },
+  { name: 'The same with `tokenBucket`', operation: 'tokenBucket', ...busy },
+];
+
+const inAsia = { perSecond: 10, count: 1_200, runInSeconds: 60, origin: 'apac' } as const;
+const replicas = ['apac'];
+
+export const reads: readonly Workload[] = [
+  { name: 'Linearizable', operation: 'get', ...inAsia },
+  { name: 'Session, from a replica', operation: 'sessionGet', ...inAsia, settings: { replicas } },
+  {
+    name: 'Linearizable, with `local_reads`',
+    operation: 'get',
+    ...inAsia,
+    settings: { replicas, local_reads: true },
+  },
+];
+
+export const scrapes: readonly Workload[] = [
+  {
+    name: 'A scrape of `/metrics` every 30 s',
+    operation: 'scrape',
+    perSecond: 1 / 30,
+    count: 200,
+    runInSeconds: 3_000,
+    isEvenlySpaced: true,
+  },
+];
+
+/** All operations go through one isolate. */
+export function measurePrice(workload: Workload): Promise<Bill> {
+  const { operation, perSecond, count, isEvenlySpaced, settings, origin = 'weur' } = workload;
+  return withSite(applications.operations, async (site) => {
+    const { world } = site;
+    await site.operate('PUT', '/v1/kv/key', {});
+    if (settings) await site.operate('PATCH', '/admin/tenants/default', settings);
+    const isolate = site.newIsolate(origin);
+    async function run(n: number): Promise<void> {
+      const atMs = ((isEvenlySpaced ? n : world.random() * count) * 1_000) / perSecond;
+      await new Promise<void>((resolve) => world.schedule(atMs, resolve));
+      const path = operation === 'scrape' ? '/quorate/metrics' : `/${operation}/${n}`;
+      const { status } = await isolate(path, { headers: asOperator });
+      if (status !== 200) throw new Error(`${path} returned ${status}`);
+    }
+    const send = () => Promise.all(Array.from({ length: count }, (_, n) => run(n)));
+    return billOf(site, workload, send, 1);
+  });
+}
+
+/** The size of all databases of a tenant that has just been created. */
+export function measureNewTenantBytes(): Promise<number> {
+  return withSite({ ...applications.operations, tenants: { fresh: {} } }, async (site) => {
+    await site.world.pass(60_000);
+    const own = [...site.objects].filter(([name]) => !name.includes(systemTenant));
+    return own.reduce((sum, [, { sql }]) => sum + sql.databaseSize, 0);
+  });
+}

@@ -1,0 +1,99 @@
+// @module-tag long
+/** A small form of `npm run bench:app`, and checks of the platform that it emulates. */
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+import { type Application, applications, withSite } from '../../bench/app/applications.ts';
+import type { Bundle } from '../../bench/app/bundle.ts';
+import { Cloud } from '../../bench/app/cloud.ts';
+import {
+  measureFlood,
+  measureHighestRate,
+  measureSteadyLoad,
+} from '../../bench/app/measurements.ts';
+import { EmulatedObject } from '../../bench/app/object.ts';
+import { measurePrice, sessionsAndLimits, writes } from '../../bench/app/prices.ts';
+import { expectSuccess, Visitors } from '../../bench/app/visitors.ts';
+import { median } from '../../bench/support/statistics.ts';
+
+const { readme, homes, plain } = applications;
+
+it('bills plain Durable Objects for the requests, rows and alarms that they are known to need', async () => {
+  const setup = { application: plain, isolates: 3 };
+  const { bill } = await measureSteadyLoad(setup, { perSecond: 1, count: 100 });
+  // For a visitor's ten requests: 20 calls and 2 alarms; 10 counts, a session, 2 alarms and 2 deletions.
+  expect(bill).toMatchObject({ workerRequests: 1, objectRequests: 2.2, rowsWritten: 1.5 });
+  expect(bill.dollarsPerMillion).toBeCloseTo(2.14, 1);
+});
+
+it.each([
+  ['read', 'SELECT 1', 1_000],
+  ['write', 'INSERT INTO item VALUES (1)', 500],
+])('caps the requests to an object that %s', async (_, query, perSecond) => {
+  const cloud = new Cloud(plain);
+  const instance = { fetch: () => new Response(null), alarm() {} };
+  const object = new EmulatedObject(cloud, 'one', 'weur', () => instance);
+  object.sql.exec('CREATE TABLE item (value)');
+  let served = 0;
+  for (let n = 0; n < 2_000; n += 1)
+    void object.serve(() => {
+      object.sql.exec(query);
+      served += 1;
+    });
+  await cloud.world.pass(999);
+  expect(served).toBe(perSecond);
+});
+
+async function latencyFromAsia(application: Application): Promise<number> {
+  return withSite(application, async (site) => {
+    const visitors = new Visitors(site, 3);
+    await visitors.warmUp();
+    const outcomes = await site.world.settle(visitors.arrive(10, 30));
+    expectSuccess(outcomes);
+    return median(outcomes.filter(({ origin }) => origin === 'apac').map(({ ms }) => ms));
+  });
+}
+
+it("the README's Worker takes one round trip from Asia, and homes halve its latency", async () => {
+  const one = await latencyFromAsia(readme);
+  // One round trip to the leader in Europe, and one to its nearest follower
+  expect(one).toBeLessThan(300);
+  expect(await latencyFromAsia(homes)).toBeLessThan(one / 2);
+});
+
+it("the README's Worker leaves no key behind, and its bill includes the cleanup", async () => {
+  const setup = { application: readme, isolates: 1 };
+  const { bill } = await measureSteadyLoad(setup, { perSecond: 100, count: 100 });
+  expect(bill.dollarsPerMillion).toBeGreaterThan(2);
+  expect(bill.dollarsPerMillion).toBeLessThan(8);
+});
+
+it("a refused visitor at 2,000 requests a second makes no other visitor's request fail", async () => {
+  const flood = await measureFlood({ application: readme, isolates: 8 }, 1);
+  expect(flood).toMatchObject({ admitted: 20, others: 100, othersFailed: 0 });
+  expect(flood.objectRequests).toBeLessThan(1_000);
+});
+
+it('finds the rate at which a shared object saturates', async () => {
+  // Every request writes to the same object, which can take 500 a second.
+  const bundle: Bundle = (globals) => {
+    const fetch = (_: Request, { SESSIONS }: { SESSIONS: DurableObjectNamespace }) =>
+      SESSIONS.get(SESSIONS.idFromName('one')).fetch('https://object/', { method: 'POST' });
+    return { ...plain.bundle(globals), default: { fetch } };
+  };
+  const rate = await measureHighestRate({ application: { ...plain, bundle }, isolates: 1 }, 370);
+  expect(rate).toBeGreaterThan(400);
+  expect(rate).toBeLessThan(525);
+});
+
+it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4)])(
+  'the manual has the price of $operation',
+  async (workload) => {
+    const page = readFileSync('docs/reference/costs.md', 'utf8');
+    const published = page.split(`\n| ${workload.name} |`)[1]?.split('|')[3];
+    const { dollarsPerMillion } = await measurePrice(workload);
+    expect(
+      Math.abs(Number(published) / dollarsPerMillion - 1),
+      `${dollarsPerMillion}`,
+    ).toBeLessThan(0.15);
+  },
+);
