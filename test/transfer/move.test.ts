@@ -2,6 +2,7 @@
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { sleep } from '../../src/api/clock.ts';
+import { withConfig } from '../../src/api/config.ts';
 import type { Connection } from '../../src/cli/client/connection.ts';
 import { type MoveFlags, moveKeys } from '../../src/cli/client/transfer/move.ts';
 import { connectAdmin } from '../../src/client/entries/admin.ts';
@@ -59,6 +60,8 @@ let old: Values;
 let db: Client;
 let kv: KvNamespace;
 let output: string[];
+/** The destination that the deployment names. */
+let destination: string;
 /** Sees each request of the binding. */
 let onBinding: Hook;
 let serviceFor: (hook: Hook) => { fetch(url: string, init?: RequestInit): Promise<Response> };
@@ -66,15 +69,14 @@ let serviceFor: (hook: Hook) => { fetch(url: string, init?: RequestInit): Promis
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'], now: Math.ceil(Date.now() / 1_000) * 1_000 });
   [old, output, onBinding] = [new Values(), [], passOn];
-  const vars = {
-    MEMBERS: '1',
-    QUORATE_OLD_KV: old.namespace,
-    QUORATE_OLD_KV_TO: `default/${prefix}`,
-  };
+  destination = `default/${prefix}`;
+  const vars = { MEMBERS: '1', QUORATE_OLD_KV: old.namespace };
   const { fake } = new ManualFleet(vars, { isRealTime: true });
+  const envFor = (url: string) =>
+    url.includes('/old-kv') ? withConfig(fake.env, { oldKvTo: destination }) : fake.env;
   serviceFor = (hook) => ({
     fetch: (url, init = {}) =>
-      hook(`${url} ${init.body}`, async () => app.request(url, init, fake.env)),
+      hook(`${url} ${init.body}`, async () => app.request(url, init, envFor(url))),
   });
   db = connect(
     serviceFor((...args) => onBinding(...args)),
@@ -92,7 +94,7 @@ afterEach(() => {
 });
 
 const move = (flags: MoveFlags = {}, hook = passOn) =>
-  moveKeys({ isJson: false } as Connection, flags, (tenant) => ({
+  moveKeys({ isJson: false } as Connection, { force: true, ...flags }, (tenant) => ({
     calls: callsTo(serviceFor(hook), { token: 'secret', tenant, breaker: false }),
   }));
 const inSeconds = (seconds: number) => Math.round(Date.now() / 1_000) + seconds;
@@ -271,6 +273,67 @@ it('does not end while the old namespace keeps changing', async () => {
   old.set('b', { value: 'old' });
   expect(await kv.get('b')).toBe('old');
 });
+
+it('changes nothing until a write has come through the binding', async () => {
+  old.set('a', { value: 'old' });
+  // This binding has the wrong prefix.
+  await kvNamespace(db, { prefix: 'ns' }).put('a', 'elsewhere');
+  await expect(move({ force: false })).rejects.toThrow('--force');
+  expect(await move({ force: false, dryRun: true })).toBe(0);
+  expect(await storedKeys()).toEqual([]);
+  old.set('a', { value: 'late' });
+  await kv.delete('b');
+  expect(await move({ force: false })).toBe(0);
+  expect(await kv.get('a')).toBe('late');
+});
+
+it.each([{}, { dryRun: true }] as const)(
+  'does not claim to have checked a namespace if the move had already ended: %o',
+  async (flags) => {
+    await move();
+    old.set('a', { value: 'another namespace' });
+    output = [];
+    await move({ ...flags, force: false });
+    expect(output.join()).toContain('nothing was copied or compared');
+    expect(output.join()).not.toContain('0 copied');
+  },
+);
+
+it('does not end without a key that is listed, but cannot be read', async () => {
+  old.set('a', { value: 'old' });
+  const missing = { value: null, metadata: null } as never;
+  const stale = vi.spyOn(old.namespace, 'getWithMetadata').mockResolvedValue(missing);
+  await expect(move()).rejects.toThrow('lists "a"');
+  stale.mockRestore();
+  expect(await move()).toBe(0);
+  expect((await db.get('ns/a'))?.value).toBe('old');
+});
+
+it('does not end if the tenant has lost keys since they were verified', async () => {
+  old.set('a', { value: 'old' });
+  const isEnd = () => output.includes('ending the fallback\n');
+  // A restore of an earlier backup has the same effect.
+  const emptied = before(isEnd, () => db.delete({ prefix }));
+  await expect(move({}, emptied)).rejects.toThrow('restored');
+  expect(await kv.get('a')).toBe('old');
+});
+
+it.each(['/old-kv?', '/old-kv/value'])(
+  'copies nothing from a namespace that gets another destination before %s',
+  { tags: ['long'] },
+  async (path) => {
+    old.set('a', { value: 'old' });
+    const switched = before(
+      (request) => request.includes(path) && output.length > 0,
+      () => {
+        destination = 'acme';
+        old.set('a', { value: 'secret' });
+      },
+    );
+    await expect(move({}, switched)).rejects.toThrow('QUORATE_OLD_KV_TO has changed');
+    expect(await storedKeys()).toEqual([]);
+  },
+);
 
 it('corrects a deadline that a slow request has postponed', async () => {
   const expiration = inSeconds(100);

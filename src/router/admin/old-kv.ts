@@ -37,12 +37,13 @@ export async function listOldKeys(call: Call, cursor: string | null): Promise<Re
 
 /** Streams the value, which can be 25 MiB. */
 export async function readOldValue(call: Call, name: string | null): Promise<Response> {
-  const { old } = moveOf(call.env) ?? incomplete();
+  const { old, tenant, prefix } = moveOf(call.env) ?? incomplete();
   if (!name) throw new Refusal('bad-request', 'name is required');
   const { value, metadata } = await old().getWithMetadata(name, 'stream').catch(unavailable);
   const headers = {
     ...noStore,
     'content-type': 'application/octet-stream',
+    'kv-destination': encodeURIComponent(`${tenant}/${prefix}`),
     'kv-metadata': encodeURIComponent(JSON.stringify(metadata)),
   };
   return new Response(value, { status: value === null ? 204 : 200, headers });

@@ -48,6 +48,8 @@ export class Move {
   skipped = new Set<string>();
   private lastExpiryMs = 0;
   private correctionMs = 0;
+  /** A marker that was written before the last verification. A restore of an earlier state removes it. */
+  private witness = '';
   private readonly db: Client;
   private readonly prefix: string;
   private readonly readOld: ReadOld;
@@ -62,10 +64,21 @@ export class Move {
     return (await this.db.get(endKeyOf(this.prefix))) !== null;
   }
 
+  /** Returns whether a binding has written, or an earlier run has copied. */
+  async hasBegun(): Promise<boolean> {
+    const { items } = await this.db.list({ prefix: markerOf(this.prefix, '') }, { limit: 1 });
+    return items.length > 0;
+  }
+
   /** `onBatch` receives the number of keys that are done, and may throw to stop the pass. */
   async run(pass: Pass, keys: readonly OldKey[], onBatch: (done: number) => void): Promise<void> {
     if (pass !== 'plan' && keys.some(({ expiration }) => expiration))
       this.correctionMs = (await serviceTime(this.db, `${this.prefix}\0move/clock`, {})) - dateMs();
+    if (pass === 'verify') {
+      this.witness = markerOf(this.prefix, `\0${crypto.randomUUID()}`);
+      const then = [{ type: 'put', key: this.witness, value: '' }] as const;
+      await this.db.txn({ compare: [hasRevision(endKeyOf(this.prefix))], then });
+    }
     [this.written, this.skipped] = [0, new Set()];
     let [next, done] = [0, 0];
     const errors: unknown[] = [];
@@ -87,7 +100,10 @@ export class Move {
   /** Call this after a `verify` pass that wrote nothing. */
   async end(): Promise<void> {
     while (this.nowMs < this.lastExpiryMs) await sleep(100);
-    await this.db.put(endKeyOf(this.prefix), '', { once: true });
+    const end = { type: 'put', key: endKeyOf(this.prefix), value: '' } as const;
+    await this.db.txn({ compare: [hasRevision(this.witness)], else: [end] }, { once: true });
+    if (!(await this.hasEnded()))
+      throw new Error('the verified keys have been deleted, or an earlier state has been restored');
   }
 
   /** Call this only after the end. A write can change only so many keys, so this takes several. */
@@ -141,7 +157,7 @@ export class Move {
       if (item && !marker) return { step: { ...step, entry: null }, compare };
       const isCopy = marker?.text() === copied && marker.revision === item?.revision;
       if (marker && !(isCopy && (pass === 'verify' || step.entry))) return [];
-      step.entry ??= await this.read(step);
+      step.entry ??= await this.read(pass, step);
       const { entry, writes } = step;
       if (!entry) return [];
       // A slow request postpones a deadline. That is corrected twice, and then accepted.
@@ -158,10 +174,14 @@ export class Move {
     return dateMs() + this.correctionMs;
   }
 
-  private async read({ name, expiration }: OldKey): Promise<Entry | null> {
+  private async read(pass: Pass, { name, expiration }: OldKey): Promise<Entry | null> {
     const found = await this.readOld(name);
-    if (found === null) return null;
     const expiresAtMs = expiration === undefined ? undefined : expiration * 1_000;
+    if (!found && pass === 'verify' && (expiresAtMs ?? Infinity) > this.nowMs + soonMs)
+      throw new Error(
+        `the old namespace lists ${JSON.stringify(name)} but returns no value; wait a minute for its caches, or delete the key through the binding`,
+      );
+    if (!found) return null;
     const entry = { ...found, key: encodeKey(this.prefix + name), expiresAtMs };
     if (bytesToCopy(entry) <= maxRequestBytes && !name.includes('\0')) return entry;
     this.skipped.add(name);

@@ -15,6 +15,7 @@ export interface MoveFlags {
   readonly dryRun?: true;
   readonly skipLarge?: true;
   readonly abandonSkipped?: true;
+  readonly force?: boolean;
 }
 
 const verificationsMax = 3;
@@ -27,13 +28,14 @@ export async function moveKeys(
 ): Promise<number> {
   const deployment = endpointAt();
   const { tenant, prefix } = await listPage(deployment, null);
-  const move = new Move(new Client(endpointAt(tenant).calls), prefix, readerAt(deployment));
+  const to = `${tenant}/${prefix}`;
+  const move = new Move(new Client(endpointAt(tenant).calls), prefix, readerAt(deployment, to));
   console.error(`moving to the tenant ${tenant}, with the prefix ${JSON.stringify(prefix)}`);
   const progress = new ProgressLine();
   let copied = 0;
   async function run(pass: Pass, step: string): Promise<void> {
     progress.announce('listing the old namespace');
-    const keys = await listAll(deployment);
+    const keys = await listAll(deployment, to);
     await move.run(pass, keys, (done) => {
       progress.show(step, done, keys.length);
       const [name] = move.skipped;
@@ -45,7 +47,14 @@ export async function moveKeys(
     copied += move.written;
   }
 
-  let ended = await move.hasEnded();
+  // This is read first, because the markers are removed after the end.
+  const mayRun = flags.dryRun || flags.force || (await move.hasBegun());
+  const endedEarlier = await move.hasEnded();
+  if (!mayRun && !endedEarlier)
+    throw new Error(
+      'no write has come through a binding with this tenant and prefix, and writes to the old namespace would be lost; switch the application first, or pass --force if you have and it only reads',
+    );
+  let ended = endedEarlier;
   try {
     if (!ended) {
       warn(
@@ -73,10 +82,14 @@ export async function moveKeys(
 
   const skipped = [...move.skipped].sort();
   if (connection.isJson) console.log(JSON.stringify({ tenant, prefix, copied, skipped, ended }));
-  else {
+  else if (!endedEarlier) {
     for (const name of skipped) printLine('skip', name);
     console.log(`${flags.dryRun ? 'dry run: ' : ''}${copied} copied, ${skipped.length} skipped`);
   }
+  if (endedEarlier)
+    warn(
+      'a move to this destination ended earlier, so nothing was copied or compared; another move needs another prefix',
+    );
   if (ended) console.error('the move has ended; remove QUORATE_OLD_KV and QUORATE_OLD_KV_TO');
   else if (skipped.length > 0)
     console.error(
@@ -90,18 +103,24 @@ function listPage({ calls }: Endpoint, cursor: string | null): Promise<Admin['ol
   return calls.read(path, { tenant: 'string', next_cursor: 'string null' });
 }
 
-async function listAll(deployment: Endpoint): Promise<OldKey[]> {
+/** With another destination, the deployment may be serving another tenant's namespace. */
+function checkDestination(expected: string, actual: string): void {
+  if (actual !== expected) throw new Error(`QUORATE_OLD_KV_TO has changed to ${actual}`);
+}
+
+async function listAll(deployment: Endpoint, to: string): Promise<OldKey[]> {
   const keys: OldKey[] = [];
   let cursor: string | null = null;
   do {
     const page = await listPage(deployment, cursor);
+    checkDestination(to, `${page.tenant}/${page.prefix}`);
     keys.push(...page.keys);
     cursor = page.next_cursor;
   } while (cursor !== null);
   return keys;
 }
 
-function readerAt({ calls, timeoutMs = adminTimeoutMs }: Endpoint): ReadOld {
+function readerAt({ calls, timeoutMs = adminTimeoutMs }: Endpoint, to: string): ReadOld {
   async function read(name: string) {
     const path = `/admin/old-kv/value?name=${encodeURIComponent(name)}`;
     const signal = AbortSignal.timeout(timeoutMs);
@@ -109,6 +128,7 @@ function readerAt({ calls, timeoutMs = adminTimeoutMs }: Endpoint): ReadOld {
       { method: 'GET', path, kind: 'read' },
       signal,
     );
+    checkDestination(to, decodeURIComponent(headers.get('kv-destination') ?? ''));
     if (status === 204) return null;
     const chunks: Uint8Array[] = [];
     let size = 0;

@@ -301,7 +301,7 @@ export const adminOperations: Operations = {
     response: { tenant: 'default', prefix: 'users/', keys: [{ name: 'ann' }], next_cursor: null },
   },
   'GET /admin/old-kv/value': {
-    text: 'Read a value of that namespace, or get 204 if there is none. The header `kv-metadata` has its metadata as percent-encoded JSON.',
+    text: 'Read a value of that namespace, or get 204 if there is none. The header `kv-metadata` has its metadata as JSON, and `kv-destination` has `TENANT/PREFIX`. Both are percent-encoded.',
     path: '/admin/old-kv/value?name=ann',
   },
   'POST /admin/token-keys': {
