@@ -78,6 +78,8 @@ export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
     return 'add a Durable Object binding with the name RAFT_NODE and the class_name RaftNode to the Wrangler configuration. Each environment needs its own';
   if (reason.includes('SQL is not enabled'))
     return 'RaftNode needs SQLite: list it under new_sqlite_classes in migrations, or give it the storage "sqlite" in exports';
+  if (reason.includes('invalid object name undefined'))
+    return 'this runtime is too old to tell a Durable Object its name: update Wrangler, Miniflare and the Vitest plugin';
   if (wrongClass.test(reason))
     return "the class of the binding RAFT_NODE is not Quorate's: set class_name to RaftNode, and export that class of quorate/worker";
   return undefined;

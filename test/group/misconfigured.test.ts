@@ -10,6 +10,12 @@ const noFetch = 'Handler does not export a fetch() function.';
 
 test.each([
   ['every member has the wrong class', noFetch, [1, 2, 3], 'misconfigured'],
+  [
+    'the runtime is too old to name its objects',
+    'invalid object name undefined: expected {tenant}/{place}',
+    [1, 2, 3],
+    'misconfigured',
+  ],
   ['one member runs a broken version', noFetch, [1], undefined],
   [
     'every member is reset',

@@ -173,14 +173,15 @@ describe('the entry point KV', { tags: ['long'] }, () => {
       expect(await call(binding, 'get', 'kept é+')).toBeNull();
       expect(await call(binding, 'list')).toMatchObject({ keys: [] });
     }
-    await expectEqual(['TWIN', 'MOVED'], testSeed + 2, 60);
-
-    const old = await miniflare.getKVNamespace('OLD', 'after');
-    await old.put('film', new Uint8Array(5 * 2 ** 20));
     const move = (...flags: string[]) =>
       promisify(execFile)(process.execPath, ['test/support/quorate.ts', 'move-kv', ...flags], {
         env: { ...process.env, QUORATE_URL: url, QUORATE_TOKEN: token },
       }).catch((failure) => failure);
+    expect(await move()).toMatchObject({ code: 2, stderr: expect.stringContaining('--force') });
+    await expectEqual(['TWIN', 'MOVED'], testSeed + 2, 60);
+
+    const old = await miniflare.getKVNamespace('OLD', 'after');
+    await old.put('film', new Uint8Array(5 * 2 ** 20));
     expect(await move('--skip-large')).toMatchObject({
       code: 1,
       stdout: expect.stringContaining('skip\tfilm'),

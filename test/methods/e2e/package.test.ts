@@ -259,6 +259,16 @@ it('admits 20 requests of each visitor', async () => {
 });
 `;
 
+const namespaceTest = `
+import { env } from 'cloudflare:workers';
+import { expect, it } from 'vitest';
+
+it('stores a value', async () => {
+  await env.USERS.put('a', '1');
+  expect(await env.USERS.get('a')).toBe('1');
+});
+`;
+
 /** Creates a project that uses the installed package, from an example and the named code blocks of a page. */
 function createProject({ example, page }: { example?: string; page?: string }): string {
   const project = mkdtempSync(join(tempDir, 'project-'));
@@ -315,6 +325,15 @@ describe('the package quorate', () => {
     saveCodeBlocks('README.md', project);
     writeFileSync(join(project, 'worker.test.ts'), readmeWorkerTest);
     expect(await runVitest(project)).toContain('2 passed');
+  });
+
+  it('is the namespace in the tests of docs/develop/migrating-from-workers-kv.md', async () => {
+    const project = createProject({ page: 'develop/migrating-from-workers-kv.md' });
+    const binding = '{ binding = "USERS", service = "quorate", entrypoint = "KV" }';
+    const toml = `name = "app"\ncompatibility_date = "2026-10-15"\nservices = [${binding}]`;
+    writeFileSync(join(project, 'wrangler.toml'), toml);
+    writeFileSync(join(project, 'kv.test.js'), namespaceTest);
+    expect(await runVitest(project)).toContain('1 passed');
   });
 
   it('passes the tests of examples/backend', async () => {
