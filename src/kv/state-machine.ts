@@ -272,7 +272,7 @@ export class StateMachine extends StateReader {
   get isSavingDue(): boolean {
     const { versions, leases, fixed, limits, progress } = this.store;
     return (
-      // Older code must find these rules in the tables, or it would serve the state before the unsaved entries.
+      // Older code cannot replay this entry, and must find its rules in the tables to report that it is too old.
       (progress.rulesVersion >= replayRulesVersion &&
         this.saved.rulesVersion < replayRulesVersion) ||
       this.unsavedWork >= replayedWorkMax ||

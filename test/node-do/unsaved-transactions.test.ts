@@ -38,7 +38,7 @@ async function start(groups: ClusterOptions = {}) {
   const fleet = new Fleet(1, {}, { groups });
   const { world } = fleet;
   const fetch = (url: string, init: object = {}) => fleet.stream(new Request(url, init));
-  const db = connect({ fetch }, { token: 'secret' });
+  const db = connect({ fetch }, { token: 'secret', breaker: false });
   const group = fleet.group('default');
   const prefix = `rate${++deployments}/`;
   const limiterOf = (limit = fixedWindow(rate)) =>
@@ -100,7 +100,7 @@ describe('adopting rules 18', () => {
     expect((rowsOf(group) - before) / 200).toBeLessThan(4);
   });
 
-  it('a tenant with only gets, puts and single increments can still be rolled back', async () => {
+  it('a tenant with only gets, puts, locks and single increments can still be rolled back', async () => {
     const { fleet, group, db, run } = await start();
     const { revision } = await run(db.put('a', '1', { ttl: '1h' }));
     await run(db.put('a', '2', { ttl: '1h', ifRevision: revision }));
@@ -108,6 +108,8 @@ describe('adopting rules 18', () => {
     await run(db.touch('b', { ttl: '2h' }));
     await run(db.increment('n', { ttl: '1h', once: true }));
     await run(db.delete('a'));
+    await run(db.withLock('job', (lock) => lock.put('c', '1', { ttl: '1h' })));
+    await run(db.withLock('job', (lock) => lock.increment('n')));
     await run(fleet.request('PUT', '/admin/tenants/acme', {}));
     expect(machineAt(group, 1).rulesVersion).toBe(17);
     expect(machineAt(fleet.group('_system'), 1).rulesVersion).toBeLessThan(18);
@@ -144,6 +146,24 @@ describe('adopting rules 18', () => {
     expect(hashAt(group, 3)).toBe(expectedHash(group, 1));
   });
 
+  it.each([17, 18])('a revert waits for a distant founder that has rules %i', async (rules) => {
+    let oldSlot = 0;
+    const codeOf = (slot: number) => (slot === oldSlot ? oldCode : thisCode);
+    const latencyMs = (from: number, to: number) => (from === 3 || to === 3 ? 100 : 1);
+    const { group, db, run } = await start({ codeOf, latencyMs });
+    const { revision } = await run(db.put('a', 'good', { ttl: '1h' }));
+    for (const key of 'abbbbbbbbbb') await run(db.put(key, 'mistake'));
+    await run(db.revert({ key: 'a', at: revision }));
+    await run(db.touch('a', { ttl: '2h' }));
+    await run(db.put('a', 'mistake'));
+    oldSlot = rules === 17 ? 3 : 0;
+    group.stopAll();
+    await run(db.revert({ key: 'a', at: revision }));
+    expect(rulesOf(group)).toEqual([rules, rules, rules]);
+    // The restart had left the last put unapplied.
+    if (rules === 18) expect((await run(db.get('a')))?.text()).toBe('good');
+  });
+
   it('delays no request while a member is down', async () => {
     const { world, group, db, limiterOf, run } = await start();
     await run(db.put('a', '1', { ttl: '1h' }));
@@ -176,6 +196,31 @@ describe('unsaved transactions', () => {
     const machine = openMachine(group.sql(1), {}, undefined, group.status(1).appliedIndex);
     expect(drain(machine.logicalHash())).toBe(expectedHash(group, 1));
   });
+
+  it('take effect once if the storage refuses any write, and the members then restart', async () => {
+    for (let rows = testSeed % crashStride; rows < 25; rows += crashStride) {
+      const { world, group, db, limiterOf, run } = await start();
+      await run(limiterOf().consume('adopts'));
+      const then = [{ type: 'increment', key: 'n' }] as const;
+      const increment = (once: string) => db.txn({ then }, { once, timeout: '3s' });
+      const allow = refuseAfter(group, rows, slots, dailyLimit);
+      let acknowledged = 0;
+      for (const once of ['a', 'b', 'c'])
+        if (await world.settle(increment(once).catch(() => null))) acknowledged += 1;
+      group.stopAll();
+      const read = await world.settle(
+        db.get('n', { timeout: '3s' }).catch(() => 'unavailable' as const),
+      );
+      if (read !== 'unavailable')
+        expect(Number(read?.text() ?? 0)).toBeGreaterThanOrEqual(acknowledged);
+      allow();
+      group.stopAll();
+      for (const once of ['a', 'b', 'c']) await run(increment(once));
+      expect((await run(db.get('n')))?.text(), `row ${rows}`).toBe('3');
+      const hash = expectedHash(group, 1);
+      expect(slots.map((slot) => hashAt(group, slot))).toEqual([hash, hash, hash]);
+    }
+  }, 120_000);
 
   it('survive a crash at any step, while keys expire and the quota forces compactions', async () => {
     let hasCrashed = true;

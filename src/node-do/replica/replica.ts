@@ -10,6 +10,7 @@
  */
 import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
 import { CacheAccount } from '../../api/memory/account.ts';
+import { reclaimRulesVersion } from '../../kv/common/batch.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { RaftCore } from '../../raft/core.ts';
@@ -461,7 +462,9 @@ export class Replica implements LocalMember {
     const soon = Math.min(deadline, this.platform.now() + replyWaitMs);
     const isSupported = () =>
       this.rules >= version || versions.supported(this.core.configuration, self) >= version;
-    const isKnown = () => isSupported() || this.hasHeardAll;
+    // A founder may have been rolled back to 0.4.0, so the birth record counts only if it doesn't reply.
+    const isKnown = () =>
+      this.hasHeardAll || (version < reclaimRulesVersion ? isSupported() : this.rules >= version);
     if (!isKnown()) this.turn(() => this.core.wakeLearners(this.platform.now()));
     const { configuration } = this.core;
     if (!isKnown() && this.waitedIn !== configuration) await this.waitUntil(isKnown, soon);

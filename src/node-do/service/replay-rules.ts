@@ -21,11 +21,13 @@ export class ReplayRules {
     this.member = member;
   }
 
-  /** Called when this command has been applied. A put with a TTL and a condition is a transaction too, but doesn't count. */
+  /** Called when this command has been applied. A conditional put with a TTL and a fenced write are transactions too, but don't count. */
   adoptFor({ txn, increments }: Increments): void {
     if (!txn || this.isAdopting || this.member.rules >= replayRulesVersion) return;
-    const writes = txn.success.filter(({ request }) => request.case !== 'requestRange');
-    if (increments.length === 0 && writes.length < 2) return;
+    const writes = txn.success.filter(
+      ({ request }) => request.case === 'requestPut' || request.case === 'requestDeleteRange',
+    );
+    if (writes.length < (increments.length > 0 ? 1 : 2)) return;
     // A turn that throws has already aborted the object and logged why.
     this.adopt().catch(() => {});
   }

@@ -91,6 +91,7 @@ export class WriteGate {
   mayRefuse(command: Uint8Array): boolean {
     const { alarms, settings } = this.member.machine;
     if (alarms.raised.length > 0 || settings.writeRefusal !== null) return true;
+    if (command[0] === revertTag) return true;
     if (command[0] === authTag && this.member.rules < sizeLimitRulesVersion) return true;
     const kept = this.member.machine.keptValues(command).bytes;
     return !this.hasRoomFor(bytesPerByte * command.length + kept + bytesPerCommand);
@@ -104,8 +105,8 @@ export class WriteGate {
   ): Promise<GateRefusal | null> {
     const { machine } = this.member;
     const command = decode(data);
-    if (command && settingsRefusal(machine, command)) {
-      // Another leader may have applied newer settings.
+    // Another leader may have applied newer settings. A revert's preview needs the writes that a restart has left unapplied.
+    if (command && (data[0] === revertTag || settingsRefusal(machine, command))) {
       const point = await this.member.readPoint(deadline);
       const refused = point === 'ready' ? settingsRefusal(machine, command) : point;
       if (refused) return refused;
