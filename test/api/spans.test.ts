@@ -1,5 +1,5 @@
 /** Which requests are sampled, and whose trace they join. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { beginSpan, beginTrace, type SpanEnv } from '../../src/api/tracing/spans.ts';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';
@@ -43,4 +43,16 @@ it("a span joins its parent's trace, and ignores a malformed header", () => {
 it('nothing is traced without an exporter', () => {
   expect(beginTrace(siteOf({}), 'x', sampled)).toBeNull();
   expect(beginSpan(siteOf({}), 'x', 'client', sampled)).toBeNull();
+});
+
+it('a failed export does not log the endpoint, which may contain a secret', async () => {
+  const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
+  const env = {
+    OTEL_TRACES_EXPORTER: 'otlp',
+    OTEL_EXPORTER_OTLP_ENDPOINT: 'https://collector.test/hush',
+    OTEL_COLLECTOR: { fetch: async () => new Response(null, { status: 401 }) },
+  };
+  await new Promise((keepGoing) => beginTrace({ env, keepGoing }, 'x', null)?.end({}));
+  expect(logged.mock.calls).toEqual([[expect.stringMatching(/^(?!.*hush).*status 401/)]]);
+  logged.mockRestore();
 });

@@ -99,7 +99,7 @@ async function post(env: OtlpEnv, spans: readonly EndedSpan[]): Promise<void> {
     const init = { method: 'POST', headers, body, redirect: 'manual', signal } as const;
     const response = await (env.OTEL_COLLECTOR ?? globalThis).fetch(url, init);
     await response.body?.cancel();
-    if (!response.ok) throw new Error(`${url} returned status ${response.status}`);
+    if (!response.ok) throw new Error(`it returned status ${response.status}`);
   });
 }
 
