@@ -30,6 +30,8 @@ const tasks = {
   gen: {
     steps: [
       ['buf', 'generate'],
+      // The tables are read from code that imports the console, which in turn contains the manual.
+      ['scripts/build-console.ts'],
       ['scripts/docs-tables.ts'],
       ['scripts/build-console.ts'],
       workerTypes,
