@@ -125,8 +125,11 @@ const noMajorityOfClocks: Episode = async (app) => {
   const down = app.random.pick(slots.filter((slot) => slot !== leader));
   nodes.tenant.refuse = ({ from, to }) => from === down || to === down;
   nodes.tenant.stop(down, 'crash');
-  nodes.setClock(leader, 400 * day);
   const refusal = { retryable: true, outcome: 'not-applied' };
+  // By a slow clock, no key is overdue.
+  nodes.setClock(leader, -2 * day);
+  await expect(db.list({ prefix: root }, { timeout: '5s' })).rejects.toMatchObject(refusal);
+  nodes.setClock(leader, 400 * day);
   await expect(db.list({ prefix: root }, { timeout: '5s' })).rejects.toMatchObject(refusal);
   await expect(db.put('code', '1', { ttl: '1m', timeout: '5s' })).rejects.toMatchObject(refusal);
   await app.put(`${root}notice`, app.text(20));
