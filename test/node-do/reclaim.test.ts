@@ -179,6 +179,17 @@ describe('rule 20: history that readers need', () => {
     }
   });
 
+  it('a write that needs the space of a few old revisions takes no recent one', async () => {
+    const cluster = await startCluster(alone);
+    await send(cluster, putOf('report', 250_000));
+    await send(cluster, putOf('report', 1));
+    const { revision } = cluster.status(1);
+    await cluster.world.pass(10 * minuteMs);
+    await sendAll(cluster, () => putOf('heartbeat', 1), 80);
+    expect(await send(cluster, putOf('upload', 300_000))).toBe('response');
+    expect(cluster.status(1).compactRevision).toBe(revision);
+  });
+
   it('older history stays while it takes less than 80% of the room that live data leaves', async () => {
     const cluster = await startCluster(alone);
     await sendAll(cluster, (n) => putOf(`data/${n}`, 20_000), 20);

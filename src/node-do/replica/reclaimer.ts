@@ -223,9 +223,11 @@ export class Reclaimer implements Component {
       return due > oldest ? due : 0;
     }
     const all = machine.revision - oldest;
-    if (includesRecent) return all > 0 ? oldest + Math.ceil(all * this.share) : 0;
-    if (all < recent.revisions + stepRevisionsMin) return 0;
+    if (all <= 0 || (!includesRecent && all < recent.revisions + stepRevisionsMin)) return 0;
     const lastOld = machine.lastRevisionUntil(platform.wallTime() - recent.ms);
+    const step = oldest + Math.ceil(all * this.share);
+    // The last few old revisions may free enough.
+    if (includesRecent) return lastOld > oldest ? Math.min(step, lastOld) : step;
     const count = Math.min(all - recent.revisions, lastOld - oldest);
     return count < stepRevisionsMin ? 0 : oldest + Math.max(stepRevisionsMin, count >> 2);
   }

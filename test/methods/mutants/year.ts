@@ -29,8 +29,8 @@ const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
   {
     bug: 'the last revisions stay although a write needs their space',
     within: 'Reclaimer.nextCompaction',
-    find: 'all > 0',
-    replace: 'all > recent.revisions',
+    find: 'all <= 0',
+    replace: 'all <= recent.revisions',
   },
   {
     bug: 'a leader acts on a clock that no majority agrees with',
