@@ -18,7 +18,8 @@ export class ProgressLine {
     const amount = totalBytes
       ? `${Math.floor((100 * doneBytes) / totalBytes)}%`
       : sizeOf(doneBytes);
-    this.announce(step, `${step}: ${amount}`);
+    const bar = this.isTerminal && totalBytes ? ` ${barOf(doneBytes / totalBytes)}` : '';
+    this.announce(step, `${step}: ${amount}${bar}`);
   }
 
   /** Shows a step at once, for example one whose progress cannot be measured. */
@@ -43,6 +44,10 @@ export class ProgressLine {
     this.step = null;
   }
 }
+
+const barWidth = 20;
+const barOf = (share: number) =>
+  `[${'#'.repeat(Math.floor(Math.min(1, share) * barWidth)).padEnd(barWidth, '-')}]`;
 
 export function sizeOf(bytes: number): string {
   return `${(bytes / 1024 / 1024).toFixed(1)} MiB`;
