@@ -101,6 +101,21 @@ describe('a damaged member', () => {
     await expectPurged(acme);
   });
 
+  test.for([
+    ['without regions', {}, () => ({})],
+    ['with regions', { regions: europe }, () => ({})],
+    ['on nodes', {}, nodes],
+  ] as const)('is not the voter that a shrink keeps (%s)', async ([, spec, varsOf]) => {
+    const acme = await create(spec, { ...varsOf(), REPLACE_AFTER: 'off' });
+    await damage(acme, 1);
+    await acme.patch({ size: 1 });
+    await acme.pass(5 * minuteMs);
+    const { voters } = await membersOf(acme);
+    expect([voters.length, voters.includes(1)]).toEqual([1, false]);
+    expect((await acme.record()).move).toBeUndefined();
+    expect(await acme.write()).toBe(true);
+  });
+
   test('is replaced on its own node if there is no other, again and again', async () => {
     const acme = await create({}, nodes());
     const node = nodeAt(acme, 1) ?? 0;

@@ -82,14 +82,18 @@ export async function planVoters(
   const regionOf = slotRegions(placement.foundingRegions, view.status);
 
   const count = typeof size === 'number' ? size : leader.voters.length;
+  // A shrink drops damaged voters first, because none of them could take over.
+  const surplus = Math.max(0, leader.voters.length - count);
+  const dropped = leader.voters.filter((slot) => isDamaged(view.status, slot)).slice(0, surplus);
+  const avoided = [...lost, ...dropped];
   const inRegions = () =>
     chooseInRegions(env, id, target.regions, { move, placement }, view, {
       count,
-      candidates: members.filter((slot) => !lost.includes(slot)),
-      unavailable: [...(placement.borrowed ? [] : others), ...lost],
+      candidates: members.filter((slot) => !avoided.includes(slot)),
+      unavailable: [...(placement.borrowed ? [] : others), ...avoided],
     });
   const onNodes = () =>
-    inUsableSlots(env, id, view, desiredVoters(env, id, leader, view.status, size, lost), lost);
+    inUsableSlots(env, id, view, desiredVoters(env, id, leader, view.status, size, avoided), lost);
   const voters =
     target.onlySlot !== undefined ? [target.onlySlot] : await (isOnNodes ? onNodes() : inRegions());
   const renewing = isOnNodes ? slotsToRenew(view, voters, lost) : [];

@@ -6,4 +6,5 @@ export const regressions: readonly { readonly seed: number; readonly bug: string
   { seed: 620234136, bug: 'concurrent runs of the same jobs multiplied, and flooded the registry' },
   { seed: 17, bug: 'a leader spun on the heartbeat of a sleeping replica that had replied' },
   { seed: 1956884904, bug: 'the checker expected `default` on every node despite MEMBERS=1' },
+  { seed: 79486416, bug: 'a shrink kept only a damaged voter, and waited for it forever' },
 ];
