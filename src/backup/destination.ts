@@ -3,13 +3,9 @@
  * rules: a tenant with a jurisdiction is saved to that jurisdiction's destination, to the general one
  * only if the operator allows it, and otherwise not at all.
  */
+import type { Jurisdiction } from '../api/jurisdiction.ts';
 import { isS3, type S3Variables, s3Variables } from './s3.ts';
 
-/**
- * This repeats the type in api/jurisdiction.ts, which needs the Workers types and so cannot be used
- * in Node.
- */
-export type Jurisdiction = 'eu' | 'us' | 'fedramp';
 export type Suffix = `_${Uppercase<Jurisdiction>}`;
 
 export type DestinationVariables = S3Variables & {

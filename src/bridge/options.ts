@@ -10,7 +10,8 @@ import {
 } from '../serving/certificates.ts';
 import { renewable } from '../serving/renewal.ts';
 import { secretIn } from '../serving/secrets.ts';
-import { type TlsPolicy, type TlsPolicyFlags, tlsPolicyOf } from '../serving/tls-policy.ts';
+import { type TlsPolicyFlags, tlsPolicyOf } from '../serving/tls-policy.ts';
+import { originOf } from '../serving/urls.ts';
 import type { KeepAlive } from './grpc/server.ts';
 import type { Tls, TlsFiles } from './listener/connections.ts';
 import { targetTls } from './upstream/target-tls.ts';
@@ -82,7 +83,7 @@ export function readOptions(args: readonly string[], env: NodeJS.ProcessEnv): Op
     target: {
       ...targetsOf(values, env),
       tenant: values.tenant ?? null,
-      token: values.token ?? tokenIn(env),
+      token: values.token ?? checked(() => secretIn('QUORATE_TOKEN', env.QUORATE_TOKEN)) ?? null,
       ...(notify === undefined
         ? {}
         : { progressNotifyMs: parseDurationMs('--watch-progress-notify-interval', notify) }),
@@ -171,13 +172,16 @@ function parse(args: readonly string[]): Flags {
   }
 }
 
+const defaultTarget = 'http://127.0.0.1:2379';
+
 function targetsOf(
   values: Flags,
   { QUORATE_TARGET }: NodeJS.ProcessEnv,
 ): Pick<Target, 'url' | 'otherUrls' | 'tls'> {
   const source = values.target ? '--target' : 'QUORATE_TARGET';
-  const list = values.target?.join() ?? (QUORATE_TARGET?.trim() || 'http://127.0.0.1:2379');
-  const urls = new Set(list.split(',').map((text) => urlOf(source, text.trim())));
+  const list = values.target?.join() ?? (QUORATE_TARGET?.trim() || defaultTarget);
+  const urlOf = (text: string) => checked(() => originOf(source, text.trim(), defaultTarget));
+  const urls = new Set(list.split(',').map(urlOf));
   const [url = '', ...otherUrls] = urls;
   const { targetCacert: ca = values.cacert, targetCert: cert, targetKey: key } = values;
   if ((ca ?? cert ?? key) === undefined) return { url, otherUrls };
@@ -193,19 +197,10 @@ function targetsOf(
   }
 }
 
-function urlOf(source: string, text: string): string {
-  const url = URL.canParse(text) ? new URL(text) : null;
-  const isHttp = url?.protocol === 'http:' || url?.protocol === 'https:';
-  if (url === null || !isHttp || url.href !== `${url.origin}/`)
-    throw new BadOptions(
-      `Invalid ${source} ${text}: expected a URL without a path, such as http://127.0.0.1:2379`,
-    );
-  return url.origin;
-}
-
-function tokenIn({ QUORATE_TOKEN }: NodeJS.ProcessEnv): string | null {
+/** Reports any error of `read` as BadOptions. */
+function checked<T>(read: () => T): T {
   try {
-    return secretIn('QUORATE_TOKEN', QUORATE_TOKEN) ?? null;
+    return read();
   } catch (error) {
     throw new BadOptions((error as Error).message);
   }
@@ -247,19 +242,11 @@ function parseAddress(option: string, text: string): string {
   return text;
 }
 
-function policyOf(values: Flags): TlsPolicy {
-  try {
-    return tlsPolicyOf(values);
-  } catch (error) {
-    throw new BadOptions((error as Error).message);
-  }
-}
-
 function tlsOf(values: Flags): Tls | null {
   const { cert, key } = values;
   const ca = values.trustedCa;
   const clientCertAuth = values.clientCertAuth ?? false;
-  const policy = policyOf(values);
+  const policy = checked(() => tlsPolicyOf(values));
   if (values.clientCertTenant && ca === undefined)
     throw new BadOptions('--client-cert-tenant requires --trusted-ca');
   if (values.clientCertTenant && values.tenant !== undefined)

@@ -8,7 +8,7 @@ import { assertNotRemoved, type Cluster, type Node } from '../serving/cluster-fi
 import type { NodeOptions } from '../serving/node-options.ts';
 import { renewable } from '../serving/renewal.ts';
 import type { TlsPolicyFlags } from '../serving/tls-policy.ts';
-import { addressIn, originOf } from './urls.ts';
+import { addressIn, originOf } from '../serving/urls.ts';
 
 export interface ClusterFlags extends TlsPolicyFlags {
   readonly name?: string;

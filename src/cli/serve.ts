@@ -30,6 +30,7 @@ import { secretIn } from '../serving/secrets.ts';
 import { notifyReady } from '../serving/service-manager.ts';
 import { stopRequest, wasStopRequested } from '../serving/stop-request.ts';
 import { keepDeletingUnusedCopies } from '../serving/unused-copies.ts';
+import { type Address, addressIn, originOf } from '../serving/urls.ts';
 import { bracketed, type WorkerCode } from '../serving/workerd-config.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
 import { refuseUnusableCertificates } from '../serving/workerd-trial.ts';
@@ -47,7 +48,6 @@ import { monitorCertificates, monitorNodes } from './monitor.ts';
 import { settingsFromEnvironment, variablesHelp } from './settings.ts';
 import { checkOtherPorts } from './tenant-certificates.ts';
 import { explainUnknownFlag } from './unsupported-flags.ts';
-import { type Address, addressIn, originOf } from './urls.ts';
 
 interface Defaults {
   readonly worker: () => Promise<WorkerCode>;

@@ -1,7 +1,7 @@
 /** Under `serve --client-cert-tenant`, checks the ports where workerd terminates TLS and so hides the certificate. */
 import type { Certificates } from '../serving/certificates.ts';
+import type { Address } from '../serving/urls.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
-import type { Address } from './urls.ts';
 
 interface OtherPorts {
   readonly httpOnly: Address | null;

@@ -34,16 +34,7 @@ export function hasNearbyRegistry(env: ControlEnv): boolean {
 
 /** Reads one row, with no bound on its staleness. */
 export async function readNearbyRow(env: ControlEnv, key: string): Promise<Row | null> {
-  return (await read(env, { from: key, end: '', limit: 1 }, null))?.rows[0] ?? null;
-}
-
-/** Rows that are at most `maxStalenessMs` old. With 0, the read is linearizable. */
-export function readNearbyRows(
-  env: ControlEnv,
-  range: Range,
-  maxStalenessMs: number,
-): Promise<NearbyRows | null> {
-  return read(env, range, maxStalenessMs);
+  return (await readNearbyRows(env, { from: key, end: '', limit: 1 }, null))?.rows[0] ?? null;
 }
 
 interface Range {
@@ -52,7 +43,8 @@ interface Range {
   readonly limit: number;
 }
 
-async function read(
+/** Rows that are at most `maxStalenessMs` old. With 0, the read is linearizable. Null sets no bound. */
+export async function readNearbyRows(
   env: ControlEnv,
   { from, end, limit }: Range,
   maxStalenessMs: number | null,

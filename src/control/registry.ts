@@ -122,7 +122,7 @@ export async function registryExists({ env }: ControlContext): Promise<boolean> 
   let { members } = await groupStatus(env, systemTenant);
   if (members.every((member) => 'error' in member) && (await findInRegions(env, systemTenant)))
     ({ members } = await groupStatus(env, systemTenant));
-  cache().isKnownToExist ||= members.some((member) => 'born' in member && member.born);
+  cache().isKnownToExist ||= members.some(isInitialized);
   if (!cache().isKnownToExist && members.every(({ isLost }) => isLost))
     throw new RegistryError(refused('DataLost', false, ''));
   const advice = members.map((member) => 'error' in member && setupAdvice(env, member.error));

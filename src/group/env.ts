@@ -4,12 +4,11 @@ import { joinedNodes, nodeList } from '../api/cluster/node-list.ts';
 import type { NodesEnv } from '../api/cluster/nodes.ts';
 import { configOf } from '../api/config.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
-import type { Variables } from '../api/settings.ts';
 import type { SubrequestEnv } from '../api/subrequests.ts';
-import type { SpanEnv } from '../api/tracing/spans.ts';
+import type { OtlpEnv } from '../api/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
 
-export interface GroupEnv extends Variables, NodesEnv, SpanEnv, SubrequestEnv {
+export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
   /** The region in which this router probably runs. */
   readonly routerRegion?: RouterRegion | undefined;
   /** The trace of the request that this env serves, if it is traced or may be logged. */

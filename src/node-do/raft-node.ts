@@ -55,7 +55,8 @@ import { configureMemory } from '../api/memory/budget.ts';
 import { hintsOfSlot } from '../api/spread.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
 import { depthHeader, type SubrequestEnv } from '../api/subrequests.ts';
-import { beginSpan, type Span, type SpanEnv } from '../api/tracing/spans.ts';
+import type { OtlpEnv } from '../api/tracing/otlp.ts';
+import { beginSpan, type Span } from '../api/tracing/spans.ts';
 import { trimmedVariables } from '../api/trim-settings.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
 import { abortAfter } from '../api/util/abort-after.ts';
@@ -86,7 +87,7 @@ import { logChange } from './upkeep/change-log.ts';
 import { closeCode } from './watch/messages.ts';
 import { writeRefusal } from './write-refusals.ts';
 
-export interface RaftNodeEnv extends NodesEnv, SpanEnv, SubrequestEnv {}
+export interface RaftNodeEnv extends NodesEnv, OtlpEnv, SubrequestEnv {}
 
 /** The delay before retrying an alarm whose handler failed. */
 const alarmRetryMs = 60_000;

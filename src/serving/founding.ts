@@ -25,7 +25,14 @@ import {
 import { copyDatabases, databasesIn, readDatabase } from './handover.ts';
 import { joinExisting, withLatestNodeList } from './joining.ts';
 import type { NodeOptions } from './node-options.ts';
-import { listenForPeers, type PeerResponse, post, sendWithProof, tlsFault } from './peer-http.ts';
+import {
+  type JsonResponse,
+  listenForPeers,
+  type PeerResponse,
+  post,
+  postJson,
+  sendWithProof,
+} from './peer-http.ts';
 import { createDirectory } from './private-directory.ts';
 
 interface FoundingRequest extends Pick<Cluster, 'token' | 'nodes'> {
@@ -195,7 +202,7 @@ async function refuseFounded({ name, token, nodes, tls }: NodeOptions): Promise<
     if (response) throw refusedBy(others[index] as Node, response);
 }
 
-function refusedBy({ name, url }: Node, { body }: FoundingResponse): Error {
+function refusedBy({ name, url }: Node, { body }: JsonResponse): Error {
   const { detail = `the cluster already exists; ${howToJoin}` } = body as RejectionBody;
   return new Error(`${name} at ${url} rejected this node: ${detail}`);
 }
@@ -309,33 +316,14 @@ interface RejectionBody {
   readonly detail?: string;
 }
 
-interface FoundingResponse {
-  readonly status: number;
-  readonly body: unknown;
-}
-
-/**
- * Returns null if the node does not respond. Throws if the TLS handshake fails, because waiting
- * would not help.
- */
-async function sendRequest(
-  { name: peerName, url }: Node,
+function sendRequest(
+  node: Node,
   { token, nodes, name, secret, proof, database }: FoundingRequest,
   tls: Certificates | null,
   withinMs = responseTimeoutMs,
-): Promise<FoundingResponse | null> {
-  try {
-    const body = { token, nodes, name, secret, proof, database };
-    const response = await post(url + foundingPath, body, tls, AbortSignal.timeout(withinMs));
-    let text = '';
-    for await (const chunk of response) text += String(chunk);
-    return { status: response.statusCode ?? 0, body: text === '' ? {} : JSON.parse(text) };
-  } catch (error) {
-    const fault = tlsFault(error);
-    if (fault !== null)
-      throw new Error(`TLS handshake with ${peerName} at ${url} failed: ${fault}`);
-    return null;
-  }
+): Promise<JsonResponse | null> {
+  const body = { token, nodes, name, secret, proof, database };
+  return postJson(node, foundingPath, body, tls, withinMs);
 }
 
 /** Logs which nodes this node is waiting for, whenever that changes. */

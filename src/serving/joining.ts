@@ -13,9 +13,10 @@ import {
   saveCluster,
 } from './cluster-file.ts';
 import type { NodeOptions } from './node-options.ts';
-import { post, sendWithProof, tlsFault } from './peer-http.ts';
+import { postJson, sendWithProof } from './peer-http.ts';
 import { createDirectory } from './private-directory.ts';
 
+const joiningPath = '/joining';
 const pauseMs = 500;
 const responseTimeoutMs = 15_000;
 /** This is short, because a node must be able to start while the others are down. */
@@ -64,7 +65,7 @@ export async function withLatestNodeList(cluster: Cluster, { tls }: NodeOptions)
   const body = { name: self, url: own?.url ?? '', token, secret, isReady: false };
   const others = nodes.filter((node) => node !== own && node.name !== '');
   const requests = others.map((node) =>
-    sendJoinRequest(node, body, tls, refreshTimeoutMs).catch(() => null),
+    postJson({ url: node.url }, joiningPath, body, tls, refreshTimeoutMs).catch(() => null),
   );
   let newest = cluster;
   for (const response of await Promise.all(requests)) {
@@ -95,7 +96,7 @@ async function requestToJoin(
     let line = `Waiting for ${others.map((node) => node.url).join(' or ')}`;
     for (const node of others) {
       const response = await sendWithProof(options, (proof) =>
-        sendJoinRequest(node, { ...body, proof }, tls, responseTimeoutMs),
+        postJson({ url: node.url }, joiningPath, { ...body, proof }, tls, responseTimeoutMs),
       );
       if (response === null) continue;
       if (response.status === 200) return response.body as JoinResponse;
@@ -105,28 +106,5 @@ async function requestToJoin(
     }
     if (line !== lastLine) log(line);
     lastLine = line;
-  }
-}
-
-/**
- * Returns null if the node does not respond. Throws if the TLS handshake fails, because waiting
- * would not help.
- */
-async function sendJoinRequest(
-  { url }: Pick<Node, 'url'>,
-  body: object,
-  tls: NodeOptions['tls'],
-  withinMs: number,
-): Promise<{ readonly status: number; readonly body: unknown } | null> {
-  try {
-    const signal = AbortSignal.timeout(withinMs);
-    const response = await post(`${url}/joining`, body, tls, signal);
-    let text = '';
-    for await (const chunk of response) text += String(chunk);
-    return { status: response.statusCode ?? 0, body: text === '' ? {} : JSON.parse(text) };
-  } catch (error) {
-    const fault = tlsFault(error);
-    if (fault !== null) throw new Error(`TLS handshake with ${url} failed: ${fault}`);
-    return null;
   }
 }

@@ -12,16 +12,10 @@ import type { TLSSocket } from 'node:tls';
 import { listenOptions } from './any-address.ts';
 import type { Certificates } from './certificates.ts';
 import { certificateRefusal, logRefusal, trustIntermediates } from './client-certificates.ts';
+import type { ListenAddress } from './peer-http.ts';
 import { renewOnConnection } from './renewal.ts';
 import { nodeTlsOptions } from './tls-policy.ts';
 import { bracketed } from './workerd-config.ts';
-
-export interface MetricsAddress {
-  readonly host: string;
-  readonly port: number;
-  /** Null for plain HTTP. */
-  readonly tls: Certificates | null;
-}
 
 export interface MetricsSource {
   /** The service's private socket. */
@@ -41,7 +35,7 @@ const plainText = { 'content-type': 'text/plain; charset=utf-8' };
 
 /** Resolves to the URLs when all of them are listening. They do not keep the process alive. */
 export async function serveMetricsUrls(
-  addresses: readonly MetricsAddress[],
+  addresses: readonly ListenAddress[],
   source: MetricsSource,
   options: MetricsTls = {},
 ): Promise<string[]> {

@@ -28,9 +28,15 @@ import { nodeTlsOptions } from './tls-policy.ts';
 /** The body is a JSON object or a file's stream. */
 export type PeerResponse = readonly [status: number, body: object];
 
-interface ListenAddress {
+export interface JsonResponse {
+  readonly status: number;
+  readonly body: unknown;
+}
+
+export interface ListenAddress {
   readonly host: string;
   readonly port: number;
+  /** Null for plain HTTP. */
   readonly tls: Certificates | null;
 }
 
@@ -107,6 +113,30 @@ export function nodesOf(cluster: Cluster) {
     };
     return { name, number, url, headers };
   });
+}
+
+/**
+ * Returns null if the node does not respond. Throws if the TLS handshake fails, because waiting
+ * would not help.
+ */
+export async function postJson(
+  { name, url }: { readonly name?: string; readonly url: string },
+  path: string,
+  payload: object,
+  tls: Certificates | null,
+  withinMs: number,
+): Promise<JsonResponse | null> {
+  try {
+    const response = await post(url + path, payload, tls, AbortSignal.timeout(withinMs));
+    let text = '';
+    for await (const chunk of response) text += String(chunk);
+    return { status: response.statusCode ?? 0, body: text === '' ? {} : JSON.parse(text) };
+  } catch (error) {
+    const fault = tlsFault(error);
+    const peer = name === undefined ? url : `${name} at ${url}`;
+    if (fault !== null) throw new Error(`TLS handshake with ${peer} failed: ${fault}`);
+    return null;
+  }
 }
 
 /** Rejects if there is no response. Use `tlsFault` to find out whether a retry could help. */

@@ -35,7 +35,7 @@ function startFromProc(pid: number): string | null {
  * Returns the fields of /proc/PID/stat, starting with the third (state), because the second may
  * contain spaces.
  */
-export function processStat(pid: number): string[] | null {
+export function processStat(pid: number | 'self'): string[] | null {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
     return stat.slice(stat.lastIndexOf(')') + 2).split(' ');

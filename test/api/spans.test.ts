@@ -1,11 +1,12 @@
 /** Which requests are sampled, and whose trace they join. */
 import { expect, it, vi } from 'vitest';
-import { beginSpan, beginTrace, type SpanEnv } from '../../src/api/tracing/spans.ts';
+import type { OtlpEnv } from '../../src/api/tracing/otlp.ts';
+import { beginSpan, beginTrace } from '../../src/api/tracing/spans.ts';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';
 const traceparent = (flags: string, id = traceId) => `00-${id}-b7ad6b7169203331-${flags}`;
-const siteOf = (env: SpanEnv) => ({ env, keepGoing: () => {} });
-const startTrace = (parent: string | null, env: SpanEnv) =>
+const siteOf = (env: OtlpEnv) => ({ env, keepGoing: () => {} });
+const startTrace = (parent: string | null, env: OtlpEnv) =>
   beginTrace(siteOf({ OTEL_TRACES_EXPORTER: 'otlp', ...env }), 'x', parent);
 
 const [sampled, unsampled] = [traceparent('01'), traceparent('00')];

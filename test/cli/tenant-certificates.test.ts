@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { checkOtherPorts } from '../../src/cli/tenant-certificates.ts';
-import type { Address } from '../../src/cli/urls.ts';
+import type { Address } from '../../src/serving/urls.ts';
 
 const closed = { openDefault: false, apiToken: 'secret' };
 const open = { openDefault: true, apiToken: undefined };

@@ -11,8 +11,6 @@ import { configOf } from '../config.ts';
 import { toHex } from '../util/bytes.ts';
 import { type Attributes, enqueueSpan, type OtlpEnv } from './otlp.ts';
 
-export type SpanEnv = OtlpEnv;
-
 export interface Span {
   readonly traceId: string;
   /** The header for a call that is a child of this span. */
@@ -25,7 +23,7 @@ export interface Span {
  * sent.
  */
 export interface SpanHost {
-  readonly env: SpanEnv;
+  readonly env: OtlpEnv;
   readonly keepGoing: (work: Promise<unknown>) => void;
 }
 
@@ -72,7 +70,7 @@ export function beginSpan(
   return begin(host, name, kind, parent.traceId, parent.spanId);
 }
 
-function isSampled(env: SpanEnv, parent: Parent | null, traceId: string): boolean {
+function isSampled(env: OtlpEnv, parent: Parent | null, traceId: string): boolean {
   const { sampler, sampledShare } = configOf(env);
   const rule = sampler.replace('parentbased_', '');
   if (rule !== sampler && parent !== null) return parent.isSampled;

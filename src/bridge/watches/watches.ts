@@ -6,15 +6,12 @@
  * When the service becomes unreachable, a stream ends as it would when an etcd server stops, and
  * etcd's clients resume at the next revision by themselves.
  */
-import { fromBinary, toBinary } from '@bufbuild/protobuf';
+import { toBinary } from '@bufbuild/protobuf';
 import { type handleBidiStreamingCall, Metadata, type ServerDuplexStream } from '@grpc/grpc-js';
-import {
-  type WatchRequest,
-  WatchRequestSchema,
-  WatchResponseSchema,
-} from '../../api/gen/rpc_pb.js';
+import { WatchRequestSchema, WatchResponseSchema } from '../../api/gen/rpc_pb.js';
 import { maxMessageBytes, timerMaxMs } from '../../api/limits.ts';
 import { frame } from '../../api/wire/frames.ts';
+import { tryDecode } from '../../api/wire/try-decode.ts';
 import { EtcdWatchStream, notifyEveryMsDefault } from '../../watch/etcd-stream.ts';
 import { oncePerResponse } from '../../watch/once-per-response.ts';
 import { Session } from '../../watch/session.ts';
@@ -96,7 +93,10 @@ function serve(
   ).unref();
   requests.consume((request) => {
     releaseMessage(request);
-    const parsed = request.length > maxMessageBytes ? null : parseRequest(request);
+    const parsed =
+      request.length > maxMessageBytes
+        ? null
+        : tryDecode(WatchRequestSchema, request, { readUnknownFields: false });
     if (parsed) stream.handleRequest(parsed);
     else end(request.length > maxMessageBytes ? tooLarge(request.length) : unmarshalError());
   });
@@ -129,12 +129,3 @@ function serve(
 const frameOf = oncePerResponse((response) =>
   Buffer.from(frame(0, toBinary(WatchResponseSchema, response)).buffer),
 );
-
-/** Returns null if the bytes are not a valid request. */
-function parseRequest(request: Bytes): WatchRequest | null {
-  try {
-    return fromBinary(WatchRequestSchema, request, { readUnknownFields: false });
-  } catch {
-    return null;
-  }
-}

@@ -2,12 +2,12 @@
 
 import { InvalidArgumentError } from 'commander';
 import { dateMs } from '../../api/clock.ts';
+import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import type { Tenant } from '../../api/responses/tenant.ts';
 import type { ReportedMember, V1 } from '../../api/responses/v1.ts';
 import { parseRule, type Rule } from '../../api/settings.ts';
 import {
   type DestinationVariables,
-  type Jurisdiction,
   mayLeave,
   missingDestination,
   s3VariablesFor,

@@ -11,6 +11,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { processStat } from '../../serving/processes.ts';
 
 const pollMs = 50;
 
@@ -110,11 +111,8 @@ export class ProcessTree {
   }
 }
 
-/** The fields after the name in parentheses are state, parent, group and session. */
-function sessionOf(id: number | 'self'): string | undefined {
-  const stat = readFileSync(`/proc/${id}/stat`, 'latin1');
-  return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[3];
-}
+/** The fields are state, parent, group and session. */
+const sessionOf = (id: number | 'self') => processStat(id)?.[3];
 
 function isRunning(id: number): boolean {
   try {

@@ -12,6 +12,12 @@ export interface Shortcut {
   readonly run: () => void;
 }
 
+export const searchShortcut: Shortcut = {
+  key: '/',
+  description: 'Search',
+  run: () => document.getElementById('search')?.focus(),
+};
+
 export const modifierName = /Mac|iP/.test(navigator.platform) ? '⌘' : 'Ctrl';
 
 const groups = new Set<readonly Shortcut[]>();

@@ -4,8 +4,9 @@
  * has exactly one name, and names have the same folders as their keys. A path that ends with a
  * slash is a folder, so a key's trailing slash is also encoded as a lone surrogate.
  */
+import { textOf } from '../../transfer/entry.ts';
+
 const encoder = new TextEncoder();
-const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const lastSlash = '\udc2f';
 /** The `u` flag prevents a match with the second half of a surrogate pair. */
 const endsWithSlash = (name: string): boolean => /\udc2f$/u.test(name);
@@ -33,14 +34,14 @@ export const movedName = (name: string, from: string, to: string): string =>
 
 /** Converts the bytes of a folder or prefix to a path. */
 export function pathOf(bytes: Uint8Array): string {
-  const whole = tryDecode(bytes);
+  const whole = textOf(bytes);
   if (whole !== null) return whole;
   let name = '';
   for (let at = 0; at < bytes.length; ) {
-    const length = [1, 2, 3, 4].find((size) => tryDecode(bytes.subarray(at, at + size)) !== null);
+    const length = [1, 2, 3, 4].find((size) => textOf(bytes.subarray(at, at + size)) !== null);
     const isWhole = length !== undefined && at + length <= bytes.length;
     name += isWhole
-      ? tryDecode(bytes.subarray(at, at + length))
+      ? textOf(bytes.subarray(at, at + length))
       : String.fromCharCode(0xdc00 + (bytes[at] ?? 0));
     at += isWhole ? length : 1;
   }
@@ -93,11 +94,3 @@ export function keyOfHash(text: string): string {
 /** Returns the parent folder of a key or folder, with its trailing slash. Empty for the root. */
 export const folderOf = (name: string): string =>
   name.length < 2 ? '' : name.slice(0, name.lastIndexOf('/', name.length - 2) + 1);
-
-function tryDecode(bytes: Uint8Array): string | null {
-  try {
-    return decoder.decode(bytes);
-  } catch {
-    return null;
-  }
-}

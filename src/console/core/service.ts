@@ -4,6 +4,7 @@
  */
 import { signal } from '@preact/signals';
 import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
+import { parse } from '../../client/shape.ts';
 
 /** The service's base URL, such as `https://kv.example.com`, including any path prefix. */
 export const root = new URL('..', location.href).href.replace(/\/$/, '');
@@ -139,7 +140,7 @@ export async function send<T>(
   setReachable(true);
   // The user may have entered another token while the request was in flight.
   if (response.status === 401 && sentToken === token.peek()) needsSignIn.value = true;
-  const data = parse(text);
+  const data = parse(text) ?? null;
   if (response.ok) return { data: data as T, isPending: response.status === 202 };
   // `/v3` has a message instead of the detail.
   const problem = (data ?? {}) as { code?: string; detail?: string; message?: string };
@@ -148,14 +149,6 @@ export async function send<T>(
   const message =
     problem.detail || problem.message || `${response.status} ${response.statusText}`.trim();
   throw new RequestError(response.status, code, message, data);
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }
 
 export function clientOf(tenant: string, onEvent?: ConnectOptions['onEvent']): Client {

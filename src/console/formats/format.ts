@@ -4,7 +4,7 @@ import { type Field, guessMessage, hasControlCharacters, wireFields } from './pr
 export interface Value {
   /** The key. */
   readonly name: string;
-  /** Null if the value is not valid UTF-8. */
+  /** Null if the value is not valid UTF-8, or was not fetched. */
   readonly text: string | null;
   /** In a list, this may be only the start of the value. */
   readonly bytes: Uint8Array | null;

@@ -1,5 +1,6 @@
 /** Reads protobuf messages without a schema. Depth and field count are limited, so any input is fast. */
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import { textOf } from '../../transfer/entry.ts';
 
 export type WireField = { readonly number: number } & (
   | { readonly type: 'varint'; readonly value: bigint }
@@ -101,14 +102,3 @@ function hex(bytes: Uint8Array): string {
 export const hasControlCharacters = (text: string): boolean =>
   // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what this looks for
   /[\x00-\x08\x0b\x0c\x0e-\x1f]/.test(text);
-
-const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-
-/** Returns null if the bytes are not valid UTF-8. */
-export function textOf(bytes: Uint8Array): string | null {
-  try {
-    return strict.decode(bytes);
-  } catch {
-    return null;
-  }
-}

@@ -1,7 +1,7 @@
 /** The sidebar, which lists the operations or chapters and searches both. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { useShortcuts } from '../core/keyboard.ts';
+import { searchShortcut, useShortcuts } from '../core/keyboard.ts';
 import { hrefOf, type Route, route } from '../core/route.ts';
 import { type Chapter, type Section, searchChapters } from './book.ts';
 import { type Call, type Description, searchCalls } from './document.ts';
@@ -28,9 +28,7 @@ export function Sidebar({ groups, chapters, call, chapter }: SidebarProps): JSX.
   const isSearching = words.length > 0;
   const calls = isSearching ? searchCalls(groups, words) : chapter ? [] : groups;
   const hits = isSearching ? searchChapters(chapters, words) : [];
-  useShortcuts([
-    { key: '/', description: 'Search', run: () => document.getElementById('search')?.focus() },
-  ]);
+  useShortcuts([searchShortcut]);
   return (
     <nav class={isSearching ? 'ref-side is-searching' : 'ref-side'} aria-label="Contents">
       <search>

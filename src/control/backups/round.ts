@@ -17,7 +17,7 @@ import { dayMs } from '../../api/usage.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { isUpToDate } from '../../backup/rule.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { groupStatus } from '../../group/status.ts';
+import { groupStatus, isInitialized } from '../../group/status.ts';
 import { compareClock, jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { reserveMs, withOwnDeadline } from '../jobs/budget.ts';
@@ -407,9 +407,7 @@ class RoundStep {
     const tenant = { name: defaultTenant, id: defaultTenant };
     const { members } = await groupStatus(context.env, defaultTenant);
     const backupStatus = await readBackupStatus(context, tenant);
-    const initialized = members.flatMap((member) =>
-      'born' in member && member.born ? [member] : [],
-    );
+    const initialized = members.filter(isInitialized);
     if (initialized.length > 0) {
       const { last } = backupStatus;
       const isUnchanged =

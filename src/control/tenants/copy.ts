@@ -12,7 +12,7 @@ import type { TenantId } from '../../api/member.ts';
 import { operator } from '../../group/credentials.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { randomId, type SendResult, sendSnapshot } from '../../group/snapshot/write.ts';
-import { groupStatus } from '../../group/status.ts';
+import { groupStatus, isInitialized } from '../../group/status.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { hasTime, reserveMs, withOwnDeadline } from '../jobs/budget.ts';
 import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
@@ -134,7 +134,7 @@ const copied = { kind: 'done', revision: 0 } as const;
  */
 async function isCopied({ env }: ControlContext, { id }: Tenant): Promise<boolean> {
   const { members } = await groupStatus(env, id);
-  return !configOf(env).openTenants && members.some((member) => 'born' in member && member.born);
+  return !configOf(env).openTenants && members.some(isInitialized);
 }
 
 function sourceOf({ env, deadline }: ControlContext, tenant: TenantId) {

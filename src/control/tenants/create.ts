@@ -12,7 +12,12 @@ import {
   settingsFrom,
 } from '../../api/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
-import { type GroupStatus, groupStatus, hasDeletionTombstone } from '../../group/status.ts';
+import {
+  type GroupStatus,
+  groupStatus,
+  hasDeletionTombstone,
+  isInitialized,
+} from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { fullSize } from '../nodes/sizes.ts';
 import {
@@ -231,9 +236,7 @@ export async function countVoters(env: ControlEnv, id: TenantId): Promise<number
 }
 
 export function votersIn({ tenant: id, leader, members }: GroupStatus): number {
-  const initialized = members.flatMap((member) =>
-    'born' in member && member.born ? [member] : [],
-  );
+  const initialized = members.filter(isInitialized);
   const reporter = initialized.find(({ place: slot }) => slot === leader) ?? initialized[0];
   if (reporter !== undefined) return reporter.voters.length;
   const unreachable = members.filter((member) => 'error' in member);

@@ -2,27 +2,21 @@
  * Exchanges Raft messages with the other members. An incoming envelope causes a turn, and a turn's
  * messages are sent in envelopes.
  */
-import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
+import type { Envelope } from '../../api/gen/peer_pb.js';
 import { isVoter } from '../../raft/configuration.ts';
-import type { RaftCore } from '../../raft/core.ts';
 import type { MemberId, Message } from '../../raft/types.ts';
 import { fromWire, fromWireMember } from '../codec.ts';
 import type { Counters } from '../counters.ts';
+import type { LocalMember } from '../local-member.ts';
 import { ChunkSender } from '../peers/chunk-sender.ts';
 import { EnvelopeReader, Envelopes } from '../peers/envelopes.ts';
 import { Peers } from '../peers/peers.ts';
 import type { Versions } from '../peers/versions.ts';
 import type { CodeVersion, Platform } from '../platform.ts';
 import type { MemberStorage } from '../storage/member-storage.ts';
-import type { WriteRefusal } from '../write-refusals.ts';
 
-interface Member {
-  readonly self: MemberId;
+interface Member extends Pick<LocalMember, 'self' | 'birth' | 'core' | 'isStopped' | 'refusal'> {
   readonly boot: number;
-  readonly birth: BirthRecord;
-  readonly core: RaftCore;
-  readonly isStopped: boolean;
-  readonly refusal: WriteRefusal | null;
   /** Returns the turn's messages to `replyTo`; all others are sent. */
   turn(input: () => void, replyTo?: MemberId): Message[];
   /** The spans of the commands in these messages. */

@@ -10,13 +10,13 @@
  * lease beyond the number that a leader keeps in memory.
  */
 
-import { fromBinary } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { mayWriteKeyTwice } from '../../api/etcd/checks.ts';
 import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
 import { leasesMax, maxVersionsPerEntry } from '../../api/limits.ts';
 import { tagOf } from '../../api/wire/encoded-fields.ts';
+import { tryDecode } from '../../api/wire/try-decode.ts';
 import { needsOfRevert } from '../../kv/access/needs.ts';
 import {
   bytesAdded,
@@ -104,7 +104,7 @@ export class WriteGate {
     deadline: number,
   ): Promise<GateRefusal | null> {
     const { machine } = this.member;
-    const command = decode(data);
+    const command = tryDecode(CommandSchema, data);
     // Another leader may have applied newer settings. A revert's preview needs the writes that a restart has left unapplied.
     if (command && (data[0] === revertTag || settingsRefusal(machine, command))) {
       const point = await this.member.readPoint(deadline);
@@ -144,7 +144,10 @@ export class WriteGate {
     onRevert: (needs: RevertNeeds) => void,
   ): Generator<void, Outcome<number>> {
     const { machine } = this.member;
-    const op = data[0] === revertTag || data[0] === tenantTag ? decode(data)?.op : undefined;
+    const op =
+      data[0] === revertTag || data[0] === tenantTag
+        ? tryDecode(CommandSchema, data)?.op
+        : undefined;
     // A step of a migration gets an entry of its own, so that it can take several turns.
     if (op?.case === 'tenant' && op.value.change.case === 'migrate')
       return { ok: true, response: sharedVersionsMax + 1 };
@@ -259,7 +262,7 @@ export function* admit(
   credentials: Credentials | null,
 ): Generator<void, Outcome<number>> {
   // A put is always admitted, so it is not even decoded.
-  const command = data[0] === putTag ? null : decode(data);
+  const command = data[0] === putTag ? null : tryDecode(CommandSchema, data);
   if (command?.op.case === 'leaseRevoke')
     return { ok: true, response: machine.leaseSize(command.op.value.ID, sharedVersionsMax) };
   // A caller without permission is refused when the command is applied.
@@ -276,7 +279,7 @@ const txnTags: ReadonlySet<number | undefined> = new Set([field.txn, field.once]
 
 /** Whether the command may put and delete one key, for which only rules 15 report both events. */
 export function writesKeyTwice(data: Uint8Array): boolean {
-  const outer = txnTags.has(data[0]) ? decode(data)?.op : undefined;
+  const outer = txnTags.has(data[0]) ? tryDecode(CommandSchema, data)?.op : undefined;
   const op = outer?.case === 'once' ? outer.value.command?.op : outer;
   return op?.case === 'txn' && mayWriteKeyTwice(op.value);
 }
@@ -285,12 +288,4 @@ function grantsLease(machine: StateMachine, command: Command): boolean {
   const op = command.op.case === 'once' ? command.op.value.command?.op : command.op;
   if (op?.case !== 'increment') return op?.case === 'leaseGrant';
   return op.value.increments.some(({ key, lease }) => lease && machine.leaseOfKey(key) === null);
-}
-
-function decode(data: Uint8Array): Command | null {
-  try {
-    return fromBinary(CommandSchema, data);
-  } catch {
-    return null;
-  }
 }

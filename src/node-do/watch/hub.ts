@@ -8,8 +8,15 @@
  */
 
 import type { EtcdErrorName } from '../../api/errors.ts';
-import type { AttachedWatch, WatchAsk, WatchCreate, WatchTell } from '../../api/gen/watch_pb.js';
+import {
+  type AttachedWatch,
+  type WatchAsk,
+  WatchAskSchema,
+  type WatchCreate,
+  type WatchTell,
+} from '../../api/gen/watch_pb.js';
 import { Account } from '../../api/memory/account.ts';
+import { tryDecode } from '../../api/wire/try-decode.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
 import { endOf, type Position } from '../../kv/common/position.ts';
 import { watchBounds } from '../../kv/reads/events.ts';
@@ -22,14 +29,7 @@ import { HeldRequests } from './held-requests.ts';
 import { pageBytes, SharedPages } from './history.ts';
 import type { HubHost } from './hub-host.ts';
 import { hasRoomFor, socketsMax } from './limits.ts';
-import {
-  closeCode,
-  decodeRequest,
-  emptyEvents,
-  encodeLive,
-  encodeMessage,
-  withSlots,
-} from './messages.ts';
+import { closeCode, emptyEvents, encodeLive, encodeMessage, withSlots } from './messages.ts';
 import { Outbox } from './outbox.ts';
 import { PushBudget, recipientsOf } from './push-budget.ts';
 import { Readers } from './readers.ts';
@@ -126,7 +126,7 @@ export class WatchHub {
     if (!this.isWatched) this.host.catchUp();
     const client = this.clients.get(socket);
     if (!client) return undefined;
-    const request = data && decodeRequest(data);
+    const request = data && tryDecode(WatchAskSchema, data);
     if (data && request?.ask.case) return this.requests.submit(client, request, data.length);
     this.drop(client, closeCode.misunderstood, 'invalid message');
     return undefined;

@@ -1,11 +1,6 @@
-/** Encodes and decodes the hub's messages (src/api/proto/watch.proto). */
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import {
-  type WatchAsk,
-  WatchAskSchema,
-  type WatchTell,
-  WatchTellSchema,
-} from '../../api/gen/watch_pb.js';
+/** Encodes the hub's messages (src/api/proto/watch.proto). */
+import { create, toBinary } from '@bufbuild/protobuf';
+import { type WatchTell, WatchTellSchema } from '../../api/gen/watch_pb.js';
 import { joinBytes } from '../../api/util/bytes.ts';
 import type { HubHost } from './hub-host.ts';
 import type { Watch } from './watches.ts';
@@ -28,14 +23,6 @@ export function withSlots(message: Uint8Array, watches: readonly Watch[]): Uint8
   if (watches[0]?.stream.number === 0) return message;
   const slots = watches.map(({ options }) => options.slot);
   return joinBytes([message, toBinary(WatchTellSchema, create(WatchTellSchema, { slots }))]);
-}
-
-export function decodeRequest(data: Uint8Array): WatchAsk | null {
-  try {
-    return fromBinary(WatchAskSchema, data);
-  } catch {
-    return null;
-  }
 }
 
 export function encodeMessage(host: HubHost, body: WatchTell['tell'], stream = 0): Uint8Array {

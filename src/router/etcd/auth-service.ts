@@ -2,13 +2,7 @@
  * The calls of etcd's auth service that contain a password. The password is hashed or compared
  * here, and never leaves the router.
  */
-import {
-  create,
-  type DescMessage,
-  fromBinary,
-  type MessageInitShape,
-  toBinary,
-} from '@bufbuild/protobuf';
+import { create, type DescMessage, fromBinary, type MessageInitShape } from '@bufbuild/protobuf';
 import {
   AuthBeginSchema,
   AuthBegunSchema,
@@ -29,7 +23,7 @@ import { anonymous } from '../../group/credentials.ts';
 import { groupOf } from '../../group/group.ts';
 import type { GroupResult } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
-import { groupStatus } from '../../group/status.ts';
+import { groupStatus, isInitialized } from '../../group/status.ts';
 import { clientAddressOf } from '../auth/client-address.ts';
 import { userClaims } from '../auth/credentials.ts';
 import { isAuthorized } from '../auth/gate.ts';
@@ -56,7 +50,7 @@ import { hashOfToken, parseToken, signToken } from '../auth/token-format.ts';
 import { keyAgeMsMax, signingKey, verifyToken } from '../auth/token-keys.ts';
 import { namedError } from './errors.ts';
 import { prepareAuthChange } from './prepare.ts';
-import { type GatewayCall, readRequest, respondEncoded } from './request.ts';
+import { type GatewayCall, readRequest, respond, respondEncoded } from './request.ts';
 
 const encoder = new TextEncoder();
 
@@ -106,7 +100,7 @@ async function rejectIfUninitialized(
   if ((groupOf(tenant).hint?.term ?? 0n) > 0n) return null;
   if (!takeLookupAttempt(tenant, client)) return namedError('TooManyRequests');
   const { members } = await groupStatus(env, tenant);
-  if (members.some((member) => 'born' in member && member.born)) return null;
+  if (members.some(isInitialized)) return null;
   return namedError(members.some((member) => 'error' in member) ? 'NoLeader' : 'AuthFailed');
 }
 
@@ -144,12 +138,7 @@ async function logInByJwt(call: GatewayCall, jwt: string): Promise<Response> {
 }
 
 function withToken(call: GatewayCall, token: string): Response {
-  const response = create(AuthenticateResponseSchema, { token });
-  return respondEncoded(
-    call,
-    AuthenticateResponseSchema,
-    toBinary(AuthenticateResponseSchema, response),
-  );
+  return respond(call, AuthenticateResponseSchema, { token });
 }
 
 interface Login {
@@ -218,11 +207,7 @@ async function loginResponse(call: GatewayCall, issued: GroupResult): Promise<Re
   const { expires = 0n } = userClaims(response.token) ?? {};
   const secret = encoder.encode(response.token);
   response.token = await signToken('login', { tenant: call.tenant, keyId, expires, secret }, key);
-  return respondEncoded(
-    call,
-    AuthenticateResponseSchema,
-    toBinary(AuthenticateResponseSchema, response),
-  );
+  return respond(call, AuthenticateResponseSchema, response);
 }
 
 function issue(

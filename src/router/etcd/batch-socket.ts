@@ -16,8 +16,6 @@ import { beginBatch, type ServeOne, successorFor } from './batch.ts';
 import { ProtobufPayload } from './format.ts';
 import type { GatewayCall } from './request.ts';
 
-const closeCodes = { notUnderstood: 1007, tryAgainLater: 1013 } as const;
-
 type SocketContext = Omit<GatewayCall, 'payload' | 'deadline'>;
 
 export function serveBatchSocket(
@@ -57,7 +55,7 @@ class BatchSocket {
     const batchCall = { ...this.context, payload, deadline: startDeadline(null, steadyMs()) };
     const batch = beginBatch(batchCall, this.serve);
     if (batch instanceof Response) {
-      this.close('notUnderstood', 'invalid batch');
+      this.client.close('notUnderstood', 'invalid batch');
       return;
     }
     const first = this.calls;
@@ -70,15 +68,11 @@ class BatchSocket {
       const message = encodeResponses(renumbered);
       const { bounded } = this.client;
       const receipt = bounded.receiptWith(message.length);
-      if (!bounded.send(message)) this.close('tryAgainLater', unreadLimitReason);
+      if (!bounded.send(message)) this.client.close('tryAgainLater', unreadLimitReason);
       else if (receipt !== null) bounded.sendAnyway(receipt);
       batch.release(results);
     }
     if (isDeleted(batchCall.tenant))
       this.context = { ...this.context, tenant: await successorFor(batchCall) };
-  }
-
-  private close(code: keyof typeof closeCodes, reason: string): void {
-    this.client.close(closeCodes[code], reason);
   }
 }

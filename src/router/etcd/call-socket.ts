@@ -25,7 +25,6 @@ export type Serve = (payload: Payload, request: Request) => Promise<Response>;
  */
 const waitingMax = 1_000;
 const waitingBytesMax = 4 * maxMessageBytes;
-const closeCodes = { done: 1000, notUnderstood: 1007, tooMuch: 1009, tryAgainLater: 1013 } as const;
 
 export function serveCallSocket(
   request: Request,
@@ -78,8 +77,9 @@ class CallSocket {
     this.waiting += 1;
     const size = typeof data === 'string' ? data.length : data.byteLength;
     this.waitingBytes += size;
-    if (this.waitingBytes > waitingBytesMax) this.close('tooMuch', 'message too large');
-    else if (this.waiting > waitingMax) this.close('tryAgainLater', 'too many pending requests');
+    if (this.waitingBytes > waitingBytesMax) this.client.close('tooMuch', 'message too large');
+    else if (this.waiting > waitingMax)
+      this.client.close('tryAgainLater', 'too many pending requests');
     else this.queue = this.queue.then(() => this.serveMessage(data, size));
   }
 
@@ -91,13 +91,13 @@ class CallSocket {
       await this.forward(response);
       this.waiting -= 1;
       this.waitingBytes -= size;
-      if (!this.takesMany || response.status >= 400) this.close('done', '');
+      if (!this.takesMany || response.status >= 400) this.client.close('done', '');
     } catch (error) {
       if (!(error instanceof BadMessage)) console.error(error);
       this.client.bounded.sendAnyway(
         badStreamBody(error instanceof BadMessage ? error.message : 'internal error'),
       );
-      this.close('notUnderstood', 'invalid message');
+      this.client.close('notUnderstood', 'invalid message');
     }
   }
 
@@ -121,10 +121,6 @@ class CallSocket {
 
   private sendLine(line: string): void {
     if (line === '' || this.client.bounded.send(line)) return;
-    this.close('tryAgainLater', unreadLimitReason);
-  }
-
-  private close(code: keyof typeof closeCodes, reason: string): void {
-    this.client.close(closeCodes[code], reason);
+    this.client.close('tryAgainLater', unreadLimitReason);
   }
 }

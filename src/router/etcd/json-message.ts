@@ -154,7 +154,7 @@ function listReader(field: DescField & { fieldKind: 'list' }): ReadValue {
         ? enumReader(field, field.enum.values)
         : scalarReader(field, field.scalar);
   return (json, depth) => {
-    if (!Array.isArray(json)) throw invalid('list', field, json);
+    if (!Array.isArray(json)) fail('list', field, json);
     return json.map((item: unknown) => readItem(item, depth));
   };
 }
@@ -236,11 +236,7 @@ function enumReader(
 }
 
 function fail(type: string, field: DescField, json: unknown): never {
-  throw invalid(type, field, json);
-}
-
-function invalid(type: string, field: DescField, json: unknown): BadMessage {
-  return new BadMessage(`proto: invalid value for ${type} field ${field.name}: ${preview(json)}`);
+  throw new BadMessage(`proto: invalid value for ${type} field ${field.name}: ${preview(json)}`);
 }
 
 const previewLengthMax = 64;

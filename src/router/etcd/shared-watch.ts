@@ -3,9 +3,9 @@
  * streams live in the bridge (src/bridge/watches/shared-watches.ts). The Worker adds the caller's
  * credentials, and finds another member after a failure.
  */
-import { fromBinary } from '@bufbuild/protobuf';
 import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
 import { sharedWatch } from '../../api/wire/shared-watch.ts';
+import { tryDecode } from '../../api/wire/try-decode.ts';
 import { type ConnectionOptions, MemberConnection } from '../../group/watch/connection.ts';
 import type { RequestRuntime } from '../env.ts';
 import { ClientSocket } from '../http/client-socket.ts';
@@ -13,8 +13,6 @@ import { type StreamEnd, trackEnd } from '../http/stream-ends.ts';
 import { upgradeResponse } from '../http/web-socket.ts';
 import { streamError } from './errors.ts';
 import { streamRequestsMax } from './stream-body.ts';
-
-const closeCodes = { notUnderstood: 1007, tryAgainLater: 1013 } as const;
 
 export function serveSharedWatches(
   options: ConnectionOptions,
@@ -50,7 +48,7 @@ class SharedWatches {
         if (cause === 'noLeader') this.client.bounded.sendAnyway(streamError('NoLeader').trimEnd());
         const reason =
           cause === 'noLeader' ? 'no leader' : 'no member is available to serve watches';
-        this.client.close(closeCodes.tryAgainLater, reason);
+        this.client.close('tryAgainLater', reason);
       },
     });
     this.member.open();
@@ -72,11 +70,11 @@ class SharedWatches {
   }
 
   private handleRequest(data: Uint8Array): void {
-    const request = decodeRequest(data);
-    if (request === null) this.client.close(closeCodes.notUnderstood, 'invalid message');
+    const request = tryDecode(WatchAskSchema, data, { readUnknownFields: false });
+    if (request === null) this.client.close('notUnderstood', 'invalid message');
     else if (this.state === 'open') this.sendToMember(request);
     else if (this.queued.push(request) > streamRequestsMax)
-      this.client.close(closeCodes.tryAgainLater, 'too many pending requests');
+      this.client.close('tryAgainLater', 'too many pending requests');
   }
 
   private sendToMember({ ask: request, stream }: WatchAsk): void {
@@ -99,13 +97,5 @@ class SharedWatches {
   private lose(): void {
     this.state = 'lost';
     this.client.bounded.sendAnyway(sharedWatch.lost);
-  }
-}
-
-function decodeRequest(data: Uint8Array): WatchAsk | null {
-  try {
-    return fromBinary(WatchAskSchema, data, { readUnknownFields: false });
-  } catch {
-    return null;
   }
 }

@@ -32,7 +32,6 @@ import { streamRequestsMax } from './stream-body.ts';
 import { notifyEveryMs } from './watch-interval.ts';
 import { watchText } from './watch-text.ts';
 
-const closeCodes = { notUnderstood: 1007, failed: 1011, tryAgainLater: 1013 } as const;
 const protobufProtocol = 'protobuf';
 
 interface Codec {
@@ -120,7 +119,7 @@ function serve(
     }
     pendingRequests += 1;
     if (pendingRequests > streamRequestsMax) {
-      client.close(closeCodes.tryAgainLater, 'too many pending requests');
+      client.close('tryAgainLater', 'too many pending requests');
       return;
     }
     try {
@@ -133,7 +132,7 @@ function serve(
       // etcd responds and closes the connection if this was the first message. After a later one it
       // silently stops reading.
       bounded.sendAnyway(badStreamBody(error.message));
-      client.close(closeCodes.notUnderstood, error.message.slice(0, 100));
+      client.close('notUnderstood', error.message.slice(0, 100));
     }
   }
   const closed = () => paced?.closed();
@@ -144,7 +143,7 @@ function serve(
     for await (const message of session) {
       if (message.type === 'noLeader') {
         bounded.sendAnyway(streamError('NoLeader').trimEnd());
-        client.close(closeCodes.tryAgainLater, 'no leader');
+        client.close('tryAgainLater', 'no leader');
         return;
       }
       for (const response of stream.responses(message)) {
@@ -152,16 +151,16 @@ function serve(
         const isSent = paced ? await paced.send(data) : bounded.send(data);
         pendingRequests = 0;
         if (isSent) continue;
-        client.close(closeCodes.tryAgainLater, unreadLimitReason);
+        client.close('tryAgainLater', unreadLimitReason);
         return;
       }
     }
-    client.close(closeCodes.tryAgainLater, 'no member is available to serve watches');
+    client.close('tryAgainLater', 'no member is available to serve watches');
   };
   void run().catch((error: unknown) => {
     // Only a bug gets here. A client with an open socket would wait for ever.
     console.error(error);
-    client.close(closeCodes.failed, 'internal error');
+    client.close('failed', 'internal error');
   });
   return end.promise;
 }

@@ -25,7 +25,14 @@ const lateMessagesMax = 1_000;
  */
 const closedWithinMs = 10_000;
 
-const closeCodes = { failed: 1011, tryAgainLater: 1013 } as const;
+const closeCodes = {
+  done: 1000,
+  notUnderstood: 1007,
+  violation: 1008,
+  tooMuch: 1009,
+  failed: 1011,
+  tryAgainLater: 1013,
+} as const;
 export const unreadLimitReason = 'too much unacknowledged data on this WebSocket';
 
 type Data = string | ArrayBuffer;
@@ -67,7 +74,7 @@ export class ClientSocket {
     this.abort = abort;
     this.handler = handler;
     this.bounded = new BoundedSocket(socket);
-    const crowdOut = () => this.close(closeCodes.tryAgainLater, unreadLimitReason);
+    const crowdOut = () => this.close('tryAgainLater', unreadLimitReason);
     void this.bounded.crowdedOut.then(() =>
       handler.crowdedOut ? handler.crowdedOut() : crowdOut(),
     );
@@ -87,7 +94,7 @@ export class ClientSocket {
   }
 
   /** Starts closing the socket, unless it is already closing. */
-  close(code: number, reason: string): void {
+  close(code: keyof typeof closeCodes, reason: string): void {
     if (this.isClosing) return;
     this.end();
     this.closeTimer = setTimeout(
@@ -95,7 +102,7 @@ export class ClientSocket {
       closedWithinMs,
     );
     try {
-      this.socket.close(code, reason);
+      this.socket.close(closeCodes[code], reason);
     } catch {
       // The client has already closed the socket, and the close event is on its way.
     }
@@ -133,7 +140,7 @@ export class ClientSocket {
     this.waiting.push(data);
     this.waitingBytes += sizeOf(data);
     if (this.waiting.length > waitingMax || this.waitingBytes > waitingBytesMax)
-      this.close(closeCodes.tryAgainLater, 'too many pending requests');
+      this.close('tryAgainLater', 'too many pending requests');
     else if (!this.isWorking) void this.processQueue();
   }
 
@@ -151,7 +158,7 @@ export class ClientSocket {
     } catch (error) {
       // Only a bug gets here.
       console.error(error);
-      this.close(closeCodes.failed, 'internal error');
+      this.close('failed', 'internal error');
     } finally {
       this.isWorking = false;
     }

@@ -8,12 +8,12 @@
 
 import { steadyMs } from '../../api/clock.ts';
 import { perIsolate } from '../../api/isolate.ts';
-import { isDefaultId, type MemberStatus, type TenantId, withMetrics } from '../../api/member.ts';
+import { isDefaultId, type TenantId, withMetrics } from '../../api/member.ts';
 import { attentionReasons } from '../../api/responses/tenant.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
-import { groupStatus, memberStatus } from '../../group/status.ts';
+import { groupStatus, isInitialized, memberStatus } from '../../group/status.ts';
 import { scanTenants } from '../admin/list.ts';
 import type { RouterEnv } from '../env.ts';
 import { corsHeaders, getOnly, plainText } from '../etcd/headers.ts';
@@ -74,9 +74,7 @@ function ignoreRegistryError(error: unknown): null {
 
 async function groupMetrics(env: RouterEnv, tenant: TenantId): Promise<string> {
   const { members } = await groupStatus(env, tenant, withMetricsHeader);
-  const initialized = members.filter(
-    (member): member is MemberStatus => 'born' in member && member.born,
-  );
+  const initialized = members.filter(isInitialized);
   const up = members.map(
     (member): Sample => [{ tenant, place: member.place }, 'born' in member ? 1 : 0],
   );

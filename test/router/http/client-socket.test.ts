@@ -74,7 +74,7 @@ describe("a socket's messages are no longer parsed", () => {
   test('when it is closed', async () => {
     const { client, send, counts } = openSocket();
     send(10);
-    client.close(1008, '');
+    client.close('violation', '');
     send(500);
     await vi.runAllTimersAsync();
     expect(counts).toEqual({ received: 10, gone: 1, closed: 1 });
@@ -95,7 +95,7 @@ describe("a socket's messages are no longer parsed", () => {
 describe('a connection is aborted', () => {
   test('if the client keeps sending after the close', () => {
     const { client, send, aborted } = openSocket();
-    client.close(1008, '');
+    client.close('violation', '');
     send(999);
     expect(aborted).toEqual([]);
     send(100_000);
@@ -104,7 +104,7 @@ describe('a connection is aborted', () => {
 
   test('if the client does not close its socket, because unread data stays in memory', () => {
     const [polite, unresponsive] = [openSocket(), openSocket()];
-    for (const { client } of [polite, unresponsive]) client.close(1013, '');
+    for (const { client } of [polite, unresponsive]) client.close('tryAgainLater', '');
     expect([polite.counts.closed, unresponsive.counts.closed]).toEqual([0, 0]);
     polite.leave();
     vi.advanceTimersByTime(20_000);

@@ -3,7 +3,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Admin } from '../../../api/responses/admin.ts';
-import { useShortcuts } from '../../core/keyboard.ts';
+import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { hrefOf, route } from '../../core/route.ts';
 import { adminBase, call } from '../../core/service.ts';
 import { useClock } from '../../shared/clock.ts';
@@ -72,9 +72,7 @@ function AllBackups({
   useEffect(() => setInRound(status?.schedule?.next_round_at === null), [status]);
   const [search, setSearch] = useState('');
   const [rowsMax, setRowsMax] = useState(stepRows);
-  useShortcuts([
-    { key: '/', description: 'Search', run: () => document.getElementById('search')?.focus() },
-  ]);
+  useShortcuts([searchShortcut]);
   if (!data) return <Waiting fault={fault} />;
   const found = data.filter(({ tenant }) => tenant.includes(search));
   return (

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Caller, KeyRange } from '../../core/caller.ts';
-import { useShortcuts } from '../../core/keyboard.ts';
+import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { folderOf } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { route } from '../../core/route.ts';
@@ -88,7 +88,7 @@ function KeysLayout({
     else if (at !== null) goTo({ at: null, to: null });
   };
   useShortcuts([
-    { key: '/', description: 'Search', run: () => document.getElementById('search')?.focus() },
+    searchShortcut,
     { key: 'e', description: 'Edit the selected key', run: () => edit(store) },
     { key: 'n', description: 'New key', run: create },
     { key: '[', description: 'Previous change', run: () => jump(store, -1) },

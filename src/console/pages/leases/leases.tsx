@@ -3,7 +3,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { V1 } from '../../../api/responses/v1.ts';
-import { useShortcuts } from '../../core/keyboard.ts';
+import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { displayName } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { hrefOf, navigate, route } from '../../core/route.ts';
@@ -68,9 +68,7 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
     (signal) => findLeases(base, cursor, search.trim().toLowerCase(), signal),
     [base, cursor, search],
   );
-  useShortcuts([
-    { key: '/', description: 'Search', run: () => document.getElementById('search')?.focus() },
-  ]);
+  useShortcuts([searchShortcut]);
   useClock(1_000);
   // Polling would keep the tenant awake. By the time a lease is due, its renewal or its expiry has
   // woken the tenant anyway.

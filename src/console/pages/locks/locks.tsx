@@ -3,7 +3,7 @@
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { V1 } from '../../../api/responses/v1.ts';
-import { useShortcuts } from '../../core/keyboard.ts';
+import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { bytesOf, displayName } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { hrefOf, navigate, route } from '../../core/route.ts';
@@ -68,9 +68,7 @@ export function Locks({ tenant, caller }: PageProps): JSX.Element {
     const timer = setTimeout(refetch, Math.min(pauseMaxMs, Math.max(pauseMinMs, nextMs)));
     return () => clearTimeout(timer);
   }, [data]);
-  useShortcuts([
-    { key: '/', description: 'Search', run: () => document.getElementById('search')?.focus() },
-  ]);
+  useShortcuts([searchShortcut]);
   if (!data) return <Waiting fault={fault} />;
   const { locks, next_cursor: more, askedMs: fetchedMs } = data;
   const mayRelease = (lock: Lock) =>

@@ -6,7 +6,7 @@
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { Tenant } from '../../../api/responses/tenant.ts';
-import { useShortcuts } from '../../core/keyboard.ts';
+import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { navigate, route } from '../../core/route.ts';
 import { Choice } from '../../shared/choice.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
@@ -99,7 +99,7 @@ export function Tenants(): JSX.Element {
     if (next) navigate({ path: pathOf(next) }, 'replace');
   };
   useShortcuts([
-    { key: '/', description: 'Search', run: () => document.getElementById('search')?.focus() },
+    searchShortcut,
     { key: 'ArrowDown', description: 'Next tenant', run: () => step(1) },
     { key: 'ArrowUp', description: 'Previous tenant', run: () => step(-1) },
     { key: 'Escape', description: 'Close the details', run: () => navigate({ path: '' }) },

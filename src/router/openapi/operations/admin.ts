@@ -52,6 +52,12 @@ const changed = {
   updated_at: '2026-12-22T18:25:55.101Z',
 };
 
+const registry = {
+  size: 1,
+  regions: ['weur'],
+  members: [{ id: 761, region: 'weur', role: 'leader', reachable: true }],
+};
+
 export const adminOperations: Operations = {
   'PUT /admin/tenants/{name}': {
     text: 'Create a tenant. 202 means that it serves requests, but does not have its `replicas` or `local_reads` yet.',
@@ -220,20 +226,12 @@ export const adminOperations: Operations = {
   },
   'GET /admin/registry': {
     text: "List the registry's members and their regions, and show its move if one is in progress",
-    response: {
-      size: 1,
-      regions: ['weur'],
-      members: [{ id: 761, region: 'weur', role: 'leader', reachable: true }],
-    },
+    response: registry,
   },
   'PATCH /admin/registry': {
     text: 'Move the registry to other regions. It keeps serving, and 202 means that the move has started.',
     body: { regions: ['weur'] },
-    response: {
-      size: 1,
-      regions: ['weur'],
-      members: [{ id: 761, region: 'weur', role: 'leader', reachable: true }],
-    },
+    response: registry,
   },
   'GET /admin/nodes': {
     text: 'List the nodes and whether they respond. It wakes no tenant. The list is empty on Cloudflare and for a single process.',

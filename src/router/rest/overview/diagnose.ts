@@ -5,6 +5,7 @@ import type { MemberStatus } from '../../../api/member.ts';
 import { type Overview, reasons } from '../../../api/responses/overview.ts';
 import { nearlyFull } from '../../../control/rows/attention.ts';
 import { regionRiskOf } from '../../../group/region-risk.ts';
+import { type GroupStatus, isInitialized } from '../../../group/status.ts';
 import type { Report } from '../cluster/report.ts';
 
 type Findings = Partial<Record<(typeof reasons)[number], string | false | undefined>>;
@@ -13,10 +14,8 @@ type Findings = Partial<Record<(typeof reasons)[number], string | false | undefi
  * Returns the leader, or else the member with the newest log, or null if no initialized member has
  * responded.
  */
-export function mostCurrentMember({ leader, members }: Report): MemberStatus | null {
-  const initialized = members.flatMap((member) =>
-    'born' in member && member.born ? [member] : [],
-  );
+export function mostCurrentMember({ leader, members }: GroupStatus): MemberStatus | null {
+  const initialized = members.filter(isInitialized);
   initialized.sort((a, b) => b.term - a.term || b.lastIndex - a.lastIndex);
   return initialized.find(({ place: slot }) => slot === leader) ?? initialized[0] ?? null;
 }

@@ -29,7 +29,6 @@ const messageCharsMax = 64 * 1024;
  * protocol.
  */
 const errorsMax = 32;
-const closeCodes = { misunderstood: 1008, tryAgainLater: 1013 } as const;
 
 const id = v.union([v.pipe(v.string(), v.maxLength(64)), v.pipe(v.number(), v.safeInteger())]);
 const revision = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
@@ -105,7 +104,7 @@ class SocketWatches {
         this.crowdedOut();
         return;
       }
-    this.client.close(closeCodes.tryAgainLater, 'no member is available to serve watches');
+    this.client.close('tryAgainLater', 'no member is available to serve watches');
   }
 
   /** Returns false if the client has disconnected or has too much unacknowledged data. */
@@ -117,10 +116,7 @@ class SocketWatches {
 
   crowdedOut(): void {
     this.client.bounded.sendAnyway(JSON.stringify({ op: 'overflow' }));
-    this.client.close(
-      closeCodes.tryAgainLater,
-      'the client is too slow; read faster, or send receipts',
-    );
+    this.client.close('tryAgainLater', 'the client is too slow; read faster, or send receipts');
   }
 
   *onMessage(data: string | ArrayBuffer): Generator<void, void> {
@@ -156,8 +152,7 @@ class SocketWatches {
   private reportError({ code, message }: Refusal, id: Id | undefined): void {
     this.errors += 1;
     this.client.bounded.sendAnyway(JSON.stringify({ op: 'error', id, code, detail: message }));
-    if (this.errors >= errorsMax)
-      this.client.close(closeCodes.misunderstood, 'too many invalid messages');
+    if (this.errors >= errorsMax) this.client.close('violation', 'too many invalid messages');
   }
 
   private watch(request: v.InferOutput<typeof watchMessage>): void {

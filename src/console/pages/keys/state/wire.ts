@@ -1,16 +1,15 @@
 /** Converts the keys and items in `/v1` responses to the console's key names and items. */
 import type { V1 } from '../../../../api/responses/v1.ts';
+import { textOf } from '../../../../transfer/entry.ts';
 import { keyName, nameOf, pathOf } from '../../../core/names.ts';
 import type { Value } from '../../../formats/format.ts';
-import { textOf } from '../../../formats/protobuf.ts';
 
 export type WireKey = Pick<WireItem, 'key' | 'key_encoding'>;
 
 export type WireItem = V1['listedItem'];
 
 /** A key as it is at some revision, with its value. */
-export interface Item {
-  readonly name: string;
+export interface Item extends Value {
   /** The revision of the key's last change. */
   readonly revision: number;
   readonly createRevision: number;
@@ -18,12 +17,6 @@ export interface Item {
   readonly lease: string | null;
   /** The deadline that a TTL has set, in ISO 8601. */
   readonly expiresAt?: string | undefined;
-  /** Null if the value is binary or was not fetched. */
-  readonly text: string | null;
-  /** In a list, this may be only the start of the value. */
-  readonly bytes: Uint8Array | null;
-  /** The size of the full value in bytes. */
-  readonly size: number;
 }
 
 const encoder = new TextEncoder();
@@ -56,9 +49,6 @@ export function itemIn(wire: WireItem): Item {
 
 export const decode = (text: string): Uint8Array =>
   Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
-
-export const base64 = (bytes: Uint8Array): string =>
-  btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
 
 /** Compares only the values, and ignores their keys and metadata. */
 export function isSameValue(first: Value, second: Value): boolean {

@@ -4,9 +4,9 @@
  * read. A put that keeps a key's lease fails the whole transaction if the key was deleted. So
  * either everything is written, or nothing.
  */
+import { base64 } from '../../../../client/item.ts';
 import { bytesOf } from '../../../core/names.ts';
 import { baseOf, call, isRetryable, type RequestError } from '../../../core/service.ts';
-import { base64 } from '../state/wire.ts';
 import { type Mutation, sortByKey } from './steps.ts';
 
 /** The lists of a transaction and of one nested in it may have 128 entries together. */

@@ -1,4 +1,4 @@
-/** Parses the URLs in etcd's flags. The scheme https enables TLS. */
+/** Parses the URLs in flags. The scheme https enables TLS. */
 import { hostOf } from '../api/util/host.ts';
 
 export interface Address {
