@@ -361,8 +361,8 @@ export const mutants: readonly Mutant[] = [
     rule: 18,
     bug: 'a damaged member resumes after a restart',
     within: 'SlotState.open',
-    find: 'markHolder?.mark ?? loadMark(sql)',
-    replace: 'markHolder?.mark',
+    find: 'markHolder.mark ?? loadMark(sql)',
+    replace: 'markHolder.mark',
     foundBy: 'stays stopped after a restart if its hash differs',
   },
   {
