@@ -1,6 +1,7 @@
 /** The command line of `quorate-grpc`. */
 import type { X509Certificate } from 'node:crypto';
 import { Command } from 'commander';
+import { durationMs } from '../api/util/parse-time.ts';
 import {
   BadFile,
   certificatesIn,
@@ -217,19 +218,12 @@ function parseCount(option: string, text: string): number {
   return Number(text);
 }
 
-const unitMs = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 } as const;
 /** The longest delay that Node's timers support. */
 const msMax = 2 ** 31 - 1;
 
 function parseDurationMs(option: string, text: string): number {
-  // As in Go, a duration can have several parts: 2h0m0s.
-  const parts = [...text.matchAll(/(\d{1,9})(ms|s|m|h)/g)];
-  const isWhole = parts.map(([part]) => part).join('') === text;
-  const ms = parts.reduce(
-    (sum, [, digits, unit]) => sum + Number(digits) * unitMs[unit as keyof typeof unitMs],
-    0,
-  );
-  if (!(isWhole && ms > 0 && ms <= msMax))
+  const ms = durationMs(text);
+  if (!(ms > 0 && ms <= msMax))
     throw new BadOptions(
       `Invalid ${option} ${text}: expected a duration such as 500ms, 20s, 5m or 2h`,
     );

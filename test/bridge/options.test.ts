@@ -72,6 +72,11 @@ it.each([
   expect(() => options('--target', 'https://a', ...args)).toThrow(why);
 });
 
+it('a duration is spelled as in the other commands', () => {
+  const { keepAlive } = options('--grpc-keepalive-interval=1d', '--grpc-keepalive-timeout=1.5s');
+  expect(keepAlive).toMatchObject({ intervalMs: 86_400_000, timeoutMs: 1_500 });
+});
+
 it('an invalid number, duration or address is rejected', () => {
   for (const [option, text] of [
     ['--max-connections', '0'],
