@@ -261,9 +261,13 @@ describe('a large reply', () => {
 it('a self-hosted member restarts if its clock is set back, because its timers fire late', {
   meta: { uncaught: ['the clock was set back'] },
 }, async () => {
-  const deployed = ownEnv(env);
-  Object.assign(env, withConfig(deployed, { isSelfHosted: true }));
-  onTestFinished(() => void Object.assign(env, deployed));
+  const selfHosted = withConfig(ownEnv(env), { isSelfHosted: true });
+  // All test files share `env`.
+  const added = Reflect.ownKeys(selfHosted).filter((key) => !(key in env));
+  Object.assign(env, selfHosted);
+  onTestFinished(() => {
+    for (const key of added) Reflect.deleteProperty(env, key);
+  });
   const boot = async () => (await statusOf('set-back'))[0]?.boot ?? 0;
   expect((await put('set-back', 'a', '1')).status).toBe(200);
   const before = await boot();
