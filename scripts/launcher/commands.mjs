@@ -41,6 +41,9 @@ const tasks = {
     steps: [['vitest', 'run', '--tags-filter=long || scaled']],
     env: { LONG_TESTS: 'true' },
   },
+  'bench:app': {
+    steps: [['--single-threaded-gc', '--max-semi-space-size=64', 'bench/app/main.ts']],
+  },
   'bench:control-planes': { steps: [['scripts/build.ts'], ['bench/control-planes.ts']] },
 };
 
