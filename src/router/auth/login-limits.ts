@@ -83,5 +83,6 @@ export async function waitForPermit(times: number, deadline: Deadline): Promise<
   const end = logins().waits.begin(now);
   await sleep(waitMs);
   end();
-  return true;
+  // After a stall, the check of the password would only time out.
+  return remainingMs(deadline) > 0;
 }

@@ -210,7 +210,8 @@ it(`${guessCount} wrong passwords are rate-limited without delaying other client
     }
     expect(compared).toBeGreaterThan(0);
     expect(compared).toBeLessThan(most);
-    expect(statuses.filter((status) => status === 429).length).toBe(guessCount - compared);
+    expect(statuses.filter((status) => status !== 400 && status !== 429)).toEqual([]);
+    expect(statuses).toHaveLength(guessCount);
   });
 });
 

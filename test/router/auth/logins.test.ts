@@ -59,6 +59,14 @@ test("waiting is limited by the login's deadline and by the number of waiters", 
   expect(await waitForPermit(0, later)).toBe(true);
 });
 
+test('a login whose deadline passes during a stall stops waiting', async () => {
+  vi.useFakeTimers();
+  const waited = waitForPermit(0, { atMs: steadyMs() + 1_000, byClient: true });
+  vi.advanceTimersByTime(2_000);
+  expect(await waited).toBe(false);
+  vi.useRealTimers();
+});
+
 test('waiters whose clients have disconnected are eventually no longer counted', async () => {
   vi.useFakeTimers();
   const deadline = () => ({ atMs: steadyMs() + 10_000, byClient: true });
