@@ -91,9 +91,9 @@ describe('1,000 watchers and 1,000 leases', () => {
     for (let n = 0; n < puts; n += 1) await post('/v3/lease/keepalive', { ID: leases[n] });
     const costs = usageBetween(before, await idleCounters(gateway));
     const rows = costs.map((cost) => cost.rows).sort((a, b) => a - b);
-    // The leader also saves the tenant's usage, at most once a minute.
+    // A member that has served a client also saves the tenant's usage, at most once a minute.
     const usageRowsMax = Math.ceil((performance.now() - startMs) / 60_000);
-    expect(rows.slice(0, 2)).toEqual([0, 0]);
+    expect(rows[1]).toBeLessThanOrEqual(usageRowsMax);
     expect(rows[2]).toBeGreaterThanOrEqual(puts);
     expect(rows[2]).toBeLessThanOrEqual(puts + usageRowsMax);
     expect(costs.map(({ alarms, watchMessages }) => alarms + watchMessages)).toEqual([0, 0, 0]);

@@ -40,14 +40,15 @@ async function statusOf(tenant: string, slot: number): Promise<MemberStatus> {
   return (await stubOf(tenant, slot).fetch(memberPaths.status)).json();
 }
 
-async function readAt(tenant: string, slot: number, key: string): Promise<string | null> {
+/** Resolves to undefined if the member refuses the read. */
+async function readAt(tenant: string, slot: number, key: string) {
   const range = create(RangeRequestSchema, { key: new TextEncoder().encode(key) });
   const op: MemberRequest['op'] = { case: 'range', value: range };
   const request = create(MemberRequestSchema, { protocol: 1, op, readHere: true });
   const body = toBinary(MemberRequestSchema, request) as Uint8Array<ArrayBuffer>;
   const response = await stubOf(tenant, slot).fetch(memberPaths.client, { method: 'POST', body });
   const { outcome } = fromBinary(MemberReplySchema, new Uint8Array(await response.arrayBuffer()));
-  if (outcome.case !== 'response') return null;
+  if (outcome.case !== 'response') return undefined;
   const [kv] = fromBinary(RangeResponseSchema, outcome.value).kvs;
   return kv ? new TextDecoder().decode(kv.value) : null;
 }
@@ -65,6 +66,8 @@ describe('a group in workerd', () => {
     expect(await setMembers('moving', [4, 5, 6])).toBe(200);
     expect(await put('moving', 'b', '2')).toBe(201);
     await eventually(async () => (await statusOf('moving', 6)).revision === 3);
+    // This member may not have been needed for the majority, or may be looking for the new leader.
+    await eventually(async () => (await readAt('moving', 5, 'a')) !== undefined);
     expect(await readAt('moving', 5, 'a')).toBe('1');
     await eventually(async () => !(await statusOf('moving', 1)).born);
     await evict('moving', [1, 2, 3, 4, 5, 6]);
