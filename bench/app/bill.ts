@@ -1,4 +1,4 @@
-/** What a workload costs over the whole lifetime of its data. */
+/** A workload's cost over the whole lifetime of its data. */
 import type { Site } from './applications.ts';
 import type { Usage } from './object.ts';
 

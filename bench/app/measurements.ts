@@ -1,4 +1,4 @@
-/** What the benchmark measures of an application. Each measurement deploys it afresh. */
+/** The benchmark's measurements of an application. Each one deploys it afresh. */
 import { median } from '../support/statistics.ts';
 import { type Application, type Site, withSite } from './applications.ts';
 import { type Bill, billOf, type Load } from './bill.ts';

@@ -3,7 +3,7 @@ import type { Cancellable, World } from '../../test/sim/world.ts';
 import type { Region } from '../wan/round-trips.ts';
 import { EmulatedSql } from './storage.ts';
 
-/** What Cloudflare bills. */
+/** The usage that Cloudflare bills. */
 export interface Usage {
   workerRequests: number;
   /** Includes alarms. */

@@ -12,7 +12,7 @@ type Settings = {
 };
 export type Config = Settings & Readonly<ReturnType<typeof parse>>;
 
-/** What `quorate serve` tells the Worker about its process. An application's variables never count. */
+/** `quorate serve` describes its process to the Worker in these variables. An application's variables never count. */
 export interface ServerVariables {
   /** The NodeList that this process started with, as JSON. Omitted on a standalone server. */
   readonly NODES?: string;

@@ -16,7 +16,7 @@ interface Syntax {
   readonly expected?: string;
   /** Called only for a value that is not empty. */
   readonly isValid?: (text: string, textOf: TextOf) => boolean;
-  /** What happens while the value is invalid, if that is worse than a default. */
+  /** The effect of an invalid value, if that is worse than a default. */
   readonly effect?: string;
   /** The value is validated only if this other variable is set. */
   readonly needs?: string;

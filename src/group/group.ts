@@ -30,7 +30,7 @@ export interface Group {
   layout: Layout | null;
   /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
-  /** What to change, if the last search for the leader has failed because the Worker is misconfigured. */
+  /** Advice for the operator, if the last search for the leader has failed because the Worker is misconfigured. */
   setupAdvice: string;
   /** Until when the tenant is rate-limited (rate.ts), or 0. */
   readonly rateLimitedUntilMs: Record<RateBucket, number>;

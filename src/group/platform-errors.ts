@@ -67,7 +67,7 @@ export function platformFault(error: unknown): PlatformFault {
   return { maybeDelivered: !(isRefusal || isOverQuota), isUnreachable: false, reason };
 }
 
-/** What another Durable Object class does with a member's request. No outage has these effects. */
+/** Another Durable Object class fails a member's request in these ways. No outage does. */
 const wrongClass = /does not export a fetch|returned (status 4|an invalid reply)|^SyntaxError/;
 
 /** Returns what to change if a call has failed with `reason` because of the Worker's configuration. */

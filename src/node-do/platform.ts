@@ -110,7 +110,7 @@ export interface Network {
   setPong(text: string): void;
 }
 
-/** What a member passes on to the control plane and to the operator. */
+/** A member's reports to the control plane and to the operator. */
 export interface Reports {
   /** Called when a replica starts in this slot. */
   onMemberStart(members: Configuration): void;
@@ -135,7 +135,7 @@ export interface Reports {
   registerGauges(): MemberGauges | null;
 }
 
-/** What slot/founder.ts must know before it creates a tenant's group. */
+/** slot/founder.ts consults these before it creates a tenant's group. */
 export interface Founding {
   /** Whether this node may create a group. */
   mayFound(): Promise<boolean>;

@@ -1,4 +1,4 @@
-/** What a simulated member does in the respects that its simulator does not model. */
+/** A simulated member uses these defaults for everything that its simulator does not model. */
 import { foundingSlots } from '../../src/api/limits.ts';
 import type { Founding, Platform, Reports } from '../../src/node-do/platform.ts';
 
