@@ -5,6 +5,7 @@
  * data, never a promise or a timer, and each revalidation belongs to the request that began it.
  * Other calls share it by polling the cache with timers of their own.
  */
+import { cacheOwnerOf } from './cache-owner.ts';
 import { type CallOptions, Calls } from './calls.ts';
 import { type Items, readItems, settingOf, valuesOf } from './config.ts';
 import { abortedBy, deadline, type Limits, timedOut, within } from './deadline.ts';
@@ -176,9 +177,7 @@ function configOf<T extends object>(
 }
 
 function entryFor({ binding, bases, token }: Settings, prefix: string): Entry {
-  // `openStore` returns a new binding each time, which names its namespace and tenant in `cacheKey`.
-  const { cacheKey } = Object(binding);
-  const [owner, tenant] = Array.isArray(cacheKey) ? cacheKey : [binding ?? caches];
+  const [owner, tenant] = cacheOwnerOf(binding, caches);
   const cache = caches.get(owner) ?? new Map<string, Entry>();
   caches.set(owner, cache);
   const name = JSON.stringify([bases, tenant, token, prefix]);

@@ -4,6 +4,7 @@
  * The package's types come from index.ts, so users don't see the additions.
  */
 // biome-ignore lint/performance/noBarrelFile: the root of a bundle
+export { cacheOwnerOf } from './cache-owner.ts';
 export { hasDefaults } from './cached-config.ts';
 export { invalid } from './errors.ts';
 export * from './index.ts';

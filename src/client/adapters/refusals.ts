@@ -4,7 +4,7 @@
  */
 import type { Calls } from '../calls.ts';
 import type { CallOptions, Client } from '../index.ts';
-import { setRecent } from '../internal.ts';
+import { cacheOwnerOf, setRecent } from '../internal.ts';
 
 const askEveryMs = 1_000;
 /** Visitors may choose their IDs, so a bounded number of entries is not enough. */
@@ -37,9 +37,7 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
   // An application's test may pass a fake client.
   const { calls } = db as unknown as { calls?: Calls };
   const binding = calls ? calls.settings.binding : db;
-  // `openStore` returns a new binding each time, which names its namespace and tenant in `cacheKey`.
-  const { cacheKey } = Object(binding);
-  const [owner, tenant] = Array.isArray(cacheKey) ? cacheKey : [binding ?? entries];
+  const [owner, tenant] = cacheOwnerOf(binding, entries);
   if (!ownerIds.has(owner)) ownerIds.set(owner, ++owners);
   const text = JSON.stringify(subject);
   const { bases, token } = calls?.settings ?? {};
