@@ -315,4 +315,8 @@ export const regressions: readonly {
     seed: 1000063769517,
     found: 'an alarm that had just been set again was dropped without a retry (simulator)',
   },
+  {
+    seed: 1000150516329,
+    found: "a retry's stored result from before a recovery counted as a new write (oracle)",
+  },
 ];

@@ -81,15 +81,21 @@ function newGroupHistory(simulation: Simulation, successorId: string): History {
 
 /**
  * Revisions are fencing tokens, so every revision of the new group must exceed those of the old
- * one.
+ * one. The new group may repeat the stored result of an idempotent write that the old one committed.
  */
 function checkTokens(simulation: Simulation, successorId: string): void {
+  const { groups, recovery, writes } = simulation;
+  const held = groups.first.commonRevision(groups.current);
+  const begunMs = recovery.requestedAtMs ?? 0;
   const written = simulation.history.operations
     .filter(isCompleted)
     .filter(({ outcome }) => hasChanged(outcome));
+  const isNew = (operation: (typeof written)[number]) =>
+    isServedBy(operation, successorId) &&
+    !(writes.haveKeys && operation.invokedMs < begunMs && operation.outcome.revision <= held);
   const [later, former] = [true, false].map((isLater) =>
     written
-      .filter((operation) => isServedBy(operation, successorId) === isLater)
+      .filter((operation) => isNew(operation) === isLater)
       .map(({ outcome }) => outcome.revision),
   ) as [number[], number[]];
   const lowest = Math.min(...later);
