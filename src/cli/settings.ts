@@ -88,6 +88,10 @@ export function settingsFromEnvironment(env: NodeJS.ProcessEnv): ServiceSettings
   // A JWKS from a file has several lines, which workerd's configuration cannot hold.
   if (values.jwtKeys && !URL.canParse(values.jwtKeys))
     variables.JWT_KEYS = JSON.stringify(JSON.parse(values.jwtKeys));
+  if (values.jwtKeys && apiToken === undefined && !env.OPEN_DEFAULT)
+    console.warn(
+      'Warning: JWT_KEYS is set, but clients without a token have full access. To require a token, set API_TOKEN or OPEN_DEFAULT=false.',
+    );
   return {
     host: env.HOST || '127.0.0.1',
     port,
