@@ -1,4 +1,5 @@
 /** The calls with which the control plane queries and changes one group. */
+
 import { steadyMs } from '../api/clock.ts';
 import { defaultRequestTimeoutMs } from '../api/limits.ts';
 import { type MemberStatus, type TenantId, withMetrics } from '../api/member.ts';
@@ -7,6 +8,7 @@ import { remainingMs, startDeadline } from '../group/deadline.ts';
 import type { GroupEnv } from '../group/env.ts';
 import { hasLeader } from '../group/leader.ts';
 import type { PreparedRequest } from '../group/prepare.ts';
+import { causeOf } from '../group/result.ts';
 import { sendPrepared } from '../group/send-prepared.ts';
 import {
   type GroupStatus,
@@ -114,6 +116,6 @@ export async function submit(
 ): Promise<Uint8Array> {
   const credentials = { ...operator, client: caller?.client ?? '' };
   const reply = await sendPrepared({ env, tenant, credentials, deadline }, request);
-  if (!reply.ok) throw new Refused(`${tenant}: ${reply.detail || reply.error}`, reply.error);
+  if (!reply.ok) throw new Refused(`${tenant}: ${causeOf(reply)}`, reply.error);
   return reply.response;
 }

@@ -32,7 +32,7 @@ import { groupSize } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
 import { setupAdvice } from '../group/platform-errors.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
-import { type Refused, refused } from '../group/result.ts';
+import { causeOf, type Refused, refused } from '../group/result.ts';
 import { readIfFounded } from '../group/send.ts';
 import { sendPrepared } from '../group/send-prepared.ts';
 import { findInRegions, groupStatus, isInitialized, memberStatus } from '../group/status.ts';
@@ -79,7 +79,7 @@ export class RegistryError extends Error {
   override readonly name: string = 'RegistryError';
   readonly refused: Refused;
   constructor(refused: Refused, who = 'the tenant registry') {
-    super(`${who}: ${refused.detail || refused.error}`);
+    super(`${who}: ${causeOf(refused)}`);
     this.refused = refused;
   }
 }

@@ -1,5 +1,5 @@
 /** A request to a tenant's group, and its result. */
-import { type EtcdErrorName, isEtcdErrorName } from '../api/errors.ts';
+import { type EtcdErrorName, etcdErrors, isEtcdErrorName } from '../api/errors.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
 import type { MemberCall, MemberResult } from './call.ts';
 import type { Deadline } from './deadline.ts';
@@ -59,6 +59,9 @@ export interface Refused {
 export function refused(error: EtcdErrorName, outcomeUnknown: boolean, detail: string): Refused {
   return { ok: false, error, outcomeUnknown, detail, servedBy: undefined };
 }
+
+/** The cause of a refusal, for a message that an operator reads. */
+export const causeOf = ({ error, detail }: Refused) => detail || etcdErrors[error].message;
 
 export function refusedBy(
   servedBy: Server | undefined,

@@ -61,6 +61,28 @@ it('a dry run exits with 4 if only a later page is incomplete', async () => {
   expect(code).toBe(4);
 });
 
+it.each([
+  { checks: ['ok', 'ok'], code: 0, error: '' },
+  { checks: ['ok', 'the snapshot is truncated'], code: 4, error: '1 of 2 backups failed' },
+  { checks: ['ok', undefined], code: 4, error: '1 of 2 backups were not read in time' },
+  { checks: [], code: 4, error: 'No backups of acme were found' },
+])('backups --check exits with $code after the checks $checks', async ({ checks, code, error }) => {
+  const page = { items: checks.map((check) => ({ tenant: 'acme', check })), next_cursor: null };
+  const result = await tenants('backups acme --check', (request) => [
+    200,
+    request.includes('/status') ? { scheduled: true, warnings: [] } : page,
+  ]);
+  expect(result).toEqual({ code, errors: expect.stringContaining(error) });
+});
+
+it('backups reports that there are none, and that none are scheduled', async () => {
+  const response = { items: [], next_cursor: null, scheduled: false, warnings: [] };
+  expect(await tenants('backups', () => [200, response])).toEqual({
+    code: 0,
+    errors: expect.stringMatching(/No backups were found.*BACKUP_EVERY/s),
+  });
+});
+
 it('the restore of one tenant exits with 4 if members are missing', async () => {
   const restored = { group: 'a', revision: 2, voters: [1], wanted: [1, 2, 3], detail: 'timeout' };
   expect((await tenants('restore acme acme/a.snapshot', () => [202, restored])).code).toBe(4);

@@ -328,6 +328,29 @@ test('the list comes from the destination, in pages, with the former owners of e
   ]);
 });
 
+test('the list reports a backup that was saved, but is missing from the destination', async () => {
+  await runFor(0);
+  await send('DELETE', '/admin/tenants/zoo');
+  advanceClock(hour);
+  await report('shop', 3);
+  await runFor(0);
+  const missing = (await listEntryOf('shop')).backup;
+  // This is what a node sees if it does not share the directory with the node that wrote the files.
+  isHidden = (name) => name === missing || /^(acme|zoo)\//.test(name);
+  expect((await send('GET', '/admin/backups')).json.items).toMatchObject([
+    { tenant: 'acme', fault: expect.stringContaining('all nodes must share it') },
+    { tenant: 'shop', revision: 2, fault: expect.stringContaining(missing) },
+  ]);
+});
+
+test('a failure is described in words, and not by the internal name of the error', async () => {
+  const { script } = fleet.fake;
+  fleet.fake.script = (sent) =>
+    sent.request.op.case === 'backupOpen' ? failure('Corrupt') : script(sent);
+  await runFor(0);
+  expect((await listEntryOf('acme')).fault).toContain('corrupt cluster');
+});
+
 test('a tenant whose backups fail needs attention', async () => {
   await fleet.run(scheduleBackups(env()));
   onWrite = () => {

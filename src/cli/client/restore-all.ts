@@ -148,6 +148,16 @@ export function reportRestored({ wanted, replaced }: Json): number {
   return 4;
 }
 
+/** Returns exit code 4 unless there are backups, and all of them were read and found intact. */
+export function reportChecked(backups: readonly Json[]): number {
+  const unverified = backups.filter(({ check }) => check !== 'ok');
+  const unread = unverified.filter(({ check }) => check === undefined).length;
+  const failed = unverified.length - unread;
+  if (failed > 0) console.error(`${failed} of ${backups.length} backups failed the check.`);
+  if (unread > 0) console.error(`${unread} of ${backups.length} backups were not read in time.`);
+  return backups.length > 0 && unverified.length === 0 ? 0 : 4;
+}
+
 /** Prints the warnings that the list of backups cannot show. Version 0.1.0 has no backup status. */
 export async function warnOfBackups(connection: Connection): Promise<void> {
   const status = await requestJson<Admin['backupStatus']>(
@@ -156,6 +166,8 @@ export async function warnOfBackups(connection: Connection): Promise<void> {
     '/admin/backups/status',
   ).catch(() => null);
   for (const warning of status?.warnings ?? []) warn(warning);
+  if (status?.scheduled === false)
+    warn('Scheduled backups are off. To turn them on, set BACKUP_EVERY on every server.');
   if (status?.started_empty)
     warn(
       'This deployment started empty. To restore these backups, run `quorate tenants restore --all`.',

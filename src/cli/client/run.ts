@@ -77,6 +77,7 @@ export function explainError(error: Error): string {
       /etcdserver: user name is empty; pass it as `token`/,
       'the tenant has etcd authentication enabled; use --token with an API token, or with the token that POST /v3/auth/authenticate returns for a user',
     )
+    .replace('pass it as `token`', 'pass it as --token or in QUORATE_TOKEN')
     .replace('`token`', '--token')
     .replace('`wait`', '--wait')
     .replace('{ once: true }', '--once');

@@ -23,7 +23,13 @@ import {
   tenantPath,
   warnOfImplicitTenants,
 } from './requests.ts';
-import { type RestoreFlags, reportRestored, restoreAll, warnOfBackups } from './restore-all.ts';
+import {
+  type RestoreFlags,
+  reportChecked,
+  reportRestored,
+  restoreAll,
+  warnOfBackups,
+} from './restore-all.ts';
 import { defineAction } from './run.ts';
 import { waitUntilSettled } from './settled.ts';
 import { noTimeout } from './snapshot.ts';
@@ -267,7 +273,9 @@ export function defineTenants(program: Command): void {
         'owner',
       ];
       print(connection.isJson, { items }, table(items, fields));
+      if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
       await warnOfBackups(connection);
+      return check ? reportChecked(items) : 0;
     },
   );
   defineAction(

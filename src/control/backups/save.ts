@@ -2,6 +2,7 @@
  * Saves one tenant part by part. The work may stop after any part and resume in another instance. A large
  * tenant gets a full backup, followed by incremental ones (src/backup/chain.ts).
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, steadyMs } from '../../api/clock.ts';
@@ -16,6 +17,7 @@ import { discardParts, noSavedParts, type SavedParts, savePart } from '../../bac
 import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
 import { operator } from '../../group/credentials.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
+import { causeOf } from '../../group/result.ts';
 import { closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { memberStatus } from '../../group/status.ts';
 import type { ControlContext } from '../registry.ts';
@@ -90,7 +92,7 @@ export async function beginBackup(
   const response = await openSnapshot(source, 0, { allowsDeleted: tenant.deletedAt !== undefined });
   if (!response.ok) {
     const isBusy = response.error === 'TooManyRequests';
-    const reason = isBusy ? 'too many snapshots are open' : response.detail || response.error;
+    const reason = isBusy ? 'too many snapshots are open' : causeOf(response);
     throw new SnapshotUnavailable(`the tenant could not open a snapshot: ${reason}`);
   }
   const revision = Number(response.revision);

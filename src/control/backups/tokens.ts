@@ -13,6 +13,7 @@ import { BadSnapshot } from '../../backup/format.ts';
 import { BackupSecret } from '../../backup/secret.ts';
 import { operator } from '../../group/credentials.ts';
 import { prepareTenantQuery } from '../../group/prepare.ts';
+import { causeOf } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import type { ControlEnv } from '../env.ts';
 import type { ControlContext } from '../registry.ts';
@@ -42,7 +43,7 @@ export async function readTokens(
 ): Promise<CreateToken[] | 'older-version'> {
   const plan = prepareTenantQuery({ case: 'listTokens', value: { asRecords: true } });
   const reply = await sendPrepared({ env, deadline, tenant, credentials: operator }, plan);
-  if (!reply.ok) throw new Error(`its tokens could not be read: ${reply.detail || reply.error}`);
+  if (!reply.ok) throw new Error(`its tokens could not be read: ${causeOf(reply)}`);
   const { tokens, records } = fromBinary(ApiTokensSchema, reply.response);
   return tokens.length > 0 ? 'older-version' : records;
 }

@@ -6,10 +6,12 @@
  * again, because a snapshot always yields the same chunks. If the snapshot is lost, another one
  * begins at the same revision.
  */
+
 import { configOf } from '../../api/config.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import type { TenantId } from '../../api/member.ts';
 import { operator } from '../../group/credentials.ts';
+import { causeOf } from '../../group/result.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { randomId, type SendResult, sendSnapshot } from '../../group/snapshot/write.ts';
 import { groupStatus, isInitialized } from '../../group/status.ts';
@@ -59,7 +61,7 @@ async function open(
     return { id, place: slot, group: randomId(), cursor: '', sent: 0 };
   }
   if (!permanentErrors.has(opened.error))
-    throw new Unfinished(`cannot read ${from}: ${opened.detail || opened.error}`);
+    throw new Unfinished(`cannot read ${from}: ${causeOf(opened)}`);
   await dropRecord(context, record);
   throw new SourceError(opened);
 }

@@ -1,8 +1,10 @@
 /** Sends the commands of a replacement to the two groups (consensus-rules.md 16). */
+
 import { fromBinary } from '@bufbuild/protobuf';
 import { TenantChangedSchema } from '../../api/gen/tenant_pb.js';
 import { operator } from '../../group/credentials.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';
+import { causeOf } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { settingsOf } from '../members/settings.ts';
@@ -53,7 +55,7 @@ async function send(
   const request = { ...prepareTenantChange(change), repeatable: true } as PreparedRequest;
   const reply = await sendPrepared({ env, deadline, tenant: id, credentials: operator }, request);
   if (reply.ok) return fromBinary(TenantChangedSchema, reply.response);
-  if (reply.error !== 'NotCapable') throw new Unfinished(`${id}: ${reply.detail || reply.error}`);
+  if (reply.error !== 'NotCapable') throw new Unfinished(`${id}: ${causeOf(reply)}`);
   const reason = 'one of its members is unreachable or runs version 0.2.0 or older';
   throw new TenantError('not-ready', `${name} cannot be replaced yet: ${reason}`);
 }

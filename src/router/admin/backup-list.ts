@@ -105,13 +105,22 @@ async function listNewest(call: Call, { limit, cursor }: QueryOf<typeof backupsQ
   const isFormer = await formerOwnerPredicate(call, names);
   const items = names.flatMap((tenant) => {
     const status = statuses.get(tenant);
-    const { last, fault } = status ?? {};
     const backups = found.get(tenant) ?? [];
-    const fromRegistry =
-      status && last && !isComplete
-        ? [{ ...last, name: nameOfLast({ name: tenant, id: status.id }, last) }]
-        : [];
-    const described = [...backups, ...fromRegistry]
+    const last = status?.last && {
+      ...status.last,
+      name: nameOfLast({ name: tenant, id: status.id }, status.last),
+    };
+    // A newer backup may have replaced the last one since the status was read.
+    const isMissing =
+      last &&
+      isComplete &&
+      !isFormer(last) &&
+      !backups.some(({ atMs }) => atMs > last.atMs - 1_000);
+    const fault =
+      status?.fault?.detail ??
+      (isMissing &&
+        `${last.name} was saved, but is missing from the destination; if that is a directory, all nodes must share it`);
+    const described = [...backups, ...(last && !isComplete ? [last] : [])]
       .sort((a, b) => b.atMs - a.atMs)
       .map((entry) => itemOf(entry, isFormer));
     const newestPerOwner = [
@@ -121,7 +130,7 @@ async function listNewest(call: Call, { limit, cursor }: QueryOf<typeof backupsQ
       ({ owner }) => owner === 'current',
     );
     const former = newestPerOwner.filter(({ owner }) => owner === 'former');
-    return [...(current ? [{ ...current, ...(fault && { fault: fault.detail }) }] : []), ...former];
+    return [...(current ? [{ ...current, ...(fault && { fault }) }] : []), ...former];
   });
   const isLast = ends.length === 0 && names.length === all.length;
   return { items, next_cursor: isLast ? null : (names.at(-1) ?? null) };

@@ -80,7 +80,8 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   expiring_tokens: 'API tokens that are in use and expire within 14 days',
   failing_since: 'When the first of these failures occurred',
   failures: 'The number of consecutive failed attempts',
-  fault: 'Why backups of the tenant have been failing since the last one',
+  fault:
+    'Why backups of the tenant have been failing since the last one, or that the last one is missing',
   events: 'The change to each key',
   expires_at: 'The expiry time',
   expires_in: 'The number of seconds until expiry',

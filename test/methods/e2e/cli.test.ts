@@ -196,7 +196,7 @@ describe('keys', () => {
     expect((await run(['put', 'a', '2', '--if-revision', '0'])).code).toBe(1);
     expect(await run(['get', 'a'], '', { QUORATE_TOKEN: 'other' })).toMatchObject({
       code: 3,
-      errors: expect.stringContaining('pass it as --token'),
+      errors: expect.stringContaining('pass it as --token or in QUORATE_TOKEN'),
     });
     const unreachable = ['get', 'a', '--server', nowhere, '--timeout', '500ms'];
     expect((await run(unreachable)).code).toBe(4);
