@@ -513,6 +513,77 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
     });
   });
 
+  it('stays with an unsaved edit whose key someone deletes', async () => {
+    const { kv, state, becomes } = setUp('meta-deleted');
+    await kv.put('a', 'one', { metadata: 1, expirationTtl: 3_600 });
+    const [, , deadline] = await state('a');
+    await withPage(browser, at('meta-deleted', 'a'), async (page) => {
+      const editor = page.getByLabel('Value', { exact: true });
+      await type(page, 'mine');
+      // The shortcut for editing must not start the edit again.
+      await editor.blur();
+      await page.keyboard.press('e');
+      await kv.delete('a');
+      await page.getByText('Someone deleted this key').waitFor();
+      expect(await editor.inputValue()).toBe('mine');
+      await press(page, 'Recreate the key');
+      await becomes('a', ['mine', 1, expect.closeTo(deadline as number, -5)]);
+    });
+  });
+
+  it('is reported as lost if a revert fails halfway', async () => {
+    const { db, kv, state } = setUp('meta-halfway');
+    await kv.put('f/a', 'old', { metadata: 1 });
+    const { revision } = await db.list({ prefix: '' });
+    await db.put('f/a', 'plain');
+    await withPage(browser, at('meta-halfway', `f/?at=${revision}`), async (page) => {
+      await page.route(/\/v1\/txn/, (route) =>
+        route.request().postData()?.includes('"put"')
+          ? route.fulfill({ status: 507 })
+          : route.continue(),
+      );
+      await press(page, 'Revert: restore 1 key');
+      await confirm(page, 'Revert: restore 1 key');
+      const note = page.getByRole('status').filter({ hasText: 'Reverted to revision' });
+      expect(await note.textContent()).toContain('may lack their metadata');
+      expect(await state('f/a')).toEqual(['old', null, null]);
+    });
+  });
+
+  it('is moved over an existing key, with the expiry of its own key', async () => {
+    const { kv, state, becomes } = setUp('meta-over');
+    await kv.put('old/a', 'same', { metadata: 1 });
+    await kv.put('new/a', 'same', { metadata: 1, expirationTtl: 3_600 });
+    await kv.put('old/b', 'x', { metadata: 1, expirationTtl: 3_600 });
+    await kv.put('new/b', 'y', { metadata: 2 });
+    const states = (folder: string) => Promise.all([state(`${folder}/a`), state(`${folder}/b`)]);
+    const leases = async (folder: string) =>
+      (await clientOf('meta-over').list({ prefix: folder })).items.map(({ lease }) => lease);
+    const [moved, replaced, oldLeases] = [
+      await states('old'),
+      await states('new'),
+      await leases('new'),
+    ];
+    await withPage(browser, at('meta-over', 'old/'), async (page) => {
+      await press(page, 'Copy, move or import keys…');
+      await press(page, 'Move or rename');
+      await page.getByLabel('Destination folder').fill('new');
+      await press(page, 'Preview changes');
+      await press(page, /^Delete 2 keys/);
+      await page
+        .getByRole('dialog')
+        .getByRole('button', { name: /^Delete 2 keys/ })
+        .click();
+      await page.getByText('Moved.').waitFor();
+      expect(await states('new')).toEqual(moved);
+      expect((await leases('new')).map(Boolean)).toEqual([false, false, true, true]);
+      await undo(page);
+      await becomes('new/b', replaced[1] as unknown[]);
+      expect([await states('old'), await states('new')]).toEqual([moved, replaced]);
+      expect(await leases('new')).toEqual(oldLeases);
+    });
+  });
+
   it('is restored with an old value, or with a deleted key and its deadline', async () => {
     const { db, kv, state, becomes } = setUp('meta-restore');
     await kv.put('a', 'same', { metadata: 1, expirationTtl: 3_600 });

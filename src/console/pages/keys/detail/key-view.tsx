@@ -46,14 +46,14 @@ export function KeyView({
   const metadata = then ? store.metadataAt(then, at ?? latest) : undefined;
   const json = JSON.stringify(metadata ?? null);
   const metadataItem = useMemo(() => itemOf(name, new TextEncoder().encode(json), 0), [json]);
-  if (then === null) return <MissingKey store={store} name={name} now={now} />;
+  if (then === null && !draft) return <MissingKey store={store} name={name} now={now} />;
   const text = then ? editableText(then) : null;
   const isCurrent =
     then &&
     now &&
     isSameValue(then, now) &&
     isSameMetadata(metadata, store.metadataAt(now, to ?? latest));
-  const hasSecrets = [then, now, json !== 'null' && metadataItem].some(
+  const hasSecrets = [then, now, draft?.seen, json !== 'null' && metadataItem].some(
     (item) => item && decodeValue(item).secret !== 'nothing',
   );
   const isHidden = hasSecrets && !isRevealed;
@@ -99,10 +99,12 @@ export function KeyView({
       ) : at !== null && then && now !== undefined && !isCurrent ? (
         <PastValue store={store} then={then} now={now} metadata={metadata} />
       ) : (
-        <div class="present">
-          {at === null && <Glow at={store.changedAt.get(name)} />}
-          <ValueView item={then} />
-        </div>
+        then !== null && (
+          <div class="present">
+            {at === null && <Glow at={store.changedAt.get(name)} />}
+            <ValueView item={then} />
+          </div>
+        )
       )}
       {json !== 'null' && (
         <section class="life" aria-label="Metadata">

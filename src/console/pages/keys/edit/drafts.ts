@@ -11,6 +11,8 @@ import { editableText } from '../value/decode.ts';
 export interface Draft {
   /** The key as it was when the edit began. */
   readonly seen: Item;
+  /** The store's revision at that time. */
+  readonly at: number;
   readonly text: string;
   /** Whether the stored value has no whitespace, in which case it is saved without any. */
   readonly isCompact: boolean;
@@ -37,8 +39,10 @@ export function edit(store: Store): void {
   const seen = store.current(path);
   const text = seen ? editableText(seen) : null;
   if (revisionRange().at !== null || !seen || text === null || !store.mayWrite(path)) return;
+  if (draftOf(store, path)) return;
   const isCompact = isJson(text) && compact(text) === text;
-  setDraft(store, path, { seen, text: isCompact ? pretty(text) : text, isCompact });
+  const at = Math.max(store.head, seen.revision);
+  setDraft(store, path, { seen, at, text: isCompact ? pretty(text) : text, isCompact });
 }
 
 /** Returns the string that saving the draft would store. */

@@ -13,6 +13,7 @@ import { isJson, merge, pretty } from '../text/json.ts';
 import { withSpacingOf } from '../text/layout.ts';
 import { DifferenceText } from '../value/difference.tsx';
 import { HighlightedDiff } from '../value/text-compare.tsx';
+import { recreation } from '../write/metadata.ts';
 import { executePlan } from '../write/plan.ts';
 import type { Mutation } from '../write/steps.ts';
 import { type Draft, edit, setDraft, storedText } from './drafts.ts';
@@ -44,11 +45,11 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
     closeEditor();
     if (now) edit(store);
   }, [hasConflict, isUnchanged]);
-  const mutation = (base: Item | null, value: string): Mutation => ({
-    name,
-    before: base,
-    after: new TextEncoder().encode(value),
-  });
+  const metadata = store.metadataAt(seen, draft.at);
+  const mutation = (base: Item | null, value: string): Mutation => {
+    const after = new TextEncoder().encode(value);
+    return base ? { name, before: base, after } : recreation(seen, after, metadata);
+  };
   const save = async (base: Item | null, value = stored) => {
     setSaving(true);
     const plan = { title: 'Save', done: 'Saved', mutations: [mutation(base, value)] };

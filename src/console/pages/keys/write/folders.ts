@@ -6,7 +6,7 @@ import { companionOf, isSameMetadata, metadataIn, ownerOf } from '../state/metad
 import { type Item, isSameValue, itemIn, itemOf } from '../state/wire.ts';
 import { withCompanion } from './metadata.ts';
 import type { Plan } from './plan.ts';
-import type { Mutation } from './steps.ts';
+import { leaseAfter, type Mutation } from './steps.ts';
 
 /** The keys of a folder at one revision, with their full values. */
 interface FolderContent {
@@ -32,6 +32,7 @@ function mutationsFor(wanted: readonly Wanted[], now: Items): Mutation[] {
     const isUnchanged =
       state.after &&
       before &&
+      leaseAfter({ name, before, ...state }) === before.lease &&
       isSameValue(before, itemOf(name, state.after, 0)) &&
       isSameMetadata(metadataIn(before, stored), state.metadata);
     return isUnchanged ? [] : withCompanion({ name, before, ...state }, stored);
@@ -48,14 +49,14 @@ const deletionsOf = (items: Items): Wanted[] =>
     )
     .map(([name]) => [name, { after: null }]);
 
-/** A moved key keeps its lease, but a copy gets none. */
+/** A moved key keeps its lease, but a copy does not get it. */
 const copiesOf = (items: Items, from: string, to: string, isMove = false): Wanted[] =>
   [...items]
     .filter(([name]) => !isMetadataKey(name))
     .map(([name, item]) => {
       const metadata = metadataIn(item, items.get(companionOf(name)));
       const after = item.bytes ?? new Uint8Array();
-      return [movedName(name, from, to), { after, metadata, lease: isMove ? item.lease : null }];
+      return [movedName(name, from, to), { after, metadata, ...(isMove && { lease: item.lease }) }];
     });
 
 export async function planCopy(

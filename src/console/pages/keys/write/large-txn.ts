@@ -7,7 +7,7 @@
 import { base64 } from '../../../../client/item.ts';
 import { bytesOf } from '../../../core/names.ts';
 import { baseOf, call, isRetryable, type RequestError } from '../../../core/service.ts';
-import { type Mutation, sortByKey } from './steps.ts';
+import { leaseAfter, type Mutation, sortByKey } from './steps.ts';
 
 /** The lists of a transaction and of one nested in it may have 128 entries together. */
 const listMax = 64;
@@ -55,9 +55,10 @@ export async function writeLarge(
 const keyIn = (mutation: Mutation | undefined): string => base64(bytesOf(mutation?.name ?? ''));
 
 function operation(mutation: Mutation): object {
-  const { before, after, lease } = mutation;
+  const { before, after } = mutation;
   const key = keyIn(mutation);
   if (!after) return { request_delete_range: { key } };
-  const kept = before ? { ignore_lease: true } : lease ? { lease } : {};
+  const lease = leaseAfter(mutation);
+  const kept = lease === before?.lease ? { ignore_lease: true } : lease ? { lease } : {};
   return { request_put: { key, value: base64(after), ...kept } };
 }

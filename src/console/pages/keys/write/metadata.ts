@@ -5,20 +5,21 @@ import { bytesOf, nameOf } from '../../../core/names.ts';
 import { clientOf, type RequestError } from '../../../core/service.ts';
 import { companionOf, isSameMetadata, metadataIn } from '../state/metadata.ts';
 import { type Item, itemIn } from '../state/wire.ts';
-import type { Mutation } from './steps.ts';
+import { leaseAfter, type Mutation } from './steps.ts';
 
 /** Adds the change of the companion key, if one is needed. `stored` is that key's current state. */
 export function withCompanion(mutation: Mutation, stored: Item | null | undefined): Mutation {
-  const { name, before, after, lease = null } = mutation;
+  const { name, before, after } = mutation;
   const current = metadataIn(before, stored);
   const { metadata = current } = mutation;
   const write = after && writesOf({ key: '', value: after, metadata })[1];
   const record = write?.type === 'put' ? new TextEncoder().encode(write.value as string) : null;
   if (current === null && !record) return mutation;
+  const lease = leaseAfter(mutation);
   const state =
     stored && current !== null
-      ? { before: stored }
-      : { before: null, replaces: stored?.revision ?? 0, lease: before ? before.lease : lease };
+      ? { before: stored, ...(lease !== before?.lease && { lease }) }
+      : { before: null, replaces: stored?.revision ?? 0, lease };
   return { ...mutation, companion: { name: companionOf(name), after: record, ...state } };
 }
 

@@ -8,11 +8,11 @@ import { clientOf, type RequestError } from '../../../core/service.ts';
 import { confirmAction, productionName } from '../../../shared/confirm.tsx';
 import { pluralize } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
-import { type Item, itemOf } from '../state/wire.ts';
+import { itemOf } from '../state/wire.ts';
 import { largeChangeKeys, writeLabel } from './button-labels.ts';
 import { writeLarge } from './large-txn.ts';
 import { withCompanions } from './metadata.ts';
-import { type Changes, type Mutation, partsOf, smallMax, stepsOf } from './steps.ts';
+import { type Changes, leaseAfter, type Mutation, partsOf, smallMax, stepsOf } from './steps.ts';
 
 export interface Plan extends Changes {
   /** The heading, such as "Copy flags/ to tests/". */
@@ -113,27 +113,22 @@ export async function write(
       value: before?.revision ?? replaces,
     })),
     // biome-ignore lint/suspicious/noThenProperty: the field's name in the API
-    then: mutations.flatMap(
-      ({ name, before, after, lease, attributes }): Operation | Operation[] =>
-        attributes?.write() ??
-        (after
-          ? { type: 'put', key: bytesOf(name), value: after, ...leaseOf(before, lease) }
-          : { type: 'delete', key: bytesOf(name) }),
-    ),
+    then: mutations.flatMap((mutation) => mutation.attributes?.write() ?? operationOf(mutation)),
   });
   return succeeded ? revision : null;
 }
 
-function leaseOf(before: Item | null, lease: string | null = null): { lease?: string } {
-  if (before) return before.lease ? { lease: 'keep' } : {};
-  return lease ? { lease } : {};
+function operationOf(mutation: Mutation): Operation {
+  const { name, before, after } = mutation;
+  if (!after) return { type: 'delete', key: bytesOf(name) };
+  const id = leaseAfter(mutation) ?? undefined;
+  const lease = id && id === before?.lease ? 'keep' : id;
+  return { type: 'put', key: bytesOf(name), value: after, lease };
 }
 
-function inverseOf(
-  { name, before, after, lease = null, attributes, companion }: Mutation,
-  revision: number,
-): Mutation {
-  const written = after && { ...itemOf(name, after, revision), lease: before?.lease ?? lease };
+function inverseOf(mutation: Mutation, revision: number): Mutation {
+  const { name, before, after, attributes, companion } = mutation;
+  const written = after && { ...itemOf(name, after, revision), lease: leaseAfter(mutation) };
   return {
     name,
     before: written,

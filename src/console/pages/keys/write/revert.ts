@@ -39,11 +39,12 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
   try {
     const unchangedSince = undoneRevision ?? preview.revision;
     const result = await client.revert({ ...request, unchangedSince });
-    const last = await repairMetadata(target, result.revision);
+    const { last, problem } = await repairMetadata(target, result.revision);
     const run = () => void revert({ ...target, at: result.revision - 1 }, last);
     const undo = { tenant: target.tenant, page: 'keys', run };
-    if (undoneRevision) notify({ text: 'Undone.' });
-    else notify({ text: `Reverted to revision ${count(target.at)}.${leaseNote(result)}`, undo });
+    const text = `Reverted to revision ${count(target.at)}.${leaseNote(result)}${problem}`;
+    const isError = problem !== '';
+    notify(undoneRevision ? { text: `Undone.${problem}`, isError } : { text, isError, undo });
     return true;
   } catch (error) {
     const { code, outcome, message } = error as QuorateError;
@@ -57,7 +58,7 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
 }
 
 /** Returns the revision of the last write. The revert itself has succeeded, so this never throws. */
-async function repairMetadata(target: Target, revision: number): Promise<number> {
+async function repairMetadata(target: Target, revision: number) {
   let last = revision;
   try {
     for (const step of stepsOf({ mutations: await repairsAfterRevert(target, revision) })) {
@@ -66,9 +67,9 @@ async function repairMetadata(target: Target, revision: number): Promise<number>
       last = written;
     }
   } catch (error) {
-    notifyError(error, 'The values were reverted, but some may lack their metadata');
+    return { last, problem: ` Some keys may lack their metadata: ${(error as Error).message}` };
   }
-  return last;
+  return { last, problem: '' };
 }
 
 /** Counts a key and its companion as one. A dry run lists only its first keys, so large counts stay too high. */

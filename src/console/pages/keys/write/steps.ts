@@ -9,7 +9,7 @@ export interface Mutation {
   readonly before: Item | null;
   /** The new value, or null to delete the key. */
   readonly after: Uint8Array | null;
-  /** The lease to attach if the key is recreated. An existing key keeps its lease. */
+  /** The lease to attach, or null for none. By default, an existing key keeps its lease. */
   readonly lease?: string | null;
   /** The new metadata, or null for none. By default, an existing key keeps its metadata. */
   readonly metadata?: unknown;
@@ -64,6 +64,9 @@ export function stepsOf({ mutations, seenAt, isMove = false }: Changes): Mutatio
   ];
   return splitIntoSteps([...puts, ...deletes], smallMax);
 }
+
+/** Returns the lease that the key has after the change. */
+export const leaseAfter = ({ before, lease = before?.lease ?? null }: Mutation) => lease;
 
 export const partsOf = (mutation: Mutation): Mutation[] =>
   mutation.companion ? [mutation, mutation.companion] : [mutation];
