@@ -28,7 +28,7 @@ export default {
     if (pathname.startsWith('/quorate/')) return api.fetch(request, env, ctx);
 
     const ip = request.headers.get('cf-connecting-ip') ?? 'local';
-    const limiterAt = (home: string) => rateLimiter(open(env, home), { limits });
+    const limiterAt = (home: string) => rateLimiter(open(env, home), { limits, onOutage: 'admit' });
 
     if (request.method === 'POST') {
       const home = await homeNear(request.cf?.continent, ip);

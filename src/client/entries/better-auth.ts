@@ -17,6 +17,9 @@ const ttlOf = (seconds: number): Duration => `${Math.max(1, Math.ceil(seconds * 
 /** Better Auth reports a sign-out as successful even if a write throws, so writes are retried. */
 const once = true;
 
+/** The request counters that a full tenant may skip. These routes need a signed cookie, so nobody can guess at them. */
+const sessionCounter = /^[^|]*\|\/(get-session|sign-out|revoke-session|revoke-other-sessions)$/;
+
 export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions = {}) {
   /** The values that were read last. Better Auth updates an entry by calling `set` right after `get`. */
   const seen = new Map<string, string>();
@@ -38,7 +41,10 @@ export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions 
     },
     async increment(name: string, seconds: number) {
       // Not retried: a flood of requests must not use up the idempotency keys that sign-outs need.
-      return (await db.increment(prefix + name, { ttl: ttlOf(seconds) })).value;
+      const counter = await db.increment(prefix + name, { ttl: ttlOf(seconds) }).catch((error) => {
+        if (error.code !== 'space-quota' || !sessionCounter.test(name)) throw error;
+      });
+      return counter?.value ?? 1;
     },
     async set(name: string, value: string, seconds?: number) {
       const key = prefix + name;

@@ -151,7 +151,12 @@ export function rateLimiter<Name extends string>(
           known.value.map((budget) => aged(budget, known.ageMs)),
           null,
         );
-      if (clockKey) nowMs = await serviceTime(db, clockKey, callOptions());
+      if (clockKey)
+        nowMs = await serviceTime(db, clockKey, callOptions()).catch((error) => {
+          // A peek stores no time, so it can use the caller's.
+          if (isPeek && error.code === 'space-quota') return Date.now();
+          throw error;
+        });
       const peekAtMs = isPeek ? nowMs : null;
       const { budgets, ...response } = await run(db, planners, guarded, callOptions, peekAtMs);
       const decision = decisionOf(budgets, null);
@@ -160,6 +165,17 @@ export function rateLimiter<Name extends string>(
       return { ...response, decision };
     } catch (error) {
       if (!onOutage || !isUnavailable(error)) throw error;
+      // A full tenant cannot count, but still reads and deletes.
+      const addsNothing = guarded.length > 0 && guarded.every(({ type }) => type !== 'put');
+      if (onOutage === 'admit' && error.code === 'space-quota' && addsNothing) {
+        const peek = await check(ids, { cost, signal }, [], true);
+        if (!peek.decision.allowed) return peek;
+        const then = guarded;
+        return {
+          ...(await db.txn({ then }, callOptions())),
+          decision: { ...peek.decision, error },
+        };
+      }
       // An admitted operation needs its result, and a refused one must certainly not have written.
       const writes = guarded.some(({ type }) => type === 'put' || type === 'delete');
       if (onOutage === 'admit' ? guarded.length > 0 : writes && error.outcome === 'unknown')

@@ -5,6 +5,7 @@
  */
 import { isMetadataKey } from '../adapters/metadata.ts';
 import { type Client, connect, type Value } from '../index.ts';
+import { invalid } from '../internal.ts';
 
 export interface DriverOptions {
   /** Default: `unstorage/`. `clear` deletes every key with this prefix. */
@@ -26,23 +27,31 @@ interface NamedOptions extends DriverOptions {
   readonly tenant?: string | undefined;
 }
 
+/** Connects at the first use, because Nitro also mounts its drivers during a build. */
 // biome-ignore lint/style/noDefaultExport: Nitro loads a driver by its module's name, and passes only JSON
 export default function namedDriver(options: NamedOptions = {}) {
-  const env = (globalThis as { process?: { env: Record<string, string> } }).process?.env;
-  const { url = env?.QUORATE_URL ?? '', token = env?.QUORATE_TOKEN, tenant } = options;
-  return quorateDriver(connect(url, { token, tenant }), options);
+  let db: Client | undefined;
+  return driverOf(() => {
+    const env = (globalThis as { process?: { env: Record<string, string> } }).process?.env;
+    const { url = env?.QUORATE_URL, token = env?.QUORATE_TOKEN, tenant } = options;
+    if (!url) throw invalid('the driver has no address; set QUORATE_URL or the option url');
+    db ??= connect(url, { token, tenant });
+    return db;
+  }, options);
 }
 
-export function quorateDriver(db: Client, { prefix = 'unstorage/', ttl }: DriverOptions = {}) {
+export const quorateDriver = (db: Client, options?: DriverOptions) => driverOf(() => db, options);
+
+function driverOf(db: () => Client, { prefix = 'unstorage/', ttl }: DriverOptions = {}) {
   const watches = new Set<AbortController>();
 
   async function setItem(key: string, value: Value, options?: Pick<DriverOptions, 'ttl'>) {
     const seconds = options?.ttl ?? ttl ?? 0;
-    await db.put(prefix + key, value, { ttl: seconds === 0 ? undefined : `${seconds}s` });
+    await db().put(prefix + key, value, { ttl: seconds === 0 ? undefined : `${seconds}s` });
   }
 
   async function notify(listener: Listener, from: number, signal: AbortSignal) {
-    for await (const { events } of db.watch({ prefix, from, signal }))
+    for await (const { events } of db().watch({ prefix, from, signal }))
       for (const { type, key } of events.filter(isItem)) {
         try {
           listener(type === 'put' ? 'update' : 'remove', key.slice(prefix.length));
@@ -55,17 +64,17 @@ export function quorateDriver(db: Client, { prefix = 'unstorage/', ttl }: Driver
   return {
     name: 'quorate',
     flags: { ttl: true },
-    getInstance: () => db,
-    hasItem: async (key: string) => (await db.get(prefix + key)) !== null,
-    getItem: async (key: string) => (await db.get(prefix + key))?.text() ?? null,
+    getInstance: db,
+    hasItem: async (key: string) => (await db().get(prefix + key)) !== null,
+    getItem: async (key: string) => (await db().get(prefix + key))?.text() ?? null,
     getItemRaw: async (key: string): Promise<Uint8Array | null> =>
-      (await db.get(prefix + key))?.bytes ?? null,
+      (await db().get(prefix + key))?.bytes ?? null,
     async getItems(wanted: readonly { readonly key: string }[]) {
-      const items = await db.getMany(wanted.map(({ key }) => prefix + key));
+      const items = await db().getMany(wanted.map(({ key }) => prefix + key));
       return wanted.map(({ key }, i) => ({ key, value: items[i]?.text() ?? null }));
     },
     async getMeta(key: string) {
-      const item = await db.get(prefix + key);
+      const item = await db().get(prefix + key);
       if (!item) return null;
       const { size, revision, expiresAt } = item;
       const seconds = expiresAt && Math.ceil((expiresAt.getTime() - Date.now()) / 1_000);
@@ -74,20 +83,20 @@ export function quorateDriver(db: Client, { prefix = 'unstorage/', ttl }: Driver
     setItem,
     setItemRaw: setItem,
     async removeItem(key: string) {
-      await db.delete(prefix + key, { once: true });
+      await db().delete(prefix + key, { once: true });
     },
     async getKeys(base = '') {
-      const { items } = await db.list({ prefix: prefix + base }, { keysOnly: true });
+      const { items } = await db().list({ prefix: prefix + base }, { keysOnly: true });
       return items.filter(isItem).map(({ key }) => key.slice(prefix.length));
     },
     async clear(base = '') {
-      await db.delete({ prefix: prefix + base }, { once: true });
+      await db().delete({ prefix: prefix + base }, { once: true });
     },
     async watch(listener: Listener) {
       const controller = new AbortController();
       watches.add(controller);
       // Starting from a revision includes the changes that happen while the watch connects.
-      const { revision } = await db.list({ prefix }, { limit: 1, keysOnly: true });
+      const { revision } = await db().list({ prefix }, { limit: 1, keysOnly: true });
       // unstorage has no way to report an error to a listener.
       void notify(listener, revision + 1, controller.signal)
         .catch((error) => console.error(`quorate: the watch of ${prefix} has stopped`, error))

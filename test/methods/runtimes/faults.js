@@ -21,7 +21,7 @@ async function authApp(db, prefix, session) {
   const secret = randomBytes(32).toString('hex');
   const password = { hash: async (text) => text, verify: async () => true };
   const logged = [];
-  const instance = (secondaryStorage) =>
+  const create = (secondaryStorage) =>
     betterAuth({
       baseURL: 'https://app.test',
       secret,
@@ -31,7 +31,10 @@ async function authApp(db, prefix, session) {
       telemetry: { enabled: false },
       logger: { log: (...line) => logged.push(line) },
       emailAndPassword: { enabled: true, autoSignIn: false, password },
-    }).api;
+      // As in production. It applies only to HTTP requests.
+      rateLimit: { enabled: true },
+    });
+  const instance = (secondaryStorage) => create(secondaryStorage).api;
   const api = instance(quorateStorage(db, { prefix }));
   const body = { name: 'Ann', email: 'ann@app.test', password: 'correct horse' };
   await api.signUpEmail({ body });
@@ -41,7 +44,7 @@ async function authApp(db, prefix, session) {
   };
   const isValid = async ({ headers }) =>
     (await api.getSession({ headers, query: { disableRefresh: true } })) !== null;
-  return { api, instance, signIn, isValid, logged };
+  return { api, create, instance, signIn, isValid, logged };
 }
 
 /** With one device, Better Auth deletes the user's list of sessions. With two, it rewrites the list. */
@@ -78,6 +81,23 @@ const table = {
   ],
   'Better Auth signs out one device': [['works', 'logs', 'logs', 'works'], endSession(1, signOut)],
   'Better Auth signs out one of two': [['works', 'logs', 'logs', 'works'], endSession(2, signOut)],
+  'Better Auth signs out over HTTP': [
+    ['unknown,works', 'throws', 'throws', 'works'],
+    async (db, prefix) => {
+      const { create, signIn, isValid } = await authApp(db, prefix);
+      const device = await signIn();
+      const init = { method: 'POST', headers: { ...device.headers, origin: 'https://app.test' } };
+      return async (faulty) => {
+        const { handler } = create(quorateStorage(faulty, { prefix }));
+        await handler(new Request('https://app.test/api/auth/sign-out', init));
+        return !(await isValid(device));
+      };
+    },
+  ],
+  'Better Auth revokes all sessions': [
+    ['works', 'throws', 'throws', 'throws'],
+    endSession(2, (api, { headers }) => api.revokeSessions({ headers })),
+  ],
   'Better Auth revokes a session': [
     ['works', 'throws', 'throws', 'works'],
     endSession(2, (api, { headers, token }) => api.revokeSession({ headers, body: { token } })),

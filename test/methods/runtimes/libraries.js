@@ -168,10 +168,14 @@ test('unstorage hides metadata keys, and its watch survives a listener that thro
   assert.equal(logged.mock.callCount(), 1);
 });
 
-test("unstorage's driver takes plain options, and reads its token from the environment", async (t) => {
-  process.env.QUORATE_TOKEN = await tokenFor('named/');
-  t.after(() => delete process.env.QUORATE_TOKEN);
-  await createStorage({ driver: namedDriver({ url, prefix: 'named/' }) }).setItem('a', 'b');
+test("unstorage's driver takes plain options, and reads the environment at its first use", async (t) => {
+  // Nitro also mounts the driver during a build, which has no variables.
+  const storage = createStorage({ driver: namedDriver({ prefix: 'named/' }) });
+  await assert.rejects(storage.getItem('a'), /QUORATE_URL/);
+  const variables = { QUORATE_URL: url, QUORATE_TOKEN: await tokenFor('named/') };
+  Object.assign(process.env, variables);
+  t.after(() => Object.keys(variables).map((name) => delete process.env[name]));
+  await storage.setItem('a', 'b');
   assert.equal((await (await clientFor('named/')).get('named/a')).text(), 'b');
 });
 
