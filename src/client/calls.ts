@@ -329,7 +329,11 @@ type AttemptResult =
   | { readonly value: unknown; readonly failure?: undefined }
   | { readonly failure: AttemptFailure };
 
+/** Adds the token. Throws if the token or the binding is unusable, which no retry would change. */
 async function authorized(calls: Calls, request: ApiRequest, limits: Limits): Promise<ApiRequest> {
+  const { binding } = calls.settings;
+  if (binding && typeof binding.fetch !== 'function')
+    throw invalid('connect() needs a URL, a service binding or openStore(env)');
   const token = await calls.token(limits);
   if (!token) return request;
   const headers = { authorization: `Bearer ${token}` };

@@ -237,7 +237,7 @@ export class Keys {
     options: WriteOptions = {},
   ): Promise<{ readonly deleted: number; readonly revision: number }> {
     this.calls.settings.checkOptions('delete', options, writeNames);
-    if (typeof what === 'string' || ArrayBuffer.isView(what))
+    if (typeof what !== 'object' || !what || ArrayBuffer.isView(what))
       return this.writeKey(what, options, {
         method: 'DELETE',
         path: pathOf(what, ''),

@@ -129,3 +129,30 @@ describe.each([
     expect(performance.now() - lostMs).toBeLessThan(1_000);
   });
 });
+
+test('an object that is not a binding fails at once, without retries', async () => {
+  const db = connect({ RAFT_NODE: {} } as never, { timeout: '200ms' });
+  const failure = {
+    ...invalid,
+    retryable: false,
+    outcome: 'not-applied',
+    message: expect.stringContaining('openStore(env)'),
+  };
+  await expect(db.get('a')).rejects.toMatchObject(failure);
+  await expect(db.put('a', 1)).rejects.toMatchObject(failure);
+  const watch = db.watch({ key: 'a', signal: AbortSignal.timeout(200) });
+  await expect(watch.next()).rejects.toMatchObject(failure);
+});
+
+test.each([undefined, null, 42])('the key %s is rejected without a request', async (given) => {
+  const { db, sent } = fakeService([hang]);
+  const key = given as never;
+  const failure = { ...invalid, message: expect.stringContaining('a key must be a string') };
+  await expect(db.get(key)).rejects.toMatchObject(failure);
+  await expect(db.put(key, 1)).rejects.toMatchObject(failure);
+  await expect(db.touch(key, { ttl: '1s' })).rejects.toMatchObject(failure);
+  await expect(db.increment(key)).rejects.toMatchObject(failure);
+  await expect(db.update(key, () => 1)).rejects.toMatchObject(failure);
+  await expect(db.delete(key)).rejects.toMatchObject(failure);
+  expect(sent).toEqual([]);
+});
