@@ -6,6 +6,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
+  appendFileSync,
   cpSync,
   mkdirSync,
   mkdtempSync,
@@ -259,6 +260,20 @@ it('admits 20 requests of each visitor', async () => {
 });
 `;
 
+/** Continues the page's own test file, which saves loading the package twice. */
+const honoTest = `
+import app from './app.ts';
+
+it('signs in and out', async () => {
+  const send = (method, headers) => app.request('/session', { method, headers }, env);
+  const headers = { cookie: (await send('POST')).headers.get('set-cookie').split(';')[0] };
+  expect(await (await send('GET', headers)).json()).toEqual({ user: 'ann' });
+  expect((await send('GET')).status).toBe(401);
+  await send('DELETE', headers);
+  expect((await send('GET', headers)).status).toBe(401);
+});
+`;
+
 const namespaceTest = `
 import { env } from 'cloudflare:workers';
 import { expect, it } from 'vitest';
@@ -317,7 +332,8 @@ describe('the package quorate', () => {
 
   it('works in the Worker of docs/start/own-worker.md, whose test passes', async () => {
     const project = createProject({ page: 'start/own-worker.md' });
-    expect(await runVitest(project)).toContain('1 passed');
+    appendFileSync(join(project, 'worker.test.ts'), honoTest);
+    expect(await runVitest(project)).toContain('2 passed');
   });
 
   it('works in the Worker of the README', async () => {

@@ -14,6 +14,8 @@ const blockWith = (text: string) =>
     .find((part, at) => at % 2 === 1 && part.includes(text))
     ?.replace(/.*\n/, '') ?? '';
 const toml = blockWith('[[migrations]]');
+/** The settings of the existing application that the guide's JSON is merged into. */
+const application = '"main": "worker.ts", "compatibility_date": "2026-10-15"';
 
 /** Each path makes one kind of first call, and responds with "works" or the error. */
 const source = `
@@ -67,7 +69,7 @@ function harnessOf(configs: readonly string[]): TestHarness {
     const isJson = config.startsWith('{');
     const configPath = join(directory, `${at}.${isJson ? 'jsonc' : 'toml'}`);
     const text = isJson
-      ? config.replace('{', `{ "name": "w${at}", "no_bundle": true,`)
+      ? config.replace('{', `{ "name": "w${at}", "no_bundle": true, ${application},`)
       : config.replace('"own-worker"', `"w${at}"\nno_bundle = ${config.includes('worker.ts')}`);
     writeFileSync(configPath, text.replace('worker.ts', 'worker.js'));
     return { configPath };
