@@ -18,9 +18,11 @@ import {
   kvNamespace,
 } from './client/entries/kv.ts';
 import { connect } from './client/index.ts';
+import { warnOnce } from './client/warn.ts';
 import { moveOf } from './router/admin/old-kv.ts';
 import { fetchHandlerAt } from './router/entry.ts';
 import { confinedEnv, type RouterEnv } from './router/env.ts';
+import { problem } from './router/routing/problems.ts';
 import { movingNamespace } from './transfer/move/fallback.ts';
 
 export class KV extends WorkerEntrypoint<RouterEnv> {
@@ -61,10 +63,24 @@ async function open(
   const routed = isOpen ? confinedEnv(env, name) : env;
   async function fetch(url: string, init?: object) {
     serve ??= fetchHandlerAt('');
-    return serve(new Request(url, init), routed, ctx);
+    const response = await serve(new Request(url, init), routed, ctx);
+    if (response.status !== 401) return response;
+    // The router's advice is for HTTP clients. The client appends the name of the prop.
+    const reason = token
+      ? "the token in the binding's props has expired, was revoked, or is for another tenant or deployment"
+      : `the binding's props have no token, and QUORATE_KV_TENANTS does not list the tenant ${name}`;
+    return problem('unauthenticated', `${reason}; create a token`);
   }
   const db = connect({ fetch }, { token, tenant });
   const move = moveOf(env);
+  if (
+    move &&
+    move.prefix !== prefix &&
+    [`${prefix}/`, prefix.replace(/\/$/, '')].includes(move.prefix)
+  )
+    warnOnce(
+      `a binding has the prefix "${prefix}", but QUORATE_OLD_KV_TO has "${move.prefix}", so it does not see the old namespace`,
+    );
   if (move?.prefix !== prefix) return kvNamespace(db, { prefix });
   // A token can select its tenant without naming it.
   if (token && !tenant && !tenantsByToken().has(token))

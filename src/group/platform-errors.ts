@@ -80,6 +80,8 @@ export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
     return 'RaftNode needs SQLite: list it under new_sqlite_classes in migrations, or give it the storage "sqlite" in exports';
   if (reason.includes('invalid object name undefined'))
     return 'this runtime is too old to tell a Durable Object its name: update Wrangler, Miniflare and the Vitest plugin';
+  if (/Worker ".*" not found/.test(reason))
+    return 'the Worker that the binding RAFT_NODE names in script_name is not running: start it with wrangler dev, or correct the name';
   if (wrongClass.test(reason))
     return "the class of the binding RAFT_NODE is not Quorate's: set class_name to RaftNode, and export that class of quorate/worker";
   return undefined;

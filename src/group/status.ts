@@ -7,6 +7,7 @@ import { furtherSlots, nodeList, nodeNameOf } from '../api/cluster/node-list.ts'
 import { foundingSlots } from '../api/limits.ts';
 import { locationHints, slotsInRegion } from '../api/location-hints.ts';
 import { type Damage, type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
+import { statusError } from '../api/wire/short-messages.ts';
 import { withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { groupSize } from './env.ts';
@@ -168,7 +169,7 @@ export async function memberStatus(
   try {
     return await withTimeout(statusTimeoutMs, async () => {
       const reply = await memberStub(env, tenant, slot).fetch(memberPaths.status, { headers });
-      if (reply.status !== 200) throw new Error(`the member returned status ${reply.status}`);
+      if (reply.status !== 200) throw await statusError(reply);
       const status = (await reply.json()) as MemberStatus;
       if (!status.damage) return status;
       // No caller may mistake a damaged member for an empty slot.

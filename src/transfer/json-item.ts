@@ -113,7 +113,9 @@ export function workersKvItem({ key, value, expiresAtMs, metadata }: Entry, warn
       `a key in Workers KV must have 1 to ${workersKv.keyBytesMax} bytes of UTF-8, and cannot be "." or ".."`,
     );
   if (expiresAtMs && expiresAtMs < dateMs() + workersKv.ttlMinMs)
-    warn('some keys expire within a minute, and Workers KV rejects such keys');
+    warn(
+      'some keys expire within a minute, and Workers KV rejects such keys; remove them, or `wrangler kv bulk put` fails',
+    );
   if (metadata !== undefined && typeof metadata !== 'object')
     warn('some metadata is not an object, and `wrangler kv bulk put` rejects such keys');
   return {

@@ -287,6 +287,17 @@ it('changes nothing until a write has come through the binding', async () => {
   expect(await kv.get('a')).toBe('late');
 });
 
+it('does not end the move from an empty namespace, which is usually the wrong one', async () => {
+  await kv.put('a', 'new');
+  await expect(move({ force: false, dryRun: true })).rejects.toThrow('check the id');
+  await expect(move({ force: false })).rejects.toThrow('check the id');
+  old.set('b', { value: 'old' });
+  expect(await kv.get('b')).toBe('old');
+  old.clear();
+  expect(await move({ force: true })).toBe(0);
+  expect(await storedKeys()).toHaveLength(2);
+});
+
 it.each([{}, { dryRun: true }] as const)(
   'does not claim to have checked a namespace if the move had already ended: %o',
   async (flags) => {
@@ -392,10 +403,11 @@ it('names large values, and abandons them only on request', { tags: ['long'] }, 
   const [large, fitting] = ['x'.repeat(1_572_864), 'x'.repeat(1_572_000)];
   old.set('big', { value: large }).set('fits', { value: fitting }).set('n\0l', { value: '' });
   expect(await move({ dryRun: true })).toBe(0);
-  expect(output).toEqual(expect.arrayContaining(['skip\tbig', 'dry run: 1 copied, 2 skipped']));
+  expect(output).toEqual(expect.arrayContaining(['skip\tbig', 'dry run: 1 to copy, 2 to skip']));
   expect(await storedKeys()).toEqual([]);
   await expect(move()).rejects.toThrow('R2');
   expect(await move({ skipLarge: true })).toBe(1);
+  expect(output.at(-1)).toContain('delete them through the binding');
   expect((await kv.get('big'))?.length).toBe(large.length);
   expect(await move({ abandonSkipped: true })).toBe(0);
   expect([await kv.get('big'), (await kv.get('fits'))?.length]).toEqual([null, fitting.length]);

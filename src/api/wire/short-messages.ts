@@ -60,11 +60,20 @@ export async function postMessage(
   }
   response ??= await stub.fetch(path, withBody());
   if (response.status === 200) return shortMessageIn(response) ?? readBody(response);
-  // An unread response keeps the member's object in memory.
-  await response.body?.cancel();
+  const error = await statusError(response);
   if (response.status === noMemoryStatus && response.headers.has(messageHeader))
     throw new NoMemory('the member has no memory for the request');
-  throw new Error(`the member returned status ${response.status}`);
+  throw error;
+}
+
+/** Also disposes of the body, because an unread response keeps the member's object in memory. */
+export async function statusError({ status, headers, body }: Response): Promise<Error> {
+  const message = `the member returned status ${status}`;
+  // `wrangler dev` responds like this for a Worker that it cannot find, and explains that in the body.
+  if (status === 503 && headers.get('content-type') === 'text/plain;charset=UTF-8')
+    return new Error(`${message}: ${(await new Response(body).text()).slice(0, 200)}`);
+  await body?.cancel();
+  return new Error(message);
 }
 
 /** Reads the message from a request to a member, or from its response. */

@@ -11,6 +11,7 @@ import { timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
 import { confirmedError } from '../../control/tenants/names.ts';
 import { type Deadline, parseGrpcTimeout, remainingMs } from '../../group/deadline.ts';
+import { groupOf } from '../../group/group.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { sharedWatchesMax } from '../../group/watch/shared-connection.ts';
 import { EtcdWatchStream } from '../../watch/etcd-stream.ts';
@@ -94,6 +95,8 @@ async function serveStream(call: WatchCall): Promise<Response> {
   );
   const first = await session.next();
   clearTimeout(firstResponseTimer);
+  const { setupAdvice } = groupOf(tenant);
+  if (first === null && setupAdvice) return namedError('Misconfigured', setupAdvice);
   if (first === null) return namedError(isClientDeadline ? 'DeadlineExceeded' : 'Timeout');
   if (first.type === 'noLeader') return streamRefusal('NoLeader');
   if (first.type === 'denied' && (await confirmedError(call, first.error)) === 'NoLeader') {

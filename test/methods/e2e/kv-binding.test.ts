@@ -16,6 +16,7 @@ const directory = mkdtempSync(join(tmpdir(), 'quorate-kv-'));
 const token = 'sesame';
 let miniflare: Miniflare;
 let url: string;
+const logs: string[] = [];
 
 async function optionsFor(tokens: Readonly<Record<string, string>>) {
   const { script, compatibility } = await buildWorker();
@@ -32,6 +33,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
   const to = (props: object) => ({ name: 'quorate', entrypoint: 'KV', props });
   return convertV4MiniflareOptions({
     cf: false,
+    handleStructuredLogs: ({ message }: { message: string }) => void logs.push(message),
     resourcePersistencePath: directory,
     workers: [
       {
@@ -65,6 +67,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
           NO_TOKEN: to({ tenant: 'acme', prefix: 'moved/' }),
           NO_PROPS: { name: 'quorate', entrypoint: 'KV' },
           WRONG_TOKEN: to({ token: 'wrong', tenant: 'open' }),
+          NO_SLASH: to({ token: tokens.acme, prefix: 'moved' }),
           MISSPELLED: to({ token, prefx: 'a/' }),
         },
       },
@@ -129,9 +132,9 @@ describe('the entry point KV', { tags: ['long'] }, () => {
     expectEqual(['REFERENCE', 'RANDOM'], testSeed, 400));
 
   it.each([
-    ['NO_PROPS', 'unauthenticated'],
-    ['NO_TOKEN', 'unauthenticated'],
-    ['WRONG_TOKEN', 'unauthenticated'],
+    ['NO_PROPS', 'QUORATE_KV_TENANTS does not list the tenant default'],
+    ['NO_TOKEN', 'QUORATE_KV_TENANTS does not list the tenant acme'],
+    ['WRONG_TOKEN', "unauthenticated: the token in the binding's props"],
     ['BORROWED', 'unauthenticated'],
     ['OUT_OF_SCOPE', 'permission-denied'],
     ['MISSPELLED', 'the prop prefx is invalid'],
@@ -162,6 +165,13 @@ describe('the entry point KV', { tags: ['long'] }, () => {
       code: 'unauthenticated',
       outcome: 'not-applied',
     });
+  });
+
+  it('warns of a prefix that differs from the destination of the move only by a slash', async () => {
+    await call('NO_SLASH', 'get', '/a');
+    await expect
+      .poll(() => logs.filter((line) => line.includes('QUORATE_OLD_KV_TO')))
+      .toEqual([expect.stringContaining('"moved"')]);
   });
 
   it('moves a namespace that only its destination can read, and leaves it unchanged', async () => {

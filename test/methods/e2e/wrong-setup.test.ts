@@ -38,6 +38,20 @@ const calls = {
   watch: (env) => connect(openStore(env)).watch({ key: 'visits', from: 1, signal: AbortSignal.timeout(6000) }).next(),
   rest: (env, ctx) => served(env, ctx, '/v1/kv/visits'),
   etcd: (env, ctx) => served(env, ctx, '/v3/kv/range', { method: 'POST', body: '{"key":"YQ=="}' }),
+  etcdWatch: (env, ctx) => served(env, ctx, '/v3/watch', { method: 'POST', body: '{"create_request":{"key":"YQ=="}}' }),
+  socket: async (env, ctx) => {
+    const request = new Request('http://a/kv/v1/watch', { headers: { upgrade: 'websocket' } });
+    const response = await api.fetch(request, { ...env, QUORATE_OPEN_DEFAULT: 'true' }, ctx);
+    const socket = response.webSocket;
+    if (!socket) throw new Error(await response.text());
+    socket.accept();
+    socket.send('{"op":"watch","id":1,"key":"a"}');
+    await new Promise((resolve, reject) => {
+      socket.addEventListener('message', ({ data }) => (data.includes('"created"') ? resolve() : reject(new Error(data))));
+      socket.addEventListener('close', ({ reason }) => reject(new Error(reason)));
+    });
+    socket.close();
+  },
   get: (env) => connect(env.QUORATE).get('a'),
   put: (env) => connect(env.QUORATE).put('a', 1),
 };
@@ -82,6 +96,7 @@ const dated = (date: string) => changed(/"2026.*\n.*/, `"${date}"`);
 const boundTo = (name: string) => toml.replaceAll('RaftNode', name);
 const migrations = /\[\[migrations.*?"\]/s;
 const embedded = ['default', 'tenant', 'admin', 'watch', 'rest', 'etcd'];
+const otherWatches = ['etcdWatch', 'socket'];
 const bound = ['get', 'put'];
 const works = /^works$/;
 const noBinding = /misconfigured.* the name RAFT_NODE/;
@@ -93,7 +108,12 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ['the oldest date, and no flags', dated('2022-11-30'), works],
   ['a date without streams', dated('2022-11-29'), /misconfigured.*2022-11-30/, ['watch']],
   ['a date without URL.canParse', dated('2022-10-30'), /compatibility_date/],
-  ['a misspelled binding', changed('RAFT_NODE', 'STORE'), noBinding],
+  [
+    'a misspelled binding',
+    changed('RAFT_NODE', 'STORE'),
+    noBinding,
+    [...embedded, ...otherWatches],
+  ],
   [
     'a variable instead of the binding',
     changed(/\[\[durable.*?RaftNode"/s).replace('[vars]', '[vars]\nRAFT_NODE = "RaftNode"'),
@@ -104,6 +124,12 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ['a class without fetch', boundTo('Rpc'), otherClass],
   ['a class that rejects the request', boundTo('Room'), otherClass],
   ['a class that accepts the request', boundTo('Greeter'), otherClass],
+  [
+    'a script_name that is not running',
+    changed('class_name = "RaftNode"', '$&\nscript_name = "absent"').replace(migrations, ''),
+    /misconfigured.*script_name/,
+    [...embedded, ...otherWatches],
+  ],
   [
     'a service that is not running',
     `${toml}${blockWith('[[services]]')}`,

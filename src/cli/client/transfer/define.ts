@@ -50,7 +50,10 @@ export function defineTransfer(program: Command): void {
       .description('finish a move from Workers KV, once the application uses the binding')
       .option('--dry-run', 'count the keys to copy and name the large ones, but write nothing')
       .option('--skip-large', skipLargeHelp)
-      .option('--force', 'start although no write has come through the binding')
+      .option(
+        '--force',
+        'start although the binding has not written, or the old namespace is empty',
+      )
       .option('--abandon-skipped', 'end the fallback although skipped keys then become unreadable'),
     'quorate move-kv --dry-run',
     async (connection, flags: MoveFlags) => (await import('./move.ts')).moveKeys(connection, flags),

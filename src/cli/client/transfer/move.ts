@@ -36,6 +36,11 @@ export async function moveKeys(
   async function run(pass: Pass, step: string): Promise<void> {
     progress.announce('listing the old namespace');
     const keys = await listAll(deployment, to);
+    // An ended move cannot be repeated with the right namespace.
+    if (keys.length === 0 && pass !== 'verify' && !flags.force)
+      throw new Error(
+        'the old namespace is empty; check the id of the binding QUORATE_OLD_KV, or pass --force if it is correct',
+      );
     await move.run(pass, keys, (done) => {
       progress.show(step, done, keys.length);
       const [name] = move.skipped;
@@ -84,7 +89,8 @@ export async function moveKeys(
   if (connection.isJson) console.log(JSON.stringify({ tenant, prefix, copied, skipped, ended }));
   else if (!endedEarlier) {
     for (const name of skipped) printLine('skip', name);
-    console.log(`${flags.dryRun ? 'dry run: ' : ''}${copied} copied, ${skipped.length} skipped`);
+    if (flags.dryRun) console.log(`dry run: ${copied} to copy, ${skipped.length} to skip`);
+    else console.log(`${copied} copied, ${skipped.length} skipped`);
   }
   if (endedEarlier)
     warn(
@@ -93,7 +99,7 @@ export async function moveKeys(
   if (ended) console.error('the move has ended; remove QUORATE_OLD_KV and QUORATE_OLD_KV_TO');
   else if (skipped.length > 0)
     console.error(
-      'the skipped keys are too large or have a NUL character, and keep the fallback on; store them in R2, then end the move without them with --abandon-skipped',
+      'the skipped keys are too large or have a NUL character, and keep the fallback on; store them in R2, then delete them through the binding, or end the move without them with --abandon-skipped',
     );
   return ended || flags.dryRun ? 0 : 1;
 }

@@ -10,6 +10,8 @@
  * acknowledge messages, the service sends `overflow` and closes the socket.
  */
 import * as v from 'valibot';
+import type { TenantId } from '../../../api/member.ts';
+import { groupOf } from '../../../group/group.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import type { RequestRuntime } from '../../env.ts';
@@ -75,7 +77,7 @@ export function serveWatchSocket(
     requireQuorum: true,
     preferNearest: via !== 'leader',
   });
-  new SocketWatches(server, session, abort);
+  new SocketWatches(server, session, abort, tenant);
   return upgradeResponse(client, offered === null ? undefined : protocol);
 }
 
@@ -87,23 +89,30 @@ class SocketWatches {
   private nextSlot = 0;
   private errors = 0;
 
-  constructor(socket: WebSocket, session: WatchSession, abort: RequestRuntime['abort']) {
+  constructor(
+    socket: WebSocket,
+    session: WatchSession,
+    abort: RequestRuntime['abort'],
+    tenant: TenantId,
+  ) {
     this.session = session;
     this.client = new ClientSocket(socket, abort, this);
-    void this.forwardMessages();
+    void this.forwardMessages(tenant);
   }
 
   gone(): void {
     this.session.close();
   }
 
-  private async forwardMessages(): Promise<void> {
+  private async forwardMessages(tenant: TenantId): Promise<void> {
     for await (const message of this.session)
       for (const out of this.messages(message)) {
         if (message.type !== 'overflow' && this.send(out)) continue;
         this.crowdedOut();
         return;
       }
+    const { setupAdvice } = groupOf(tenant);
+    if (setupAdvice) this.reportError(new Refusal('misconfigured', setupAdvice), undefined);
     this.client.close('tryAgainLater', 'no member is available to serve watches');
   }
 
