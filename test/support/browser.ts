@@ -14,15 +14,19 @@ import {
 } from 'playwright-core';
 import { expect } from 'vitest';
 
-const executablePath = process.env.CHROMIUM || '/usr/bin/chromium';
+/** The same engine without the browser's own windows, which take more CPU time than the console. */
+const headlessShell = '/usr/bin/chromium-headless-shell';
+const executablePath =
+  process.env.CHROMIUM || (existsSync(headlessShell) ? headlessShell : '/usr/bin/chromium');
 export const isBrowserMissing = !existsSync(executablePath);
 if (isBrowserMissing)
   console.warn(
     `${executablePath} does not exist, so tests of the console are skipped. Install Debian's chromium, or name another one by CHROMIUM.`,
   );
 
+/** Drawing directly in software is cheaper than emulating a GPU. */
 export const openBrowser = (): Promise<Browser> =>
-  chromium.launch({ executablePath, args: ['--no-sandbox'] });
+  chromium.launch({ executablePath, args: ['--no-sandbox', '--disable-gpu'] });
 
 /** Opens a page with its own storage, and closes it when `use` has finished. */
 export async function withPage(
@@ -51,10 +55,12 @@ export async function withPage(
 
 /** Returns the accessibility violations that axe finds. */
 export async function accessibilityViolations(page: Page): Promise<string[]> {
-  await page.evaluate(axe.source);
-  const { violations } = await page.evaluate(() =>
-    (globalThis as unknown as { axe: typeof axe }).axe.run(),
-  );
+  if (!(await page.evaluate(() => 'axe' in globalThis))) await page.evaluate(axe.source);
+  // Every rule runs. Describing the elements that pass, and copying them out of the page, is slow.
+  const violations = await page.evaluate(async () => {
+    const { run } = (globalThis as unknown as { axe: typeof axe }).axe;
+    return (await run({ resultTypes: ['violations'] })).violations;
+  });
   return violations.flatMap(({ id, nodes }) =>
     nodes.map(({ html, failureSummary }) => `${id}: ${html} ${failureSummary}`),
   );
