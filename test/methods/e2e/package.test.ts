@@ -102,7 +102,8 @@ async function packAndInstall(name: string, source: string, directory: string): 
 
 beforeAll(async () => {
   await installNodes();
-  await run(process.execPath, [join(root, 'scripts', 'build.ts')]);
+  if (!process.env.PACKAGE_IS_BUILT)
+    await run(process.execPath, [join(root, 'scripts', 'build.ts')]);
   await packAndInstall('quorate', root, serverDir);
   await packAndInstall('quorate-client', join(root, 'dist', 'client'), clientDir);
 }, installMs);
@@ -307,7 +308,8 @@ function saveCodeBlocks(page: string, project: string): void {
 async function runVitest(cwd: string, ...filters: string[]): Promise<string> {
   const vitest = join(root, 'node_modules', '.bin', 'vitest');
   const args = ['run', '--testTimeout=60000', ...filters];
-  return (await run(vitest, args, { cwd, env: environment(24) })).stdout;
+  const env = { ...environment(24), NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE };
+  return (await run(vitest, args, { cwd, env })).stdout;
 }
 
 describe('the package quorate', () => {
