@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { kvNamespace } from '../../../src/client/entries/kv.ts';
 import * as rateLimit from '../../../src/client/entries/rate-limit.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -16,6 +16,7 @@ import { restoreSnapshot } from '../../support/backup.ts';
 import { withServer } from '../../support/server.ts';
 import {
   adapterLimits,
+  backupVariables,
   type Call,
   type Deployment,
   send,
@@ -25,6 +26,8 @@ import {
 const released = join(import.meta.dirname, 'released');
 /** The number of puts of app/counter that the released service had acknowledged when it stopped. */
 const acknowledged = 22;
+
+const fitsHistory = { storage: { history: 'fit' } };
 
 let dataDir: string;
 
@@ -40,14 +43,36 @@ function unpack(name: string, directory: string): string {
   return file;
 }
 
-function unpackDeployment(version: string): Deployment {
+function readDeployment(version: string): Deployment {
   const packed = readFileSync(join(released, `deployment-${version}.json.gz`));
-  const deployment: Deployment = JSON.parse(gunzipSync(packed).toString());
-  for (const [path, contents] of Object.entries(deployment.files)) {
+  return JSON.parse(gunzipSync(packed).toString());
+}
+
+function writeFiles(files: Deployment['files']): void {
+  for (const [path, contents] of Object.entries(files)) {
     mkdirSync(dirname(join(dataDir, path)), { recursive: true });
     writeFileSync(join(dataDir, path), contents, 'base64');
   }
+}
+
+function unpackDeployment(version: string): Deployment {
+  const deployment = readDeployment(version);
+  writeFiles(deployment.files);
   return deployment;
+}
+
+function callsTo(url: string) {
+  const request = async (...call: Call) => {
+    const response = await send(url, call);
+    return { status: response.status, body: await response.json() };
+  };
+  // Only a request that returns 503 or 504 is repeated, so a wrong value always fails the test.
+  const read = (...call: Call) =>
+    vi.waitUntil(async () => {
+      const response = await request(...call);
+      return response.status < 503 && response;
+    }, 60_000);
+  return { request, read };
 }
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
@@ -162,23 +187,16 @@ it('a backup of the first release is restored as a tenant', async () => {
   });
 });
 
-it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0'])(
+it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.5.0'])(
   'the data directory and a snapshot of %s give the same responses, and accept writes',
   async (version) => {
     const { snapshot, reads } = unpackDeployment(version);
     await withServer({ dataDir, env: variables, watchesDisk: true }, async ({ url }) => {
-      const request = async (...call: Call) => {
-        const response = await send(url, call);
-        return { status: response.status, body: await response.json() };
-      };
-      // Only a request that returns 503 or 504 is repeated, so a wrong value always fails the test.
-      const read = (...call: Call) =>
-        vi.waitUntil(async () => {
-          const response = await request(...call);
-          return response.status < 503 && response;
-        }, 60_000);
+      const { request, read } = callsTo(url);
       for (const { call, ...response } of reads)
         expect(await read(...call), call[1]).toMatchObject(response);
+      if (reads.some(({ call }) => call[1].startsWith('/t/audited/')))
+        expect((await read('GET', '/t/audited/v1/overview')).body).toMatchObject(fitsHistory);
 
       const restored = await fetch(`${url}/t/copy/v1/restore`, {
         method: 'POST',
@@ -214,20 +232,49 @@ it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0'])(
   },
 );
 
-it('the adapters continue with the metadata and the limits that 0.4.0 stored', async () => {
-  unpackDeployment('0.4.0');
-  await withServer({ dataDir, env: variables }, async ({ url }) => {
-    const db = connect(`${url}/t/adapters`, { token: variables.API_TOKEN });
-    expect((await kvNamespace(db, { prefix: 'kv/' }).list()).keys).toEqual([
-      { name: 'expiring', metadata: [1, 2], expiration: expect.any(Number) },
-      { name: 'lasting', metadata: { owner: 'Zoë' } },
-    ]);
-    const limits = adapterLimits(rateLimit);
-    const limiter = rateLimit.rateLimiter(db, { limits, timeout: '30s' });
-    expect((await limiter.consume('ann')).limits).toMatchObject({
-      fixed: { remaining: 6 },
-      sliding: { remaining: 6 },
-      bucket: { remaining: 1 },
+it.each(['0.4.0', '0.5.0'])(
+  'the adapters continue with the metadata and the limits that %s stored',
+  async (version) => {
+    unpackDeployment(version);
+    await withServer({ dataDir, env: variables }, async ({ url }) => {
+      const db = connect(`${url}/t/adapters`, { token: variables.API_TOKEN });
+      expect((await kvNamespace(db, { prefix: 'kv/' }).list()).keys).toEqual([
+        { name: 'expiring', metadata: [1, 2], expiration: expect.any(Number) },
+        { name: 'lasting', metadata: { owner: 'Zoë' } },
+      ]);
+      const limits = adapterLimits(rateLimit);
+      const limiter = rateLimit.rateLimiter(db, { limits, timeout: '30s' });
+      expect((await limiter.consume('ann')).limits).toMatchObject({
+        fixed: { remaining: 6 },
+        sliding: { remaining: 6 },
+        bucket: { remaining: 1 },
+      });
     });
+  },
+);
+
+it('an empty deployment is restored from the scheduled backups of 0.5.0', async () => {
+  const { backups, reads } = readDeployment('0.5.0');
+  writeFiles(backups);
+  const env = { ...variables, ...backupVariables(dataDir) };
+  // workerd reads secrets from the environment that it inherits.
+  vi.stubEnv('BACKUP_SECRET', env.BACKUP_SECRET);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await withServer({ env }, async ({ url }) => {
+    const { request, read } = callsTo(url);
+    expect(await request('POST', '/admin/restore', {})).toMatchObject({ status: 202 });
+    // Tenants return 503 until they are restored.
+    const lists = /^\/t\/(default|implicit|archive|adapters|crowded)\/v1\/kv\?prefix=$/;
+    const expected = reads.filter(({ call }) => lists.test(call[1]));
+    expect(expected).toHaveLength(5);
+    for (const { call, body } of expected) {
+      const restored = { ...body, revision: expect.any(Number) };
+      expect((await read(...call)).body, call[1]).toMatchObject(restored);
+    }
+    for (const { call, status } of reads.filter(({ call }) => call[3]))
+      expect(await read(...call), call[1]).toMatchObject({ status });
+    await read('GET', '/t/audited/v1/kv?prefix=');
+    expect((await read('GET', '/t/audited/v1/overview')).body).toMatchObject(fitsHistory);
+    expect(await read('GET', '/admin/tenants/purged')).toMatchObject({ status: 404 });
   });
 });

@@ -4,6 +4,8 @@ import type * as RateLimit from '../../../../src/client/entries/rate-limit.ts';
 export interface Deployment {
   /** The files of the data directory by their relative paths, in base64. */
   readonly files: Readonly<Record<string, string>>;
+  /** The files of the scheduled backups, in the same form. Recorded since 0.5.0. */
+  readonly backups: Readonly<Record<string, string>>;
   /** A snapshot of the tenant `acme`, in base64. */
   readonly snapshot: string;
   /** What the release returned just before it stopped. */
@@ -18,6 +20,12 @@ export type Call = readonly [method: string, path: string, body?: unknown, token
 
 /** Deleted tenants are purged at once. Otherwise, the test would change as a fixture ages. */
 export const variables = { API_TOKEN: 'sesame', OPEN_TENANTS: 'true', KEEP_DELETED_DAYS: '0' };
+
+export const backupVariables = (directory: string) => ({
+  BACKUP_TO: directory,
+  BACKUP_EVERY: '1d',
+  BACKUP_SECRET: 'the secret of the recorded backups',
+});
 
 export function send(url: string, [method, path, body, token = variables.API_TOKEN]: Call) {
   const headers = { authorization: `Bearer ${token}`, accept: 'application/json' };

@@ -1,11 +1,12 @@
 /**
- * Fills a server of a released version, and saves its data directory, a snapshot and its responses.
+ * Fills a server of a released version, and saves its data directory, its backups, a snapshot and its responses.
  * released-store.test.ts expects the same responses from the current code.
  *
- *   git worktree add --detach ../released c001510 && (cd ../released && npm install)
- *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.4.0
+ *   git worktree add --detach ../released v0.5.0 && (cd ../released && npm install)
+ *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.5.0
  *
- * The other fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0) and a20ee74 (0.3.0).
+ * The other fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0)
+ * and c001510 (0.4.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
@@ -13,9 +14,18 @@ import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
-import { adapterLimits, type Call, type Deployment, send, variables } from './deployment.ts';
+import {
+  adapterLimits,
+  backupVariables,
+  type Call,
+  type Deployment,
+  send,
+  variables,
+} from './deployment.ts';
 
 const [, , release, version] = process.argv;
 if (!release || !version) throw new Error('Usage: make-deployment.ts CHECKOUT VERSION');
@@ -35,9 +45,17 @@ const unstableFields = new Set([
 ]);
 
 const dataDir = mkdtempSync(join(tmpdir(), 'quorate-released-'));
+const backupDir = mkdtempSync(join(tmpdir(), 'quorate-released-backups-'));
 const server = spawn(process.execPath, ['scripts/serve.ts'], {
   cwd: release,
-  env: { ...process.env, ...variables, PORT: '0', DATA_DIR: dataDir, MEMBERS: '3' },
+  env: {
+    ...process.env,
+    ...variables,
+    ...(isAtLeast('0.5.0') && backupVariables(backupDir)),
+    PORT: '0',
+    DATA_DIR: dataDir,
+    MEMBERS: '3',
+  },
   stdio: ['ignore', 'pipe', 'inherit'],
 });
 process.on('exit', () => server.kill());
@@ -61,16 +79,58 @@ async function record(status: number, ...call: Call): Promise<void> {
   reads.push({ call, status, body });
 }
 
+async function until(condition: () => Promise<boolean> | boolean): Promise<void> {
+  for (const end = Date.now() + 60_000; !(await condition()); await sleep(200))
+    if (Date.now() > end) throw new Error(`Timed out waiting for ${condition}`);
+}
+
+async function backUp(): Promise<void> {
+  const isRoundOver = async () =>
+    (await write('GET', '/admin/backups/status')).schedule.next_round_at !== null;
+  await until(isRoundOver);
+  await write('POST', '/admin/backups');
+  await until(isRoundOver);
+}
+
+const pathsIn = (directory: string) =>
+  readdirSync(directory, { recursive: true, encoding: 'utf8' })
+    // Each start writes run/ again.
+    .filter((path) => !path.startsWith('run/') && statSync(join(directory, path)).isFile());
+
+/** The revision of the tenant `unsaved` before its last transactions. */
+let savedRevision = 0;
+
+/** Whether a member's log has the writes to `only-in-log`, and its tables do not. */
+function hasUnsavedTransactions(path: string): boolean {
+  if (!path.endsWith('.sqlite')) return false;
+  using db = new DatabaseSync(join(dataDir, path));
+  if (!db.prepare("SELECT 1 FROM sqlite_master WHERE name = 'kv_meta'").get()) return false;
+  const isLogged = "EXISTS (SELECT 1 FROM raft_log WHERE instr(data, CAST('only-in-log' AS BLOB)))";
+  const query = `SELECT 1 FROM kv_meta WHERE rules >= 18 AND revision <= ? AND ${isLogged}`;
+  return db.prepare(query).get(savedRevision) !== undefined;
+}
+
+const filesIn = (directory: string) =>
+  Object.fromEntries(
+    pathsIn(directory).map((path) => [path, readFileSync(join(directory, path), 'base64')]),
+  );
+
+const load = (path: string) =>
+  import(pathToFileURL(resolve(`${release}`, 'src/client', path)).href);
+
+const connectTo = async (tenantUrl: string) =>
+  (await load('index.ts')).connect(tenantUrl, { token: variables.API_TOKEN });
+
 /** Stores KV metadata and the state of each kind of limit, with the release's own client. */
 async function useAdapters(tenantUrl: string): Promise<void> {
-  const load = (path: string) =>
-    import(pathToFileURL(resolve(`${release}`, 'src/client', path)).href);
-  const db = (await load('index.ts')).connect(tenantUrl, { token: variables.API_TOKEN });
+  const db = await connectTo(tenantUrl);
   const kv = (await load('entries/kv.ts')).kvNamespace(db, { prefix: 'kv/' });
   await kv.put('lasting', 'a', { metadata: { owner: 'Zoë' } });
   await kv.put('expiring', 'b', { metadata: [1, 2], expirationTtl: 3_650 * 86_400 });
   const rateLimit = await load('entries/rate-limit.ts');
   await rateLimit.rateLimiter(db, { limits: adapterLimits(rateLimit) }).consume('ann', { cost: 3 });
+  // This key expires within seconds, so it must not be recorded.
+  await until(async () => (await db.get('rate/bucket/clock/ann')) === null);
 }
 
 await write('PUT', '/admin/tenants/acme', { labels: { plan: 'gold' }, quota_bytes: 1 << 28 });
@@ -124,6 +184,55 @@ if (isAtLeast('0.4.0')) {
   for (const name of ['weekly', 'archive', 'adapters'])
     await record(200, 'GET', `/t/${name}/v1/kv?prefix=`);
 }
+if (isAtLeast('0.5.0')) {
+  // Rules 18 record that a tenant was never migrated when its audit log drops the first entry.
+  for (let round = 0; round < 26; round += 1)
+    for (const action of ['add', 'delete']) {
+      const roles = Array.from({ length: 20 }, (_, n) => ({ name: `r${n}`, role: `r${n}` }));
+      await Promise.all(
+        roles.map((role) => write('POST', `/t/audited/v3/auth/role/${action}`, role)),
+      );
+    }
+  await record(200, 'GET', '/t/audited/v1/audit?limit=3');
+
+  // A tenant that lacks space compacts its history, and ends the leases of deleted keys.
+  await write('PUT', '/admin/tenants/crowded', { size: 1, quota_bytes: 1 << 20 });
+  for (let n = 0; n < 40; n += 1) {
+    await write('PUT', `/t/crowded/v1/kv/${n}?ttl=${ttl}`, 'x'.repeat(50_000));
+    if (n % 20 > 0) await write('DELETE', `/t/crowded/v1/kv/${n}`);
+  }
+  await record(200, 'GET', '/t/crowded/v1/kv?prefix=');
+  await record(410, 'GET', '/t/crowded/v1/kv?prefix=&revision=2');
+
+  // A purge leaves a marker beside the tenant's backups.
+  await write('PUT', '/admin/tenants/purged', { size: 1 });
+  await write('PUT', '/t/purged/v1/kv/owner', 1);
+  await backUp();
+  await write('DELETE', '/admin/tenants/purged');
+  await until(() => pathsIn(backupDir).some((path) => path.endsWith('.purged')));
+  await backUp();
+
+  // The adapters cause the adoption of rules 18, under which these transactions are only in the Raft log.
+  await useAdapters(`${url}/t/unsaved`);
+  const rulesOf = ({ rules }: { rules?: { applied: number } }) => rules?.applied ?? 0;
+  await until(async () =>
+    (await write('GET', '/t/unsaved/v1/status')).members.map(rulesOf).every((n: number) => n >= 18),
+  );
+  savedRevision = (await write('GET', '/t/unsaved/v1/kv?prefix=')).revision;
+  const put = { type: 'put', key: 'only-in-log', value: 'a' };
+  const increment = { type: 'increment', key: 'counter', by: 2, ttl };
+  for (const then of [
+    [put, increment],
+    [
+      { ...put, ttl },
+      { type: 'delete', key: 'kv/lasting' },
+    ],
+  ])
+    await write('POST', '/t/unsaved/v1/txn', { then });
+  await (await connectTo(`${url}/t/unsaved`)).increment('counter', { once: true });
+  await record(200, 'GET', '/t/unsaved/v1/kv?prefix=');
+  await record(200, 'GET', '/t/unsaved/v1/changes?prefix=&limit=100');
+}
 // In a release with packed rows, the last writes are only in the Raft log.
 await write('POST', `${acme}/v1/locks/job`, { ttl, owner: 'ann' });
 
@@ -146,16 +255,15 @@ const snapshot = Buffer.from(await (await succeed('GET', `${acme}/v1/snapshot`))
 
 server.kill();
 await once(server, 'exit');
-const files = readdirSync(dataDir, { recursive: true, encoding: 'utf8' })
-  // Each start writes run/ again.
-  .filter((path) => !path.startsWith('run/') && statSync(join(dataDir, path)).isFile())
-  .map((path) => [path, readFileSync(join(dataDir, path), 'base64')]);
-rmSync(dataDir, { recursive: true });
 const deployment: Deployment = {
-  files: Object.fromEntries(files),
+  files: filesIn(dataDir),
+  backups: filesIn(backupDir),
   snapshot: snapshot.toString('base64'),
   reads,
 };
+if (isAtLeast('0.5.0') && !pathsIn(dataDir).some(hasUnsavedTransactions))
+  throw new Error('Every member has saved its transactions, so none would be replayed');
+for (const directory of [dataDir, backupDir]) rmSync(directory, { recursive: true });
 writeFileSync(
   join(import.meta.dirname, `deployment-${version}.json.gz`),
   gzipSync(JSON.stringify(deployment), { level: 9 }),
