@@ -47,6 +47,15 @@ function open(limits: Record<string, Limit>) {
   return { ...connection, ...limiter, prefix, advance, admitted, checks };
 }
 
+test('a refusal is not repeated after a test has moved only `Date` forward', async () => {
+  const { consume, group } = open({ a: fixedWindow(rate) });
+  await consume('ann', { cost: 10 });
+  expect(await consume('ann')).toMatchObject({ allowed: false });
+  group.host.nowMs += 11 * minute;
+  vi.setSystemTime(group.host.nowMs);
+  expect(await consume('ann')).toMatchObject({ allowed: true });
+});
+
 describe.each<[string, Record<string, Limit>, number[]]>([
   ['a fixed window', { a: fixedWindow(rate) }, [10, 0, 10, 0]],
   ['a sliding window', { a: slidingWindow(rate) }, [10, 0, 0, 5]],

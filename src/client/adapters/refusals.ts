@@ -14,6 +14,7 @@ interface Entry<T> {
   readonly value: T;
   readonly token: string | undefined;
   readonly sentMs: number;
+  readonly wallOffsetMs: number;
   readonly retryInMs: number;
   askAtMs: number;
 }
@@ -44,6 +45,7 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
   const name = JSON.stringify([ownerIds.get(owner), tenant, bases, token]) + text;
   const currentToken = () => calls?.token(calls.begin(options));
   const sentMs = performance.now();
+  const wallOffsetMs = Date.now() - sentMs;
   const last = entries.get(name) as Entry<T> | undefined;
   return {
     /** The last refusal, even if it is too old to use. */
@@ -51,6 +53,8 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
     /** Returns the refusal and its age, or null if the caller must ask the store. */
     async recall() {
       if (!last || sentMs - last.sentMs >= last.retryInMs || options.signal?.aborted) return null;
+      // The machine has been suspended, or an application's test has faked `Date`.
+      if (wallOffsetMs - last.wallOffsetMs > askEveryMs) return null;
       // A token can select a tenant.
       if (last.token !== (await currentToken())) return null;
       if (sentMs < last.askAtMs) return { value: last.value, ageMs: sentMs - last.sentMs };
@@ -61,7 +65,7 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
     /** `retryInMs` counts from when the request was sent, so that the entry never outlasts the refusal. */
     async remember(value: T, retryInMs: number) {
       if (text.length > nameLengthMax) return;
-      const times = { sentMs, retryInMs, askAtMs: performance.now() + askEveryMs };
+      const times = { sentMs, wallOffsetMs, retryInMs, askAtMs: performance.now() + askEveryMs };
       await currentToken()?.then(
         (current) => setRecent(entries, name, { value, token: current, ...times }),
         () => {},
