@@ -64,7 +64,7 @@ async function open(
   async function fetch(url: string, init?: object) {
     serve ??= fetchHandlerAt('');
     const response = await serve(new Request(url, init), routed, ctx);
-    if (response.status !== 401) return response;
+    if (response.status !== 401 || isOpen) return response;
     // The router's advice is for HTTP clients. The client appends the name of the prop.
     const reason = token
       ? "the token in the binding's props has expired, was revoked, or is for another tenant or deployment"

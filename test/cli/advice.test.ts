@@ -5,6 +5,7 @@ import { callsWith } from '../../src/cli/client/connection.ts';
 import { requestJson } from '../../src/cli/client/requests.ts';
 import { explainError } from '../../src/cli/client/run.ts';
 import { Calls } from '../../src/client/calls.ts';
+import { hasDataError } from '../../src/control/tenants/errors.ts';
 
 it.each([
   [
@@ -20,6 +21,7 @@ it.each([
     /--cert and --key/,
   ],
   [403, 'permission-denied', etcdErrors.PermissionDenied.message, /quorate whoami/],
+  [409, 'tenant-exists', hasDataError('acme').message, /run `quorate tenants create acme --adopt`/],
 ])('adds advice to the error %i %s: %s', async (status, code, detail, advice) => {
   const problem = { status, code, detail, retryable: false, outcome: 'not-applied' };
   const headers = { 'content-type': 'application/problem+json' };

@@ -70,9 +70,16 @@ export async function runCommand(
   }
 }
 
+/** Rewrites the service's advice, which refers to its API, as a command. */
+export const inCommandTerms = (message: string): string =>
+  message.replace(
+    /(\S+)( already has data; to keep it, )send "adopt": true/,
+    '$1$2run `quorate tenants create $1 --adopt`',
+  );
+
 /** Replaces the client library's option names in an error message with the corresponding flags. */
 export function explainError(error: Error): string {
-  const message = error.message
+  const message = inCommandTerms(error.message)
     .replace(
       /etcdserver: user name is empty; pass it as `token`/,
       'the tenant has etcd authentication enabled; use --token with an API token, or with the token that POST /v3/auth/authenticate returns for a user',

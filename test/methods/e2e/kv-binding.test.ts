@@ -46,7 +46,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
         bindings: {
           API_TOKEN: token,
           MEMBERS: '1',
-          QUORATE_KV_TENANTS: 'other, open',
+          QUORATE_KV_TENANTS: 'other, open, locked',
           QUORATE_OLD_KV_TO: 'acme/moved/',
         },
       },
@@ -65,6 +65,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
           OTHER_TENANT: to({ tenant: 'open', prefix: 'moved/' }),
           BORROWED: to({ token: tokens.open, tenant: 'acme', prefix: 'moved/' }),
           NO_TOKEN: to({ tenant: 'acme', prefix: 'moved/' }),
+          LOCKED: to({ tenant: 'locked' }),
           NO_PROPS: { name: 'quorate', entrypoint: 'KV' },
           WRONG_TOKEN: to({ token: 'wrong', tenant: 'open' }),
           NO_SLASH: to({ token: tokens.acme, prefix: 'moved' }),
@@ -164,6 +165,24 @@ describe('the entry point KV', { tags: ['long'] }, () => {
     expect(await call('NO_TOKEN', 'delete', 'a')).toMatchObject({
       code: 'unauthenticated',
       outcome: 'not-applied',
+    });
+  });
+
+  it("does not blame QUORATE_KV_TENANTS for a listed tenant's etcd authentication", async () => {
+    await connectAdmin(url, { token }).tenants.create('locked');
+    for (const [path, body] of Object.entries({
+      'user/add': { name: 'root', options: { no_password: true } },
+      'role/add': { name: 'root' },
+      'user/grant': { user: 'root', role: 'root' },
+      enable: {},
+    }))
+      await fetch(new URL(`/t/locked/v3/auth/${path}`, url), {
+        method: 'POST',
+        headers: { authorization: `Bearer ${token}` },
+        body: JSON.stringify(body),
+      });
+    expect(await call('LOCKED', 'get', 'a')).toMatchObject({
+      error: expect.stringContaining('user name is empty'),
     });
   });
 

@@ -9,6 +9,7 @@ import { planItemsMax, settingList } from '../../../api/tenant-settings.ts';
 import { QuorateError } from '../../../client/index.ts';
 import type { Connection } from '../connection.ts';
 import { adminEndpoint, adminTimeoutMs, listTenants } from '../requests.ts';
+import { inCommandTerms } from '../run.ts';
 import type { TenantFile } from './file.ts';
 import { creationOf, type Plan, type PlanStep, patchOf } from './plan.ts';
 
@@ -78,14 +79,9 @@ function obstacleOf(file: TenantFile, { name, code, detail }: Problem): Obstacle
   const field = settingList.find((row) => detail.startsWith(`${row.name}: `))?.name ?? null;
   const reason = field === null ? detail : detail.slice(field.length + 2);
   return {
-    message: () => file.about(name, field, inCommandTerms(name, reason)),
+    message: () => file.about(name, field, inCommandTerms(reason)),
     exitCode: code === 'not-ready' ? 4 : 2,
   };
-}
-
-/** Rewrites the service's advice, which refers to its API, as a command. */
-export function inCommandTerms(name: string, message: string): string {
-  return message.replace('send "adopt": true', `run \`quorate tenants create ${name} --adopt\``);
 }
 
 /** An empty tenant would take the name, and the deleted one would be purged without anybody noticing. */

@@ -8,7 +8,6 @@ import { QuorateError } from '../../../client/index.ts';
 import { adminTimeoutMs, type Endpoint, requestJson, tenantPath } from '../requests.ts';
 import { exitCodeOf, explainError } from '../run.ts';
 import { patch, pollMs } from '../settled.ts';
-import { inCommandTerms } from './check.ts';
 import type { TenantFile } from './file.ts';
 import { creationOf, type Plan, type PlanStep, patchOf, pendingOperation } from './plan.ts';
 
@@ -143,7 +142,7 @@ function failureOf(file: TenantFile, { name, action }: PlanStep, error: QuorateE
     (error.code === 'tenant-exists' && error.details.tenant !== undefined);
   const reason = isRace
     ? 'somebody else changed the tenant meanwhile; review the new plan with --dry-run'
-    : inCommandTerms(name, explainError(error));
+    : explainError(error);
   const message = `${action} ${isUnknown ? 'may or may not have succeeded' : 'failed'}: ${reason}`;
   return {
     status: isUnknown ? 'unknown' : 'failed',
