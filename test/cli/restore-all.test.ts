@@ -64,7 +64,8 @@ it('a dry run exits with 4 if only a later page is incomplete', async () => {
 it.each([
   { checks: ['ok', 'ok'], code: 0, error: '' },
   { checks: ['ok', 'the snapshot is truncated'], code: 4, error: '1 of 2 backups failed' },
-  { checks: ['ok', undefined], code: 4, error: '1 of 2 backups were not read in time' },
+  { checks: ['ok', undefined], code: 0, error: '1 of 2 backups were not read in time' },
+  { checks: [undefined, undefined], code: 4, error: '2 of 2 backups were not read in time' },
   { checks: [], code: 4, error: 'No backups of acme were found' },
 ])('backups --check exits with $code after the checks $checks', async ({ checks, code, error }) => {
   const page = { items: checks.map((check) => ({ tenant: 'acme', check })), next_cursor: null };

@@ -148,14 +148,14 @@ export function reportRestored({ wanted, replaced }: Json): number {
   return 4;
 }
 
-/** Returns exit code 4 unless there are backups, and all of them were read and found intact. */
+/** Returns exit code 4 unless the newest backup is intact and none is damaged. Time may run out before the older ones. */
 export function reportChecked(backups: readonly Json[]): number {
   const unverified = backups.filter(({ check }) => check !== 'ok');
   const unread = unverified.filter(({ check }) => check === undefined).length;
   const failed = unverified.length - unread;
   if (failed > 0) console.error(`${failed} of ${backups.length} backups failed the check.`);
   if (unread > 0) console.error(`${unread} of ${backups.length} backups were not read in time.`);
-  return backups.length > 0 && unverified.length === 0 ? 0 : 4;
+  return backups[0]?.check === 'ok' && failed === 0 ? 0 : 4;
 }
 
 /** Prints the warnings that the list of backups cannot show. Version 0.1.0 has no backup status. */
