@@ -94,6 +94,20 @@ const tlsArgs = [
   ...['--trusted-ca', tlsFiles.authority, '--client-cert-auth'],
 ];
 
+const certificateRefusals: readonly (readonly [flags: string, reason: string])[] = [
+  ['mallory.pem --key $CERTS/mallory.key', 'UNABLE_TO_GET_ISSUER_CERT_LOCALLY'],
+  ['expired.pem --key $CERTS/expired.key', 'CERT_HAS_EXPIRED'],
+  ['authority.pem', 'no certificate was presented'],
+];
+
+/** etcd ends the handshake of a client that it rejects, so etcdctl times out. Quorate gives the reason. */
+function withCertificateRefusal(output: CommandOutput): CommandOutput {
+  const refusal = certificateRefusals.find(([flags]) => output.command.includes(`${flags} get a`));
+  if (!refusal || output.out !== 'Error: context deadline exceeded\n') return output;
+  const status = 'rpc error: code = PermissionDenied desc = quorate-grpc';
+  return { ...output, out: `Error: ${status}: client certificate rejected: ${refusal[1]}\n` };
+}
+
 describe.skipIf(isMissing)('etcdctl prints the same for etcd and Quorate:', () => {
   it.each(groups('commands.txt'))(
     '$name',
@@ -126,7 +140,7 @@ describe.skipIf(isMissing)('etcdctl prints the same for etcd and Quorate:', () =
         runAgainstEtcd(commands, { tls: tlsFiles }),
         runAgainstQuorate(commands, tlsArgs),
       ]);
-      expect(ours).toEqual(theirs);
+      expect(ours).toEqual(theirs.map(withCertificateRefusal));
     },
     groupMs,
   );
