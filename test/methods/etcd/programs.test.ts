@@ -103,10 +103,12 @@ it.skipIf(isMissing('conda-forge: coredns', 'coredns', '-version'))(
   'CoreDNS serves the current records',
   async () => {
     const port = await freePort();
-    const Corefile = `test:${port} {\n bind 127.0.0.1\n etcd {\n endpoint ${url}\n }\n}\n`;
+    // `freePort` holds the UDP port of 127.0.0.1.
+    const dnsHost = '127.0.0.2';
+    const Corefile = `test:${port} {\n bind ${dnsHost}\n etcd {\n endpoint ${url}\n }\n}\n`;
     start('coredns', [], { cwd: directoryWith({ Corefile }) });
     const resolver = new Resolver({ timeout: 1_000, tries: 1 });
-    resolver.setServers([`127.0.0.1:${port}`]);
+    resolver.setServers([`${dnsHost}:${port}`]);
     for (const [name, host] of [
       ['a', '192.0.2.1'],
       ['b', '192.0.2.2'],
