@@ -2,11 +2,14 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { foundingSlots } from '../../src/api/limits.ts';
 import type { TenantId } from '../../src/api/member.ts';
+import { requestMove } from '../../src/control/members/group-move.ts';
 import { discoverImplicit } from '../../src/control/nodes/discovery.ts';
 import { selectTenant } from '../../src/control/tenants/certified.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -65,7 +68,7 @@ test('an implicit tenant keeps its name when OPEN_TENANTS is turned off, until i
   expect(await listed(site, 'include=all')).toEqual(['default']);
 });
 
-describe('after OPEN_TENANTS is turned off', { tags: 'long', timeout: 60_000 }, () => {
+describe('after OPEN_TENANTS is turned off', { tags: 'long' }, () => {
   const key = '/t/acme/v1/kv/order';
 
   async function close(site: Deployment): Promise<void> {
@@ -171,7 +174,7 @@ test('backups that wake an implicit tenant come to an end', { tags: 'long' }, as
 
 test.for([true, false])(
   'a purge that is due before the next round waits a while for the final backup (bucket works: %s)',
-  { tags: 'long', timeout: 60_000 },
+  { tags: 'long' },
   async (works) => {
     const site = openSite({ BACKUP_EVERY: '30d', KEEP_DELETED_DAYS: '1' });
     await site.must('PUT', '/admin/tenants/acme', {});
@@ -230,7 +233,7 @@ test('`default` and an implicit tenant send alerts, and have their use counted',
 describe.for(['registered', 'implicit', 'default'])('the last write to %s is backed up', (name) => {
   test.for(['an outage of the registry', 'a crash of the leader'])(
     'after %s',
-    { tags: 'long', timeout: 60_000 },
+    { tags: 'long' },
     async (fault) => {
       const bucket = new Bucket();
       const site = new Deployment(bucket, { OPEN_TENANTS: 'true', MEMBERS: '3' });
@@ -290,4 +293,54 @@ test("a follower's reminder does not keep an idle tenant busy", { tags: 'long' }
   site.group('acme').refuse = () => ++calls < 0;
   await site.world.pass(6 * hour);
   expect(calls).toBe(0);
+});
+
+function startReplacement(site: Deployment, name: string, slot: number) {
+  const env = site.envOf(site.group('_system').instance(1));
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  const request = { size: 3, lost: [slot], wanted: [null, null, 'oc'] };
+  return site.world.settle(requestMove(context, name as TenantId, request));
+}
+
+test.for([
+  ['acme', 'PUT', { adopt: true }],
+  ['default', 'PATCH', { labels: { team: 'a' } }],
+] as const)(
+  '%s keeps its size if it gets a record while its leader is being replaced',
+  { tags: 'long' },
+  async ([name, method, body]) => {
+    const site = openSite({ MEMBERS: '3' });
+    await write(site, name);
+    // The move then takes longer than the request.
+    site.latencyMs = (from, to) => (from > 0 && to > 0 ? 50 : 1);
+    const group = site.group(name);
+    await startReplacement(site, name, 1);
+    while (group.status(1).voters.length < 4) await site.world.pass(10);
+    await site.must(method, `/admin/tenants/${name}`, body);
+    await site.world.pass(minute);
+    const { size, members, attention } = await site.must('GET', `/admin/tenants/${name}`);
+    expect([size, members.length, attention]).toEqual([3, 3, undefined]);
+  },
+);
+
+test('a purge waits for a member that missed its removal', { tags: 'long' }, async () => {
+  const site = openSite({ MEMBERS: '3' });
+  await write(site, 'acme');
+  const group = site.group('acme');
+  const holders = () => group.slots.filter((slot) => StateMachine.exists(group.sql(slot)));
+  await startReplacement(site, 'acme', 3);
+  await site.world.pass(minute);
+  const [, , successor = 0] = holders();
+  // Every purge wipes the founding slots.
+  expect(foundingSlots).not.toContain(successor);
+  group.refuse = ({ from, to }) => from === successor || to === successor;
+  await startReplacement(site, 'acme', successor);
+  await site.world.pass(minute);
+  expect(holders()).toHaveLength(4);
+  expect((await site.call('DELETE', '/admin/tenants/acme?purge=1')).status).toBe(202);
+  await site.world.pass(10 * minute);
+  expect(holders()).toEqual([successor]);
+  group.refuse = () => false;
+  await site.world.pass(hour);
+  expect([holders(), site.registryKeys('deleted/')]).toEqual([[], []]);
 });

@@ -95,10 +95,7 @@ export async function rememberSize(
   id: TenantId,
   voters: number,
 ): Promise<void> {
-  // During a move, the number of voters may include both a member and its successor.
-  const { placement, target } = (await readGroupMove(context, id)) ?? {};
-  const planned = placement?.wanted?.length ?? target?.size;
-  const size = await fullSize(context, id, typeof planned === 'number' ? planned : voters);
+  const size = await fullSize(context, id, (await plannedSize(context, id)) ?? voters);
   const key = shrunkPrefix + id;
   const change = { unchanged: [[key, 0n]], put: [[key, String(size)]], drop: [] } as const;
   await commit(context, change).catch(ignoreConflict);
@@ -106,6 +103,16 @@ export async function rememberSize(
 
 export async function forgetSize(context: ControlContext, id: TenantId): Promise<void> {
   await commit(context, { unchanged: [], put: [], drop: [shrunkPrefix + id] });
+}
+
+/**
+ * The size that a group without a record is moving to, if any. Its voters may include both a member and its
+ * successor, or neither. Call this before counting them, because the move may end in between.
+ */
+export async function plannedSize(context: ControlContext, id: TenantId) {
+  const { placement, target } = (await readGroupMove(context, id)) ?? {};
+  const size = placement?.wanted?.length ?? target?.size;
+  return typeof size === 'number' ? size : undefined;
 }
 
 /** The number of voters that a group without a record would have if there were enough nodes. */

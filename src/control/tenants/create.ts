@@ -19,7 +19,7 @@ import {
   isInitialized,
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
-import { fullSize } from '../nodes/sizes.ts';
+import { fullSize, plannedSize } from '../nodes/sizes.ts';
 import {
   type AuditEvent,
   type ControlContext,
@@ -197,6 +197,7 @@ export async function newTenant(
   if (!isRetired && tenant.id !== name) tenant.origin = { id: tenant.id, is_first: true };
   if (!adopt) checkReadSettings(env, tenant);
   if (jurisdiction !== null) checkJurisdiction(env, tenant.id);
+  const planned = adopt ? await plannedSize(context, tenant.id) : undefined;
   const status = checksForData
     ? await groupStatus(envFor(env, tenant), tenant.id, { [withHistory]: '1' })
     : null;
@@ -214,7 +215,7 @@ export async function newTenant(
   if (!adopt && nodeList(env) !== null && status?.members.some(hasDeletionTombstone))
     return newTenant(context, name, spec, isRetired, false, true);
   if (!adopt) return { ...tenant, ...historyOfNewTenant(env) };
-  const adopted = { ...tenant, size: await fullSize(context, tenant.id, voters) };
+  const adopted = { ...tenant, size: await fullSize(context, tenant.id, planned ?? voters) };
   return checkReadSettings(env, { ...adopted, ...(status && historyOfGroup(status)) });
 }
 

@@ -6,7 +6,7 @@
 import { defaultTenant, withHistory } from '../../api/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
-import { fullSize } from '../nodes/sizes.ts';
+import { fullSize, plannedSize } from '../nodes/sizes.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { isReachedByName, unwrittenRecord } from '../rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../rows/record.ts';
@@ -41,10 +41,11 @@ async function recordOf(
     throw new TenantError('not-ready', `${name} is being replaced or restored; retry later`);
   }
   const id = firstIdOf(name);
+  const planned = await plannedSize(context, id);
   const status = await groupStatus(context.env, id, { [withHistory]: '1' });
   const voters = votersIn(status);
   if (voters === 0 && !isDefault) return null;
-  const size = voters ? await fullSize(context, id, voters) : groupSize(context.env);
+  const size = voters ? await fullSize(context, id, planned ?? voters) : groupSize(context.env);
   const history = voters === 0 ? historyOfNewTenant(context.env) : historyOfGroup(status);
   // A group that has outlived its registry ignores settings that are not newer than its own. A closed one must stay so.
   const newest = newestOf(status);

@@ -15,7 +15,7 @@ import {
 } from '../../api/gen/peer_pb.js';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
-import { fromWireConfiguration, toWireConfiguration } from '../codec.ts';
+import { fromWireConfiguration, toWireConfiguration, toWireMember } from '../codec.ts';
 import type { Counters } from '../counters.ts';
 import { DamagedSlot } from '../damage/damaged-slot.ts';
 import { type Finding, orElse, withDetection } from '../damage/detection.ts';
@@ -41,6 +41,7 @@ import {
 } from '../storage/identity.ts';
 import { clearLog, initialize } from '../storage/log-store.ts';
 import { loadCreationHint, saveCreationHint } from '../storage/region.ts';
+import { readRemovedMembers } from '../upkeep/removed-members.ts';
 import { closeCode } from '../watch/messages.ts';
 import { elsewhereTombstone } from './birth.ts';
 import { discardData, eraseData } from './discard.ts';
@@ -308,6 +309,10 @@ export class SlotState {
     const { groupId } = member.birth;
     const kind = tombstoneKinds[reason];
     const members = toWireConfiguration(member.core.configuration);
+    // No member is left to notify those that missed their removal, so the purge must find them.
+    if (reason === 'deleted')
+      for (const { id } of readRemovedMembers(this.platform.sql))
+        members.learners.push(toWireMember(id));
     const former = this.identity.incarnation;
     const tombstone = create(TombstoneSchema, { kind, groupId, members, incarnation: former });
     if (reason === 'deleted') tombstone.replacedBy = member.machine.settings.replacedBy;

@@ -45,9 +45,7 @@ export class RemovedMembers {
     this.member = member;
     this.slots = new SlotClient(platform, member);
     this.members = allMembers(member.core.configuration);
-    this.bySlot = new Map(
-      platform.sql.first(leaverTable.find) ? readRemovedMembers(platform.sql) : [],
-    );
+    this.bySlot = new Map(readRemovedMembers(platform.sql).map((one) => [slotOf(one.id), one]));
   }
 
   /** When the alarm must fire for the next check, or null if there is none. */
@@ -138,10 +136,11 @@ export class RemovedMembers {
   }
 }
 
-function readRemovedMembers(sql: Sql): [number, RemovedMember][] {
-  const rows = sql.all('SELECT place, id, left_at, look_at FROM raft_leaver');
-  return rows.map(([slot, id, leftAt, checkAt]) => [
-    Number(slot),
-    { id: id as MemberId, leftAt: Number(leftAt), checkAt: Number(checkAt) },
-  ]);
+export function readRemovedMembers(sql: Sql): RemovedMember[] {
+  if (!sql.first(leaverTable.find)) return [];
+  return sql.all('SELECT id, left_at, look_at FROM raft_leaver').map(([id, leftAt, checkAt]) => ({
+    id: id as MemberId,
+    leftAt: Number(leftAt),
+    checkAt: Number(checkAt),
+  }));
 }
