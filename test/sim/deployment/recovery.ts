@@ -15,6 +15,8 @@ import { sourceOf } from './safety.ts';
 
 /** Longer than the longest backoff of a job. */
 const settleMs = 2 * hour;
+/** A purge waits this long for the final backup of a tenant that cannot be read. */
+const finalBackupWaitMs = 6 * hour;
 /** A router with an old cache may fail a request while it finds the tenant and its leader. */
 const attemptsMax = 3;
 
@@ -27,13 +29,15 @@ export async function checkRecovery(run: Run): Promise<void> {
   if (run.chance(0.4)) await checkSearch(run, run.random.pick(names));
   // Deleted tenants are purged after a day.
   await fleet.sleep(24 * hour + settleMs);
+  const holders = names
+    .map((name) => ledger.current(name))
+    .map(({ record, holder }) => record?.tenant.id ?? holder);
+  const former = names.flatMap((name) => ledger.idsOf(name)).filter((id) => !holders.includes(id));
+  if (former.some((id) => needsOperator(run, id))) await fleet.sleep(finalBackupWaitMs);
   await checkJobs(run, settledAtMs);
   checkBackups(run);
   for (const name of names) checkMembers(run, name);
   if (run.events.has('cluster scaled')) checkPlacement(run);
-  const holders = names
-    .map((name) => ledger.current(name))
-    .map(({ record, holder }) => record?.tenant.id ?? holder);
   for (const [id, group] of fleet.groups) {
     const isInUse =
       id === systemTenant ||
@@ -137,7 +141,11 @@ async function checkJobs(run: Run, settledAtMs: number): Promise<void> {
     if (job.state === 'pending' && (job.kind === 'backups' || job.kind === 'expiry')) continue;
     // An operation that was canceled during the faults has reported why.
     if (job.state === 'failed' && Date.parse(job.failing_since) < settledAtMs) continue;
-    const ids = job.subject ? [job.subject] : inUse;
+    // A clone waits until an operator has recovered its source.
+    const sources = run.names
+      .map((name) => run.ledger.current(name).record)
+      .flatMap((record) => (record?.tenant.id === job.subject && record?.copy?.from) || []);
+    const ids = job.subject ? [job.subject, ...sources] : inUse;
     if (job.error && ids.some((id) => needsOperator(run, id))) continue;
     if (job.kind === 'rebalance' && namesDamagedMember(run, job.error)) continue;
     throw new Violation(`a job does not finish: ${JSON.stringify(job)}`);

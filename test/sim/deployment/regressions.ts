@@ -7,4 +7,10 @@ export const regressions: readonly { readonly seed: number; readonly bug: string
   { seed: 17, bug: 'a leader spun on the heartbeat of a sleeping replica that had replied' },
   { seed: 1956884904, bug: 'the checker expected `default` on every node despite MEMBERS=1' },
   { seed: 79486416, bug: 'a shrink kept only a damaged voter, and waited for it forever' },
+  {
+    seed: 153616674,
+    bug: 'the checker took a restore that was refused for the source of a tenant',
+  },
+  { seed: 153616750, bug: 'the checker did not let a purge wait for a final backup' },
+  { seed: 153616780, bug: 'the checker expected a clone of a damaged tenant to finish' },
 ];

@@ -166,8 +166,13 @@ interface Source {
 }
 
 function backupOf(ledger: Ledger, id: string): Source | undefined {
+  // A group that has served refuses a snapshot, even if the router crashes before it can report that.
+  const mayHaveLoaded = ({ outcome, invoked }: Exchange) =>
+    outcome === 'ok' ||
+    (outcome === 'unknown' &&
+      !ledger.servedBy(id).some(({ completed }) => isBefore(completed, invoked)));
   const backup = ledger.actions.findLast(
-    ({ route, outcome }) => route.restored === id && outcome !== 'failed',
+    (action) => action.route.restored === id && mayHaveLoaded(action),
   )?.backup;
   if (backup === undefined) return undefined;
   const revision = Number(/\.r(\d+)\./.exec(backup)?.[1]);
