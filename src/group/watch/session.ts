@@ -1,9 +1,11 @@
 /** The watches of one client, as the Worker holds them: a session on sockets to members. */
 import { fromBinary } from '@bufbuild/protobuf';
 import { type WatchTell, WatchTellSchema } from '../../api/gen/watch_pb.js';
+import type { TenantId } from '../../api/member.ts';
 import { bytesEqual } from '../../api/util/bytes.ts';
 import type { WatchMessage } from '../../watch/message.ts';
 import { Session, type SessionOptions } from '../../watch/session.ts';
+import { groupOf } from '../group.ts';
 import { type ConnectionOptions, MemberConnection } from './connection.ts';
 import { pooledConnection } from './shared-connection.ts';
 
@@ -16,6 +18,7 @@ interface Options extends SessionOptions, ConnectionOptions {
 }
 
 export class WatchSession extends Session {
+  private readonly tenant: TenantId;
   private reader: (() => void) | null = null;
   private readonly wakeReader = () => this.reader?.();
 
@@ -25,6 +28,12 @@ export class WatchSession extends Session {
       const openOwn = () => new MemberConnection(options, { ...listener, received });
       return options.mayShare ? pooledConnection(options, listener, openOwn) : openOwn();
     }, options);
+    this.tenant = options.tenant;
+  }
+
+  /** Not empty if the session cannot reach a member because the Worker is configured wrongly. */
+  get setupAdvice(): string {
+    return groupOf(this.tenant).setupAdvice;
   }
 
   /** Returns the next message, or null when the session has ended. There may be one reader only. */

@@ -66,8 +66,9 @@ export function namedError(name: EtcdErrorName, reason?: string): Response {
  * Returns the last line of a stream that fails after it has started. It has the fields that clients
  * of all versions expect.
  */
-export function streamError(name: EtcdErrorName): string {
-  return lineOf(etcdErrors[name]);
+export function streamError(name: EtcdErrorName, reason?: string): string {
+  const { code, message } = etcdErrors[name];
+  return lineOf({ code, message: reason ? `${message}: ${reason}` : message });
 }
 
 function lineOf({ code, message }: ErrorDefinition): string {

@@ -155,6 +155,8 @@ function serve(
         return;
       }
     }
+    if (session.setupAdvice)
+      bounded.sendAnyway(streamError('Misconfigured', session.setupAdvice).trimEnd());
     client.close('tryAgainLater', 'no member is available to serve watches');
   };
   void run().catch((error: unknown) => {

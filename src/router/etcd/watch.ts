@@ -11,7 +11,6 @@ import { timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
 import { confirmedError } from '../../control/tenants/names.ts';
 import { type Deadline, parseGrpcTimeout, remainingMs } from '../../group/deadline.ts';
-import { groupOf } from '../../group/group.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { sharedWatchesMax } from '../../group/watch/shared-connection.ts';
 import { EtcdWatchStream } from '../../watch/etcd-stream.ts';
@@ -95,7 +94,7 @@ async function serveStream(call: WatchCall): Promise<Response> {
   );
   const first = await session.next();
   clearTimeout(firstResponseTimer);
-  const { setupAdvice } = groupOf(tenant);
+  const { setupAdvice } = session;
   if (first === null && setupAdvice) return namedError('Misconfigured', setupAdvice);
   if (first === null) return namedError(isClientDeadline ? 'DeadlineExceeded' : 'Timeout');
   if (first.type === 'noLeader') return streamRefusal('NoLeader');

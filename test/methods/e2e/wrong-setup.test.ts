@@ -31,6 +31,19 @@ const api = serviceAt('/kv');
 const served = (env, ctx, path, init) =>
   Promise.resolve(api.fetch(new Request('http://a/kv' + path, init), { ...env, QUORATE_OPEN_DEFAULT: 'true' }, ctx))
     .then(async (response) => response.ok || Promise.reject(new Error(await response.text())));
+const watched = async (env, ctx, path, message) => {
+  const request = new Request('http://a/kv' + path, { headers: { upgrade: 'websocket' } });
+  const response = await api.fetch(request, { ...env, QUORATE_OPEN_DEFAULT: 'true' }, ctx);
+  const socket = response.webSocket;
+  if (!socket) throw new Error(await response.text());
+  socket.accept();
+  socket.send(message);
+  await new Promise((resolve, reject) => {
+    socket.addEventListener('message', ({ data }) => (data.includes('"created"') ? resolve() : reject(new Error(data))));
+    socket.addEventListener('close', ({ reason }) => reject(new Error(reason)));
+  });
+  socket.close();
+};
 const calls = {
   default: (env) => connect(openStore(env)).increment('visits'),
   tenant: (env) => connect(openStore(env, 'shop', { create: true })).put('a', 1),
@@ -39,19 +52,8 @@ const calls = {
   rest: (env, ctx) => served(env, ctx, '/v1/kv/visits'),
   etcd: (env, ctx) => served(env, ctx, '/v3/kv/range', { method: 'POST', body: '{"key":"YQ=="}' }),
   etcdWatch: (env, ctx) => served(env, ctx, '/v3/watch', { method: 'POST', body: '{"create_request":{"key":"YQ=="}}' }),
-  socket: async (env, ctx) => {
-    const request = new Request('http://a/kv/v1/watch', { headers: { upgrade: 'websocket' } });
-    const response = await api.fetch(request, { ...env, QUORATE_OPEN_DEFAULT: 'true' }, ctx);
-    const socket = response.webSocket;
-    if (!socket) throw new Error(await response.text());
-    socket.accept();
-    socket.send('{"op":"watch","id":1,"key":"a"}');
-    await new Promise((resolve, reject) => {
-      socket.addEventListener('message', ({ data }) => (data.includes('"created"') ? resolve() : reject(new Error(data))));
-      socket.addEventListener('close', ({ reason }) => reject(new Error(reason)));
-    });
-    socket.close();
-  },
+  socket: (env, ctx) => watched(env, ctx, '/v1/watch', '{"op":"watch","id":1,"key":"a"}'),
+  etcdSocket: (env, ctx) => watched(env, ctx, '/v3/watch', '{"create_request":{"key":"YQ=="}}'),
   get: (env) => connect(env.QUORATE).get('a'),
   put: (env) => connect(env.QUORATE).put('a', 1),
 };
@@ -96,7 +98,7 @@ const dated = (date: string) => changed(/"2026.*\n.*/, `"${date}"`);
 const boundTo = (name: string) => toml.replaceAll('RaftNode', name);
 const migrations = /\[\[migrations.*?"\]/s;
 const embedded = ['default', 'tenant', 'admin', 'watch', 'rest', 'etcd'];
-const otherWatches = ['etcdWatch', 'socket'];
+const otherWatches = ['etcdWatch', 'socket', 'etcdSocket'];
 const bound = ['get', 'put'];
 const works = /^works$/;
 const noBinding = /misconfigured.* the name RAFT_NODE/;
@@ -148,7 +150,7 @@ describe('the first calls of a Worker with', () => {
   afterAll(() => harness.close());
 
   for (const [at, [name, , expected, paths = embedded]] of setups.entries())
-    it(name, { timeout: 60_000 }, async () => {
+    it(name, async () => {
       for (const path of paths) {
         const began = Date.now();
         const text = await (await harness.getWorker(`w${at}`).fetch(`/${path}`)).text();
@@ -179,7 +181,7 @@ it.each([
     `${toml}[exports.Room]\ntype = "durable-object"\nstorage = "sqlite"`,
     /mutually exclusive/,
   ],
-])('Wrangler refuses %s', { timeout: 60_000 }, async (_, config, expected) => {
+])('Wrangler refuses %s', async (_, config, expected) => {
   const harness = harnessOf([config.replace('worker.ts', 'stub.js')]);
   await expect(harness.listen().finally(() => harness.close())).rejects.toThrow(expected);
 });

@@ -10,8 +10,6 @@
  * acknowledge messages, the service sends `overflow` and closes the socket.
  */
 import * as v from 'valibot';
-import type { TenantId } from '../../../api/member.ts';
-import { groupOf } from '../../../group/group.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import type { RequestRuntime } from '../../env.ts';
@@ -77,7 +75,7 @@ export function serveWatchSocket(
     requireQuorum: true,
     preferNearest: via !== 'leader',
   });
-  new SocketWatches(server, session, abort, tenant);
+  new SocketWatches(server, session, abort);
   return upgradeResponse(client, offered === null ? undefined : protocol);
 }
 
@@ -89,29 +87,24 @@ class SocketWatches {
   private nextSlot = 0;
   private errors = 0;
 
-  constructor(
-    socket: WebSocket,
-    session: WatchSession,
-    abort: RequestRuntime['abort'],
-    tenant: TenantId,
-  ) {
+  constructor(socket: WebSocket, session: WatchSession, abort: RequestRuntime['abort']) {
     this.session = session;
     this.client = new ClientSocket(socket, abort, this);
-    void this.forwardMessages(tenant);
+    void this.forwardMessages();
   }
 
   gone(): void {
     this.session.close();
   }
 
-  private async forwardMessages(tenant: TenantId): Promise<void> {
+  private async forwardMessages(): Promise<void> {
     for await (const message of this.session)
       for (const out of this.messages(message)) {
         if (message.type !== 'overflow' && this.send(out)) continue;
         this.crowdedOut();
         return;
       }
-    const { setupAdvice } = groupOf(tenant);
+    const { setupAdvice } = this.session;
     if (setupAdvice) this.reportError(new Refusal('misconfigured', setupAdvice), undefined);
     this.client.close('tryAgainLater', 'no member is available to serve watches');
   }

@@ -6,7 +6,6 @@
 
 import { oldDateProblem } from '../../../api/config.ts';
 import { confirmedError } from '../../../control/tenants/names.ts';
-import { groupOf } from '../../../group/group.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import { prefers } from '../../http/accept.ts';
@@ -60,7 +59,7 @@ async function begin(
     const message = await session.next();
     if (message === null) {
       clearTimeout(timer);
-      const { setupAdvice } = groupOf(call.tenant);
+      const { setupAdvice } = session;
       return setupAdvice ? problem('misconfigured', setupAdvice) : unavailable(request);
     }
     if (message.type === 'located') break;
