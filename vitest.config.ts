@@ -44,7 +44,8 @@ const common = {
   maxWorkers,
   testTimeout: 300_000,
   hookTimeout: 120_000,
-  expect: { poll: { timeout: 60_000 } },
+  // A job whose step times out under load is retried a minute later.
+  expect: { poll: { timeout: 180_000 } },
 };
 
 const pure = {

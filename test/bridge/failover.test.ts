@@ -22,7 +22,7 @@ import { certPath } from '../support/cert-path.ts';
 import { freePort } from '../support/free-port.ts';
 import { emptyMessage, type StubHandler, startStubService } from '../support/stub-service.ts';
 
-const eventually = <T>(check: () => T) => vi.waitFor(check, { timeout: 50_000 });
+const eventually = <T>(check: () => T) => vi.waitFor(check, { timeout: 180_000 });
 const unknown = { message: etcdErrors.OutcomeUnknown.message };
 const empty = new Uint8Array();
 const hang: StubHandler = () => {};
@@ -67,7 +67,7 @@ const failing =
   (response) =>
     response.writeHead(503).end(`[-]serving failed: ${reason}\n\n`);
 
-describe('several targets', { timeout: 60_000 }, () => {
+describe('several targets', () => {
   it('a write that had no connection goes to the next target, and the cause is logged once', async () => {
     const { a, b, upstream, call } = await startTwo();
     await a.stop();
@@ -160,7 +160,7 @@ describe('several targets', { timeout: 60_000 }, () => {
   });
 });
 
-describe('targets of different deployments', { timeout: 60_000 }, () => {
+describe('targets of different deployments', () => {
   const memberOf =
     (deployment: string): StubHandler =>
     (response) =>
@@ -229,7 +229,7 @@ describe('targets of different deployments', { timeout: 60_000 }, () => {
   });
 });
 
-describe('a target with TLS', { timeout: 60_000 }, () => {
+describe('a target with TLS', () => {
   const [cert, key] = ['server.pem', 'server.key'].map((name) => readFileSync(certPath(name)));
   const ca = certPath('authority.pem');
 

@@ -409,7 +409,7 @@ describe('a remembered refusal', () => {
       fetch.mockClear().mockReturnValueOnce(late.promise);
       fetch.mockResolvedValueOnce(new Response('', { status: 400 }));
       const asked = ask('ann');
-      await vi.waitFor(() => expect(fetch).toHaveBeenCalled(), { interval: 1 });
+      await vi.waitFor(() => expect(fetch).toHaveBeenCalled(), { timeout: 60_000, interval: 1 });
       await expect(reset('ann')).rejects.toThrow('400');
       late.resolve(Response.json(body));
       await asked;

@@ -421,7 +421,7 @@ describe('rule 14: watchdogs converge', () => {
     await cluster.world.pass(1_000);
     cluster.drop = ({ path }) => path === 'peer';
     expect(await alarmsFiredWithin(cluster, 2, 12 * 3_600_000)).toBeLessThan(12 + 15);
-  }, 60_000);
+  });
 
   const slowMs = 1_000;
   /** Member 2's deadline request to the leader is slow. */

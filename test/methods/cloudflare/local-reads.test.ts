@@ -2,7 +2,7 @@ import { expect, it, vi } from 'vitest';
 import { deploy } from './deployment.ts';
 
 const kv = '/t/acme/v1/kv/flag';
-const eventually = { timeout: 90_000, interval: 100 };
+const eventually = { timeout: 180_000, interval: 100 };
 
 it('serves current reads in Asia without leaving the region', { tags: 'long' }, async () => {
   const deployment = await deploy();

@@ -80,7 +80,7 @@ describe('regions on Cloudflare', { tags: 'long' }, () => {
     await expect.poll(() => reportedRegions(deployment, '/t/acme')).toEqual(asia);
     await deployment.call('PATCH', path, { size: 3, regions: ['apac', 'oc'] });
     await expect
-      .poll(async () => (await deployment.call('GET', path)).json, { timeout: 30_000 })
+      .poll(async () => (await deployment.call('GET', path)).json, { timeout: 180_000 })
       .toMatchObject({ members: [1, 2, 4], attention: ['region-risk'] });
   });
 

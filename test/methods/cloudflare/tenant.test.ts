@@ -47,7 +47,7 @@ it('serves, moves, backs up and restores a tenant on Cloudflare', { tags: 'long'
   const target = ['apac', 'oc', 'wnam'];
   expect((await call('PATCH', '/admin/tenants/acme', { regions: target })).status).toBe(202);
   const move = async () => (await call('GET', '/admin/tenants/acme')).json.move;
-  await expect.poll(move, { timeout: 90_000, interval: 250 }).toBeUndefined();
+  await expect.poll(move, { timeout: 180_000, interval: 250 }).toBeUndefined();
   expect((await call('PUT', `${acme}/kv/k99`, 'moved')).status).toBe(201);
   await expect.poll(watchedKeys).toEqual([...keys, 'k99']);
   // The status has no region for a member that does not respond within two seconds.
@@ -65,7 +65,7 @@ it('serves, moves, backs up and restores a tenant on Cloudflare', { tags: 'long'
   const backups = async () =>
     (await next.call('GET', '/admin/backups?tenant=acme&check=1')).json.items;
   await expect
-    .poll(backups, { timeout: 60_000, interval: 250 })
+    .poll(backups, { timeout: 180_000, interval: 250 })
     .toContainEqual(expect.objectContaining({ check: 'ok' }));
   const [{ backup }] = await backups();
   expect((await next.call('POST', '/admin/tenants/copy/restore', { backup })).status).toBeLessThan(

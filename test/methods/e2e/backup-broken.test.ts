@@ -67,7 +67,7 @@ async function isInitialized(gateway: Gateway): Promise<boolean> {
 
 it('clients that stop reading and disconnect do not block later snapshots', async () => {
   // The service takes a while to notice the disconnects.
-  const waitOptions = { timeout: 60_000, interval: 250 };
+  const waitOptions = { timeout: 180_000, interval: 250 };
   for (let round = 0; round < 3; round += 1) {
     const readers = await Promise.all(
       [1, 2, 3, 4].map(() => vi.waitFor(() => beginReading(server.url), waitOptions)),

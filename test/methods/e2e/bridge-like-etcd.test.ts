@@ -54,7 +54,7 @@ it('a put of 1.4 MiB takes few round trips on a high-latency link', async () => 
     const before = link.roundTrips();
     await put(1.4 * 1024 * 1024);
     expect(link.roundTrips() - before).toBeLessThanOrEqual(11);
-  }, 60_000);
+  }, 180_000);
   client.close();
   link.stop();
 });

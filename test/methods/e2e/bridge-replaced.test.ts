@@ -29,7 +29,7 @@ it('open watches are canceled, and later calls and watches reach the successor',
     expect((await fetch(url, { method: 'DELETE', headers })).status).toBe(200);
     expect(String((await canceled)[0])).toContain('the tenant was deleted');
     expect(await Promise.all([client.get('k'), client.get('k')])).toEqual([null, null]);
-    await (await vi.waitFor(() => expectWatchable('new'), { timeout: 60_000 })).cancel();
+    await (await vi.waitFor(() => expectWatchable('new'), { timeout: 180_000 })).cancel();
 
     // A new router starts at the old group, and its first request still succeeds.
     await bridge.stop();

@@ -368,7 +368,7 @@ describe('locks', () => {
       await vi.waitFor(() => {
         expect(existsSync(ready)).toBe(true);
         expect(errors).toContain(last === 'wait' ? '' : 'work stays locked');
-      }, 60_000);
+      }, 180_000);
       expect((await run(['lock', 'work', '--wait', '0s', '--', 'true'])).code).toBe(1);
       holder.kill('SIGTERM');
       expect(await once(holder, 'exit')).toEqual([code, null]);

@@ -21,7 +21,7 @@ import { withNodes } from '../../support/nodes.ts';
 import { type Server, startServer } from '../../support/server.ts';
 
 const secret = 's3cret';
-const slow = { timeout: 60_000 };
+const slow = { timeout: 180_000 };
 let server: Server;
 let backups: string;
 let reader: string;

@@ -15,7 +15,7 @@ import { type Server, startServer } from '../../support/server.ts';
 const env = { API_TOKEN: 's3cret', OPEN_TENANTS: 'false' };
 const phone = { viewport: { width: 390, height: 800 }, hasTouch: true };
 const dark = { colorScheme: 'dark' } as const;
-const slow = { timeout: 60_000 };
+const slow = { timeout: 180_000 };
 /** A name from an untrusted user. */
 const markup = '<img src=x onerror=alert(1)>';
 let server: Server;

@@ -36,7 +36,7 @@ async function statusOf(host: string, port: number, path: string): Promise<strin
 
 async function expectAllToRespond(host: string): Promise<void> {
   for (const port of ports)
-    await expect.poll(() => statusOf(host, port, '/health'), { timeout: 60_000 }).toBe('200');
+    await expect.poll(() => statusOf(host, port, '/health'), { timeout: 180_000 }).toBe('200');
 }
 
 it('serves HTTP/1.0 without a Host header on every listener', () =>

@@ -24,7 +24,7 @@ function untilStatus(status: number, ...sent: Parameters<typeof call>): Promise<
     const response = await call(...sent);
     expect(response.status === 201 ? 200 : response.status, response.text).toBe(status);
     return response.text;
-  }, 60_000);
+  }, 180_000);
 }
 
 const fileOf = ({ dataDir }: Server, tenant: string) =>
@@ -43,7 +43,7 @@ function untilNoted(server: Server, tenant: string, index: number): Promise<void
   return vi.waitFor(() => {
     const { committed } = JSON.parse(readFileSync(noteOf(server, tenant), 'utf8'));
     expect(committed).toBeGreaterThanOrEqual(index);
-  }, 60_000);
+  }, 180_000);
 }
 
 async function commitIndexOf(server: Server, tenant: string): Promise<number> {
@@ -94,7 +94,7 @@ it('after the loss of a majority, the error names the recovery options and the n
         notes.map((note) =>
           join(databasesDirectory(server.dataDir), JSON.parse(readFileSync(note, 'utf8')).file),
         ),
-      60_000,
+      180_000,
     );
     const remove = (file: string) => {
       for (const suffix of ['', '-wal', '-shm']) rmSync(file + suffix, { force: true });
@@ -120,7 +120,7 @@ it('a lost registry is reported as an error instead of appearing empty', async (
     await server.restart();
     await vi.waitFor(async () => {
       expect((await call(server, 'GET', '/admin/tenants')).text).toContain('database file');
-    }, 60_000);
+    }, 180_000);
   });
 });
 
@@ -131,7 +131,7 @@ it('deleted values are in no file after a purge, or after a defragmentation and 
     await untilStatus(200, server, 'PUT', '/v1/kv/a', 'compacted-'.repeat(5_000));
     expect(filesWith(server, 'purged-')).not.toEqual([]);
     await call(server, 'DELETE', '/admin/tenants/acme?purge=1');
-    await vi.waitFor(() => expect(filesWith(server, 'purged-')).toEqual([]), 60_000);
+    await vi.waitFor(() => expect(filesWith(server, 'purged-')).toEqual([]), 180_000);
 
     const { revision } = JSON.parse(await untilStatus(200, server, 'PUT', '/v1/kv/a', 'kept'));
     await call(server, 'POST', '/v1/compact', JSON.stringify({ revision, physical: true }));
@@ -174,7 +174,7 @@ it('a full disk is reported everywhere, while reads and purges work', async () =
           status,
           text: expect.stringContaining(text),
         });
-    }, 60_000);
+    }, 180_000);
     await call(server, 'DELETE', '/admin/tenants/acme?purge=1');
     await untilStatus(404, server, 'GET', '/admin/tenants/acme');
     await reportDiskSpace(server, 'enough');

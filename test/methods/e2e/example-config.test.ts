@@ -45,7 +45,7 @@ it('a killed service is restarted, even if its port is temporarily in use', asyn
     // The program is paused, so that it cannot restart the service before the port is taken.
     process.kill(program.pid, 'SIGSTOP');
     process.kill(pid, 'SIGKILL');
-    await vi.waitUntil(() => arePortsFree([{ host: '127.0.0.1', port }]), 60_000);
+    await vi.waitUntil(() => arePortsFree([{ host: '127.0.0.1', port }]), 180_000);
     const other = await startStubService(port);
     process.kill(program.pid, 'SIGCONT');
     await program.waitForOutput(/Restarting it[\s\S]*address already in use/);

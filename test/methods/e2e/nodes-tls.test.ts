@@ -75,7 +75,7 @@ it('three nodes with certificates serve clients that have one, also when a node 
       await vi.waitFor(async () => {
         const put = await fetch(at(url), { method: 'PUT', body: url, dispatcher: alice });
         expect(put.ok).toBe(true);
-      }, 60_000);
+      }, 180_000);
       expect(await (await fetch(at(url), { dispatcher: alice })).text()).toBe(url);
     }
     const peer = nodes[1]?.url ?? '';

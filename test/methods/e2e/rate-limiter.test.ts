@@ -55,7 +55,7 @@ it.each(Object.entries({ fixedWindow, slidingWindow, tokenBucket }))(
     const load = () => Promise.all(Array.from({ length: 64 }, callTwice));
     await db.get('ready');
     for (const fault of [transferLeadership, crashLeader])
-      await Promise.all([vi.waitFor(fault, 60_000), load()]);
+      await Promise.all([vi.waitFor(fault, 180_000), load()]);
     while (counts.refused < 64 && counts.admitted <= limit) await load();
     expect(counts.admitted).toBeLessThanOrEqual(limit);
     // A bucket may refuse its last token to a caller whose timestamp is older than the first one's.

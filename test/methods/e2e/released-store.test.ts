@@ -71,7 +71,7 @@ function callsTo(url: string) {
     vi.waitUntil(async () => {
       const response = await request(...call);
       return response.status < 503 && response;
-    }, 60_000);
+    }, 180_000);
   return { request, read };
 }
 

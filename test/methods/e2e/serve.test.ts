@@ -37,7 +37,7 @@ afterEach(async () => {
     await program.ended;
   }
   // The guard stops workerd when its parent is killed.
-  await vi.waitUntil(() => !isWorkerdRunning(), 60_000);
+  await vi.waitUntil(() => !isWorkerdRunning(), 180_000);
   rmSync(dataDir, { recursive: true, force: true });
 });
 

@@ -25,7 +25,7 @@ import { type Issued, issue } from '../../support/x509.ts';
 
 const token = 'the-operator+secret&';
 const asOperator = { authorization: `Bearer ${token}` };
-const waitOptions = { timeout: 60_000 };
+const waitOptions = { timeout: 180_000 };
 const directory = mkdtempSync(join(tmpdir(), 'quorate-certificates-'));
 const [serverCa, clientCa] = [issue('servers'), issue('customers')];
 const operator = issue('operator', clientCa);

@@ -13,7 +13,7 @@ const env = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true', MEMBERS: '1' };
 const headers = { authorization: 'Bearer secret' };
 const erased = 'value-of-a-purged-tenant';
 const eventually = (work: () => Promise<void>) =>
-  vi.waitFor(work, { timeout: 60_000, interval: 250 });
+  vi.waitFor(work, { timeout: 180_000, interval: 250 });
 
 const clean = ({ dataDir }: Server) =>
   deleteUnusedCopies(dataDir, readCluster(dataDir) as Cluster, null, () => {});

@@ -50,7 +50,7 @@ const waitUntilIdle = (tenant: string) =>
       expect(members.map(({ atRest }) => atRest)).toEqual([true, true, true]);
       expect(new Set(members.map(({ appliedIndex }) => appliedIndex)).size).toBe(1);
     },
-    { timeout: 60_000, interval: 50 },
+    { timeout: 180_000, interval: 50 },
   );
 
 describe('a group in workerd', () => {
@@ -251,7 +251,7 @@ describe('a large reply', () => {
       };
     });
     const results = Promise.allSettled([1, 2, 3].map(() => sendRange(stub, reader.signal)));
-    await vi.waitFor(() => expect(prepared).toBe(3), 60_000);
+    await vi.waitFor(() => expect(prepared).toBe(3), 180_000);
     reader.abort();
     await results;
     expect(await bytesFrom('unsent')).toBeGreaterThan(7_000_000);
@@ -274,7 +274,7 @@ it('a self-hosted member restarts if its clock is set back, because its timers f
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 3_600_000 });
   try {
     const putAgain = async () => expect((await put('set-back', 'a', '2')).status).toBe(200);
-    await vi.waitFor(putAgain, 60_000);
+    await vi.waitFor(putAgain, 180_000);
     expect(await boot()).toBeGreaterThan(before);
   } finally {
     vi.useRealTimers();

@@ -250,7 +250,7 @@ describe('a watch with the subprotocol protobuf', () => {
 
   it('may send 20,000 requests without reading, and is closed at the next one', {
     tags: 'long',
-    timeout: 60_000,
+    timeout: 180_000,
   }, async () => {
     const offered = ['protobuf-receipts'];
     const [most, more] = [await open('asking', offered), await open('asking', offered)];

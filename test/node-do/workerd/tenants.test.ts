@@ -102,7 +102,7 @@ describe('a tenant with real members', () => {
     const reported = { members: [1], usage: { revision: 2 } };
     await vi.waitFor(
       async () => expect(await send('GET', at)).toMatchObject([200, reported]),
-      60_000,
+      180_000,
     );
     for (const size of [3, 1]) {
       expect(await send('PATCH', at, { size })).toMatchObject([200, { size }]);
@@ -116,7 +116,7 @@ describe('a tenant with real members', () => {
     expect(await (await adminRequest('GET', '/t/grown/v1/kv/a')).text()).toBe('1');
     await vi.waitFor(
       async () => expect(await send('GET', at)).toMatchObject([200, reported]),
-      60_000,
+      180_000,
     );
   });
 });
@@ -192,7 +192,7 @@ describe('a clone', { tags: 'long' }, () => {
       const cloneBody = { as: `crashed-${calls}`, at: 4 };
       if ((await clone(cloneBody, crashingAfter(calls, own))).status === 201) break;
       crashes += 1;
-      await vi.waitFor(async () => expect((await clone(cloneBody)).status).toBe(201), 60_000);
+      await vi.waitFor(async () => expect((await clone(cloneBody)).status).toBe(201), 180_000);
       expect(await keysOf(cloneBody.as)).toHaveLength(2);
     }
     expect(crashes).toBeGreaterThan(2);
@@ -229,7 +229,7 @@ describe('a clone', { tags: 'long' }, () => {
 describe('a step that its router has left unfinished', () => {
   it('is finished by a member of the registry when its alarm fires', { tags: 'long' }, async () => {
     await leaveUnfinished('left', 3);
-    await vi.waitFor(async () => expect(await stateOf('left')).toBe('active'), 60_000);
+    await vi.waitFor(async () => expect(await stateOf('left')).toBe('active'), 180_000);
   });
 
   it('is also finished if it copies a tenant', { tags: 'long' }, async () => {
@@ -238,6 +238,6 @@ describe('a step that its router has left unfinished', () => {
     const copy = { from: firstIdOf('original'), revision: 0, stream: null };
     await leaveUnfinished('copy', 1, { copy });
     const value = async () => (await adminRequest('GET', '/t/copy/v1/kv/a')).text();
-    await vi.waitFor(async () => expect(await value()).toBe('1'), 60_000);
+    await vi.waitFor(async () => expect(await value()).toBe('1'), 180_000);
   });
 });

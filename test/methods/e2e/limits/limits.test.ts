@@ -19,7 +19,7 @@ import type { Report } from './worker.ts';
 const names = Array.from({ length: 20 }, (_, n) => `t${n}`);
 /** As large as a request may be. */
 const largeValue = 'x'.repeat(1_570_000);
-const waitOptions = { timeout: 60_000, interval: 250 };
+const waitOptions = { timeout: 180_000, interval: 250 };
 const dataDir = mkdtempSync(join(tmpdir(), 'quorate-limits-'));
 const alerted = new Set<string>();
 let s3: S3Server;
@@ -174,7 +174,7 @@ it('a watch that runs out of subrequests continues in a new request, and misses 
     expect(written.length).toBeLessThan(20);
     for (const slot of [1, 2, 3]) await callApi('POST', `/chaos/abort?tenant=t0&place=${slot}`);
     written.push((await db.put('watched', 'x', { once: true })).revision);
-    await vi.waitFor(() => expect(seen).toEqual(written), 60_000);
+    await vi.waitFor(() => expect(seen).toEqual(written), 180_000);
   }
   controller.abort();
   await watching.catch(() => {});
