@@ -3,7 +3,7 @@
  * without a member reports that.
  */
 
-import { furtherSlots, nodeList, nodeNameOf } from '../api/cluster/node-list.ts';
+import { furtherSlots, isOnRemovedNode, nodeList, nodeNameOf } from '../api/cluster/node-list.ts';
 import { foundingSlots } from '../api/limits.ts';
 import { locationHints, slotsInRegion } from '../api/location-hints.ts';
 import { type Damage, type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
@@ -66,6 +66,9 @@ export async function groupStatus(
       found = [...found, ...more.filter(hasDeletionTombstone)];
   }
   const named = membersOf(found.filter(isMember));
+  // A purged tenant's tombstones name its members forever, even after their nodes have left.
+  if (named.length === 0 && found.some(hasDeletionTombstone))
+    found = found.filter(({ place: slot }) => !isOnRemovedNode(env, tenant, slot));
   // A member that has lost its storage is listed. A slot that the group has left is not, unless no
   // slot is a member.
   const members = found

@@ -3,8 +3,9 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import { founderSlots, nodeList } from '../../src/api/cluster/node-list.ts';
-import { defaultTenant } from '../../src/api/member.ts';
+import { defaultTenant, type TenantId } from '../../src/api/member.ts';
 import { changeNodes } from '../../src/control/nodes/change.ts';
+import { vacate } from '../../src/control/restore/vacate.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
@@ -377,6 +378,68 @@ scenario('a removal that cannot finish reports why, and can be repeated', 3, asy
   expect((await run.ok('GET', '/v1/nodes')).risk).toBe('the cluster is still removing n3');
   run.fleet.blocks.delete(block);
   expect(await run.remove(3)).toBe('removed');
+});
+
+for (const order of ['before', 'after'])
+  scenario(`a tenant that is purged ${order} a node is lost does not need it`, 3, async (run) => {
+    await run.add();
+    await run.create('usual', {});
+    await run.ok('PUT', '/t/usual/v1/members', { voters: [1, 2, 3], learners: [1004] });
+    const purge = () => run.ok('DELETE', '/admin/tenants/usual?purge=1');
+    if (order === 'before') await purge();
+    stopNode(run, 4);
+    expect(await run.remove(4)).toBe('removed');
+    await run.fleet.sleep(20_000);
+    if (order === 'after') await purge();
+    await run.expectSettled();
+    // A restore with --revive begins with this step.
+    const vacated = await run.fleet.inRouter(1, (env) =>
+      vacate({ env, deadline: startDeadline(30_000, steadyMs()) }, 'usual' as TenantId, vi.fn()),
+    );
+    expect(vacated).toBe('vacant');
+  });
+
+scenario('a move off a lost node ends when its tenant is purged', 3, async (run) => {
+  await run.add();
+  await run.create('usual', {});
+  await run.ok('PUT', '/t/usual/v1/members', { voters: [1, 2, 3], learners: [1004] });
+  await run.fleet.sleep(5_000);
+  await run.ok('PUT', '/t/usual/v1/members', { voters: [1, 2, 1004], learners: [] });
+  const free = run.fleet.siteOf('usual', 3);
+  const block: Block = {
+    how: 'refuse',
+    affects: (id, _, to) => id === 'usual' && to.site === free,
+  };
+  run.fleet.blocks.add(block);
+  stopNode(run, 4);
+  expect(await run.remove(4)).toBe('removed');
+  await run.fleet.sleep(30_000);
+  expect(run.fleet.registryKeys('moves/')).toEqual(['moves/usual']);
+  await run.ok('DELETE', '/admin/tenants/usual?purge=1');
+  run.fleet.blocks.delete(block);
+  await run.fleet.sleep(600_000);
+  await run.expectSettled();
+  expect(run.fleet.registryKeys('moves/')).toEqual([]);
+});
+
+scenario('a tenant keeps its size if it is adopted while a follower moves', 3, async (run) => {
+  await run.add();
+  await run.restartWith({ MEMBERS: '3' });
+  await run.create('implicit');
+  const group = run.fleet.group('implicit');
+  const voters = () => group.status(1).voters;
+  const node = run.fleet.siteOf('implicit', 3);
+  const removal = run.remove(node, { site: 4 });
+  for (let ms = 0; ms < 5_000 && voters().length !== 4; ms += 1) await run.fleet.sleep(1);
+  // The group stays in its joint configuration.
+  group.refuse = ({ from, to }) => from > 0 && to > 0;
+  expect(voters()).toHaveLength(4);
+  const adoption = run.send('PUT', '/admin/tenants/implicit', { adopt: true });
+  await run.fleet.sleep(300);
+  group.refuse = () => false;
+  await Promise.all([adoption, removal]);
+  await run.expectSettled();
+  expect((await run.ok('GET', '/admin/tenants/implicit')).size).toBe(3);
 });
 
 scenario('a caller without permission starts no removal', 3, async (run) => {

@@ -98,6 +98,12 @@ export function isRemoved({ next, nodes }: NodeList, number: number): boolean {
   return number < next && !nodes.some((node) => node.number === number);
 }
 
+/** Such a slot never responds again. A founding slot without a node passes to the next one that joins. */
+export function isOnRemovedNode(env: ListEnv, id: TenantId, slot: number): boolean {
+  const [list, node] = [nodeList(env), nodeOf(env, id, slot)];
+  return list !== null && node !== null && node !== 0 && isRemoved(list, node);
+}
+
 /** Returns the active nodes, without those that were added but have not joined yet. */
 export function joinedNodes({ nodes }: NodeList): ListedNode[] {
   return nodes.filter(({ name }) => name !== '');

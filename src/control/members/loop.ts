@@ -8,7 +8,7 @@
 
 import { create } from '@bufbuild/protobuf';
 import { dateMs, sleep } from '../../api/clock.ts';
-import { nodeList } from '../../api/cluster/node-list.ts';
+import { isOnRemovedNode, nodeList } from '../../api/cluster/node-list.ts';
 import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import type { MemberStatus, TenantId } from '../../api/member.ts';
 import type { Move } from '../../api/responses/tenant.ts';
@@ -32,7 +32,6 @@ import {
 } from './plan.ts';
 import { damagedMembers, isDamaged, recordDamagedCopies } from './rebuild.ts';
 import { planReplicas, replicaStage } from './replicas.ts';
-import { isOnRemovedNode } from './slots.ts';
 
 /** Describes a move: the group, its target, and how to save progress. */
 export interface MoveSpec {

@@ -3,7 +3,7 @@
  * Unfinished.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { isRemoved, nodeList, nodeOf } from '../../api/cluster/node-list.ts';
+import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
 import { BirthQuestionSchema } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
 import {
@@ -15,7 +15,6 @@ import {
 } from '../../api/member.ts';
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
-import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, tenantKey } from '../registry.ts';
 import { readRecord } from '../rows/records.ts';
@@ -48,12 +47,6 @@ export async function wipeSlots(
       next = [...new Set(named.flat())].filter((slot) => !wiped.has(slot));
     }
   });
-}
-
-/** Such a slot never responds again. A founding slot without a node passes to the next one that joins. */
-export function isOnRemovedNode(env: ControlEnv, id: TenantId, slot: number): boolean {
-  const [list, node] = [nodeList(env), nodeOf(env, id, slot)];
-  return list !== null && node !== null && node !== 0 && isRemoved(list, node);
 }
 
 /**

@@ -39,10 +39,10 @@ export async function balanceGroup(
 async function move(context: ControlContext, status: GroupStatus, source: SizeSource) {
   const { env } = context;
   const { tenant: id } = status;
-  const voters = newestOf(status)?.voters.length ?? 0;
-  const size = sizeRuleOf(env, id, voters, source);
+  const voters = newestOf(status)?.voters ?? [];
+  const size = sizeRuleOf(env, id, voters.length, source);
   const { record } = source;
-  if (!record && !isDefaultId(id) && voters > votersMax(env))
+  if (!record && !isDefaultId(id) && voters.length > votersMax(env))
     await rememberSize(context, id, voters);
   // A number replaces the target of a resize, so it must come from the current record.
   const owner = typeof size === 'number' ? record?.tenant : undefined;

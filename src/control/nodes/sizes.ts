@@ -12,7 +12,7 @@ import { hasShrunk, votersMax } from '../../api/cluster/node-list.ts';
 import { isDefaultId, type TenantId } from '../../api/member.ts';
 import { groupSize } from '../../group/env.ts';
 import type { ControlEnv } from '../env.ts';
-import { readGroupMove } from '../members/group-move.ts';
+import { type GroupMove, readGroupMove } from '../members/group-move.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
 import type { SizeRule } from '../placement.ts';
 import {
@@ -93,9 +93,9 @@ export function sizeRuleOf(
 export async function rememberSize(
   context: ControlContext,
   id: TenantId,
-  voters: number,
+  voters: readonly number[],
 ): Promise<void> {
-  const size = await fullSize(context, id, (await plannedSize(context, id)) ?? voters);
+  const size = await fullSize(context, id, plannedSize(await readGroupMove(context, id), voters));
   const key = shrunkPrefix + id;
   const change = { unchanged: [[key, 0n]], put: [[key, String(size)]], drop: [] } as const;
   await commit(context, change).catch(ignoreConflict);
@@ -106,13 +106,16 @@ export async function forgetSize(context: ControlContext, id: TenantId): Promise
 }
 
 /**
- * The size that a group without a record is moving to, if any. Its voters may include both a member and its
- * successor, or neither. Call this before counting them, because the move may end in between.
+ * The size of a group without a record. During a move, its voters may include both a member and its successor,
+ * or neither. Read the move before the voters, because it may end in between.
  */
-export async function plannedSize(context: ControlContext, id: TenantId) {
-  const { placement, target } = (await readGroupMove(context, id)) ?? {};
-  const size = placement?.wanted?.length ?? target?.size;
-  return typeof size === 'number' ? size : undefined;
+export function plannedSize(stored: GroupMove | null, voters: readonly number[]): number {
+  if (stored === null) return voters.length;
+  const { placement, target, move } = stored;
+  const size = placement.wanted?.length ?? target.size;
+  if (typeof size === 'number') return size;
+  const isPromoted = move.joining.some((slot) => voters.includes(slot));
+  return voters.filter((slot) => !(isPromoted && move.leaving.includes(slot))).length;
 }
 
 /** The number of voters that a group without a record would have if there were enough nodes. */

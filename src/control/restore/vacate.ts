@@ -8,6 +8,7 @@
  * crash at any point, either the group is intact or nothing is left of it.
  */
 
+import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
 import { type Occupant, RestoreReply_Outcome as Outcome } from '../../api/gen/backup_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
@@ -114,7 +115,7 @@ async function inspect({ env }: ControlContext, id: TenantId, extraSlots: Iterab
     );
     if (!occupant) throw new Unfinished(`member ${slot} of ${id} runs an older version`);
     occupants.set(slot, occupant);
-    return occupant.places;
+    return occupant.places.filter((named) => !isOnRemovedNode(env, id, named));
   };
   for (let next = [...new Set([...foundingSlots, ...extraSlots])]; next.length > 0; ) {
     const named = await Promise.all(next.map(inspectAt));

@@ -19,6 +19,7 @@ import {
   isInitialized,
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
+import { readGroupMove } from '../members/group-move.ts';
 import { fullSize, plannedSize } from '../nodes/sizes.ts';
 import {
   type AuditEvent,
@@ -197,17 +198,17 @@ export async function newTenant(
   if (!isRetired && tenant.id !== name) tenant.origin = { id: tenant.id, is_first: true };
   if (!adopt) checkReadSettings(env, tenant);
   if (jurisdiction !== null) checkJurisdiction(env, tenant.id);
-  const planned = adopt ? await plannedSize(context, tenant.id) : undefined;
+  const move = adopt ? await readGroupMove(context, tenant.id) : null;
   const status = checksForData
     ? await groupStatus(envFor(env, tenant), tenant.id, { [withHistory]: '1' })
     : null;
-  const voters = status ? votersIn(status) : 0;
-  if (adopt && voters === 0)
+  const voters = status ? votersIn(status) : [];
+  if (adopt && voters.length === 0)
     throw new TenantError(
       'not-found',
       `adopt: no tenant named ${name} has any data. A tenant with a generated ID cannot be adopted; restore it from a backup instead`,
     );
-  if (!adopt && voters > 0) throw hasDataError(name);
+  if (!adopt && voters.length > 0) throw hasDataError(name);
   // If OPEN_TENANTS is turned on again, routers would find an earlier implicit tenant under the name.
   const mayBeImplicit = status !== null && jurisdiction !== null && !isRetired;
   if (mayBeImplicit && (await countVoters(env, firstIdOf(name))) > 0) throw hasDataError(name);
@@ -215,7 +216,10 @@ export async function newTenant(
   if (!adopt && nodeList(env) !== null && status?.members.some(hasDeletionTombstone))
     return newTenant(context, name, spec, isRetired, false, true);
   if (!adopt) return { ...tenant, ...historyOfNewTenant(env) };
-  const adopted = { ...tenant, size: await fullSize(context, tenant.id, planned ?? voters) };
+  const adopted = {
+    ...tenant,
+    size: await fullSize(context, tenant.id, plannedSize(move, voters)),
+  };
   return checkReadSettings(env, { ...adopted, ...(status && historyOfGroup(status)) });
 }
 
@@ -233,13 +237,13 @@ function checkJurisdiction(env: ControlEnv, id: TenantId): void {
 
 /** Returns the number of voters that the group itself reports, or 0 if there is no group. */
 export async function countVoters(env: ControlEnv, id: TenantId): Promise<number> {
-  return votersIn(await groupStatus(env, id));
+  return votersIn(await groupStatus(env, id)).length;
 }
 
-export function votersIn({ tenant: id, leader, members }: GroupStatus): number {
+export function votersIn({ tenant: id, leader, members }: GroupStatus): readonly number[] {
   const initialized = members.filter(isInitialized);
   const reporter = initialized.find(({ place: slot }) => slot === leader) ?? initialized[0];
-  if (reporter !== undefined) return reporter.voters.length;
+  if (reporter !== undefined) return reporter.voters;
   const unreachable = members.filter((member) => 'error' in member);
   if (unreachable.length > 0) {
     const nodes = [...new Set(unreachable.flatMap(({ region }) => region ?? []))];
@@ -254,5 +258,5 @@ export function votersIn({ tenant: id, leader, members }: GroupStatus): number {
       `cannot check whether ${id} already has data: no response from ${who}${advice}`,
     );
   }
-  return 0;
+  return [];
 }

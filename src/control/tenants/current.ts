@@ -6,6 +6,7 @@
 import { defaultTenant, withHistory } from '../../api/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
+import { readGroupMove } from '../members/group-move.ts';
 import { fullSize, plannedSize } from '../nodes/sizes.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { isReachedByName, unwrittenRecord } from '../rows/implicit.ts';
@@ -41,12 +42,15 @@ async function recordOf(
     throw new TenantError('not-ready', `${name} is being replaced or restored; retry later`);
   }
   const id = firstIdOf(name);
-  const planned = await plannedSize(context, id);
+  const move = await readGroupMove(context, id);
   const status = await groupStatus(context.env, id, { [withHistory]: '1' });
   const voters = votersIn(status);
-  if (voters === 0 && !isDefault) return null;
-  const size = voters ? await fullSize(context, id, planned ?? voters) : groupSize(context.env);
-  const history = voters === 0 ? historyOfNewTenant(context.env) : historyOfGroup(status);
+  const exists = voters.length > 0;
+  if (!exists && !isDefault) return null;
+  const size = exists
+    ? await fullSize(context, id, plannedSize(move, voters))
+    : groupSize(context.env);
+  const history = exists ? historyOfGroup(status) : historyOfNewTenant(context.env);
   // A group that has outlived its registry ignores settings that are not newer than its own. A closed one must stay so.
   const newest = newestOf(status);
   const revision = (!newest?.isDeleted && newest?.settingsRevision) || 1;
