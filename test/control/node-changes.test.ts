@@ -11,7 +11,7 @@ import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
 import { addNode } from '../sim/deployment/nodes.ts';
 import { Run } from '../sim/deployment/run.ts';
-import type { Block } from '../sim/deployment/sites.ts';
+import { type Block, peerUrlOf } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { Nodes } from './cluster.ts';
@@ -191,6 +191,18 @@ scenario(
     await run.expectSettled();
   },
 );
+
+scenario('a node that is added while `default` is replaced gets a member of it', 3, async (run) => {
+  Object.assign(run.fleet.layout, { distanceMs: 60 });
+  const replaced = run.ok('POST', '/admin/tenants/default/replace', {});
+  while (!run.fleet.registryKeys('tenants/').includes('tenants/default')) await run.fleet.sleep(10);
+  const { json } = await run.send('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
+  expect(json.message).toContain('default is being replaced');
+  const { id } = await replaced;
+  await run.add();
+  run.expectOn([id], [1, 2, 3, 4]);
+  await run.expectSettled();
+});
 
 scenario(
   'a tenant is not created again if its only member fails right after a removal',

@@ -25,13 +25,14 @@ import {
   MemberRemoveResponseSchema,
 } from '../../api/gen/cluster_pb.js';
 import type { Cluster } from '../../api/gen/member_pb.js';
-import { isDefaultId } from '../../api/member.ts';
+import { defaultTenant, isDefaultId } from '../../api/member.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { type GroupRequest, type GroupResult, type Refused, refused } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';
 import { memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { RegistryError } from '../registry.ts';
+import { type ControlContext, RegistryError, tenantKey } from '../registry.ts';
+import { readRecord } from '../rows/records.ts';
 import { changeNodes, requireNodesReady, withExpectedNode } from './change.ts';
 import { beginRemoval, finishRemoval, labelOf, requireQuorumsWithout } from './removal.ts';
 import { listedMembers, requestMemberList } from './tenants.ts';
@@ -71,6 +72,7 @@ async function addNode(call: GroupRequest, urls: readonly string[]): Promise<Clu
   // Any obstacle to changing the nodes has to be found before the group adds the member.
   const obstacle =
     (await refusalOf(requireNodesReady(context))) ??
+    (await replacementRefusal(context)) ??
     (taken && (await checkPermission(call))) ??
     (taken && (await removalRefusal(taken, requireQuorumsWithout(context, taken))));
   if (obstacle) return obstacle;
@@ -88,6 +90,17 @@ async function addNode(call: GroupRequest, urls: readonly string[]): Promise<Clu
       `the node at ${url} may not have been added; repeat the command`,
     );
   return result.ok ? result : refused('PeerURLExist', false, '');
+}
+
+/** A replacement gives the new group a member on each node that has joined, and would drop any other. */
+async function replacementRefusal(context: ControlContext): Promise<ClusterResult | null> {
+  const check = async () => {
+    const record = await readRecord(context, tenantKey(defaultTenant));
+    if (record?.replacement || (record?.isResizing && record.tenant.replaced))
+      throw new Unfinished(`${defaultTenant} is being replaced; retry when that has finished`);
+  };
+  const refusal = await refusalOf(check());
+  return refusal && explained(refusal, refusal.detail);
 }
 
 async function removeNode(request: GroupRequest, id: bigint): Promise<ClusterResult> {
