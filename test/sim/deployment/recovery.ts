@@ -1,5 +1,5 @@
 /** Checks that a deployment recovers by itself once the faults have ended. */
-import { haveNodesChanged, votersMax } from '../../../src/api/cluster/node-list.ts';
+import { votersMax } from '../../../src/api/cluster/node-list.ts';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
@@ -183,10 +183,10 @@ function checkMembers(run: Run, name: string): void {
   const { voters = [], learners = [], localReads } = membersOf(run.fleet.group(holder))[0] ?? {};
   const { size, replicas = [], local_reads = false } = record.tenant;
   const { vars } = run.fleet;
-  // With MEMBERS=1, `default` gets its other members only from a rebalance.
-  const isAlone = vars.MEMBERS === '1' && size === 1 && !haveNodesChanged(vars);
+  // With MEMBERS=1, `default` begins with one member, and gains one for each node that is added.
+  const beganAlone = vars.MEMBERS === '1';
   const wanted =
-    run.hasNodes && isDefaultId(holder) && !isAlone
+    run.hasNodes && isDefaultId(holder) && !beganAlone
       ? run.fleet.sites.length
       : Math.min(size, votersMax(vars));
   if (
