@@ -160,6 +160,8 @@ export interface MemberStatus {
   readonly term: number;
   readonly leaderPlace: number | null;
   readonly voters: readonly number[];
+  /** During a change of voters, the new ones and the old ones. A quorum needs a majority of each. */
+  readonly jointVoters?: readonly (readonly number[])[];
   readonly learners: readonly number[];
   readonly firstIndex: number;
   readonly lastIndex: number;

@@ -11,7 +11,7 @@ import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
 import { addNode } from '../sim/deployment/nodes.ts';
 import { Run } from '../sim/deployment/run.ts';
-import { type Block, peerUrlOf } from '../sim/deployment/sites.ts';
+import { type Block, peerUrlOf, replicaOf } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { Nodes } from './cluster.ts';
@@ -202,6 +202,27 @@ scenario('a node that is added while `default` is replaced gets a member of it',
   await run.add();
   run.expectOn([id], [1, 2, 3, 4]);
   await run.expectSettled();
+});
+
+scenario('a node is not removed while a tenant is shrinking to its member', 5, async (run) => {
+  await run.create('acme', {});
+  const group = run.fleet.group('acme');
+  const [leader = 0, follower = 0] = [1, 2].map((slot) => run.fleet.siteOf('acme', slot));
+  stopNode(run, follower);
+  const isJoint = () => replicaOf(group.instance(1))?.core.configuration.outgoing.length !== 0;
+  // The group stays in its joint configuration, whose new half is the leader alone.
+  run.fleet.blocks.add({
+    how: 'dropResponse',
+    affects: (id, from) => id === 'acme' && from.slot > 0 && isJoint(),
+  });
+  const shrinking = run.send('PATCH', '/admin/tenants/acme', { size: 1 });
+  while (!isJoint()) await run.fleet.sleep(1);
+  expect(await run.remove(leader)).toContain('tenant acme would lose its quorum');
+  expect(isJoint()).toBe(true);
+  run.fleet.blocks.clear();
+  await shrinking;
+  await run.fleet.sleep(10_000);
+  await run.ok('GET', '/t/acme/v1/kv/k');
 });
 
 scenario(

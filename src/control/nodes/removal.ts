@@ -231,8 +231,15 @@ function votersOf(env: ControlEnv, { node }: Survey, status: GroupStatus) {
 }
 
 const quorumProblem: Check = async (env, survey, status) => {
-  const { voters, elsewhere, remaining } = votersOf(env, survey, await withoutLagging(env, status));
-  const isSafe = elsewhere.length === voters.length || 2 * remaining.length > voters.length;
+  const { voters, remaining } = votersOf(env, survey, await withoutLagging(env, status));
+  const committed = newestOf(status)?.commitIndex ?? 0;
+  const joint = status.members
+    .filter(isInitialized)
+    .flatMap(({ lastIndex, jointVoters = [] }) => (lastIndex >= committed ? jointVoters : []));
+  const keepsMajority = (slots: readonly number[]) =>
+    slots.every((slot) => nodeOf(env, status.tenant, slot) !== survey.node.number) ||
+    2 * slots.filter((slot) => remaining.includes(slot)).length > slots.length;
+  const isSafe = [voters, ...joint].every(keepsMajority);
   return isSafe ? null : `would lose its quorum; ${adviceFor(survey)}`;
 };
 

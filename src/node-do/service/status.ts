@@ -121,6 +121,7 @@ function groupStatus(member: ObservedMember, code: CodeVersion) {
     term: core.term,
     leaderPlace: leader === null ? null : slotOf(leader),
     voters: [...new Set([...voters, ...outgoing])].map(slotOf),
+    ...(outgoing.length > 0 && { jointVoters: [voters.map(slotOf), outgoing.map(slotOf)] }),
     learners: learners.map(slotOf),
     firstIndex: core.firstIndex,
     lastIndex: core.lastIndex,
