@@ -12,6 +12,12 @@ export const plans = {
   paid: { internal: 10_000, external: 10_000, together: 10_000 },
 } as const;
 
+/** The errors for too many calls to the Internet, and to bindings. Only the first is documented. */
+export const tooManyCalls = [
+  'Too many subrequests by single Worker invocation.',
+  'Too many API requests by single Worker invocation.',
+] as const;
+
 export type PlanName = keyof typeof plans;
 
 /** One invocation: a request to a Worker, or the newest event of a Durable Object. */
