@@ -1,12 +1,18 @@
-/** The bundled Workers of earlier releases (test/methods/e2e/released/make.ts), for today's workerd configuration. */
+/** The bundled Workers of earlier releases (test/methods/e2e/released), for today's workerd configuration. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 
-/** A release's own sockets passed its router an absolute URL, and today's do not (src/router/http/target.ts). */
+export function releasedText(name: string): string {
+  const file = join(import.meta.dirname, '..', 'methods', 'e2e', 'released', name);
+  return gunzipSync(readFileSync(file)).toString();
+}
+
+/** The sockets of 0.1.0 passed its router an absolute URL, and today's do not (src/router/http/target.ts). */
 export function releasedScript(name: string): string {
-  const packed = readFileSync(join(import.meta.dirname, '..', 'methods', 'e2e', 'released', name));
-  const script = gunzipSync(packed).toString();
+  const script = releasedText(name);
+  // Only the files of 0.1.0 have no version in their names.
+  if (/-\d+\.\d+\.\d+\./.test(name)) return script;
   const router = [...script.matchAll(/([\w$]+) as default\b/g)].at(-1)?.[1];
   if (router === undefined) throw new Error(`${name} has no default export`);
   return `${script}

@@ -8,17 +8,25 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
+import { build } from 'esbuild';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
 import { kvNamespace } from '../../../src/client/entries/kv.ts';
 import * as rateLimit from '../../../src/client/entries/rate-limit.ts';
 import { connect } from '../../../src/client/index.ts';
+import { Move } from '../../../src/transfer/move/copy.ts';
+import { movingNamespace } from '../../../src/transfer/move/fallback.ts';
 import { restoreSnapshot } from '../../support/backup.ts';
 import { withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 import {
   adapterLimits,
   backupVariables,
   type Call,
   type Deployment,
+  oldKeys,
+  oldNamespace,
+  readOld,
   send,
   variables,
 } from './released/deployment.ts';
@@ -61,7 +69,7 @@ function unpackDeployment(version: string): Deployment {
   return deployment;
 }
 
-function callsTo(url: string) {
+function callsTo(url: string, waitMs: number = waits.recovery) {
   const request = async (...call: Call) => {
     const response = await send(url, call);
     return { status: response.status, body: await response.json() };
@@ -71,7 +79,7 @@ function callsTo(url: string) {
     vi.waitUntil(async () => {
       const response = await request(...call);
       return response.status < 503 && response;
-    }, 180_000);
+    }, waitMs);
   return { request, read };
 }
 
@@ -253,6 +261,74 @@ it.each(['0.4.0', '0.5.0'])(
   },
 );
 
+/** Today's Worker, with a clock that starts at `timeMs`, because stored responses expire after a day. */
+async function workerAt(timeMs: number) {
+  const contents = `
+    import * as worker from './src/index.ts';
+    const [now, ageMs] = [Date.now, ${Date.now() - timeMs}];
+    Date.now = () => now() - ageMs;
+    export class RaftNode extends worker.RaftNode {
+      constructor(ctx, env) {
+        const setAlarm = ctx.storage.setAlarm.bind(ctx.storage);
+        ctx.storage.setAlarm = (atMs, options) => setAlarm(atMs + ageMs, options);
+        super(ctx, env);
+      }
+    }
+    export default worker.default;`;
+  const stdin = { contents, resolveDir: workerBuild.absWorkingDir };
+  const { outputFiles } = await build({ ...workerBuild, stdin });
+  return { script: outputFiles[0]?.text ?? '', compatibility: await readCompatibility() };
+}
+
+it('fenced writes that 0.5.0 accepted or refused return their stored responses', async () => {
+  const { writes, recordedAtMs } = unpackDeployment('0.5.0');
+  expect(writes).toHaveLength(10);
+  const worker = () => workerAt(recordedAtMs);
+  await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
+    const { read } = callsTo(url);
+    for (const { call, ...response } of writes)
+      expect(await read(...call), JSON.stringify(call)).toMatchObject(response);
+    expect((await read('GET', '/t/locks/v1/kv/paid')).body).toMatchObject({ value: '11' });
+  });
+});
+
+it('a lock of 0.5.0 passes to its waiters in their order, and fences each former holder', async () => {
+  unpackDeployment('0.5.0');
+  await withServer({ dataDir, env: variables }, async ({ url }) => {
+    const { request, read } = callsTo(`${url}/t/locks`);
+    for (const owner of ['ann', 'bob', 'eve']) {
+      const { body } = await read('GET', '/v1/locks/job');
+      expect(body).toMatchObject({ held: true, owner });
+      const { token } = body as { token: number };
+      const put = () => request('PUT', `/v1/kv/${owner}`, 1, null, { 'kv-fence': `job=${token}` });
+      expect(await put()).toMatchObject({ status: 201 });
+      await request('DELETE', '/v1/locks/job', null, null, { 'if-match': `"${token}"` });
+      expect(await put()).toMatchObject({ status: 412, body: { code: 'fenced-out' } });
+    }
+    expect((await read('GET', '/v1/locks/job')).body).toMatchObject({ held: false });
+  });
+});
+
+it('a move from Workers KV that 0.5.0 began can be finished, and one that it ended stays ended', async () => {
+  unpackDeployment('0.5.0');
+  await withServer({ dataDir, env: variables }, async ({ url }) => {
+    const db = connect(`${url}/t/moves`, { token: variables.API_TOKEN });
+    const valuesAt = (prefix: string, old: typeof oldNamespace) =>
+      Promise.all(oldKeys.map(({ name }) => movingNamespace({ db, prefix, old }).get(name)));
+    const expected = ['old copied', null, 'new', 'old uncopied'];
+    expect(await db.get('running/uncopied')).toBeNull();
+    expect(await valuesAt('running/', oldNamespace)).toEqual(expected);
+
+    const move = new Move(db, 'running/', readOld);
+    for (const pass of ['copy', 'verify'] as const) await move.run(pass, oldKeys, () => {});
+    await move.end();
+    await move.removeMarkers();
+    const removed = () => expect.unreachable('the old namespace was read after the move');
+    for (const prefix of ['running/', 'ended/'])
+      expect(await valuesAt(prefix, removed)).toEqual(expected);
+  });
+});
+
 it('an empty deployment is restored from the scheduled backups of 0.5.0', async () => {
   const { backups, reads } = readDeployment('0.5.0');
   writeFiles(backups);
@@ -261,7 +337,7 @@ it('an empty deployment is restored from the scheduled backups of 0.5.0', async 
   vi.stubEnv('BACKUP_SECRET', env.BACKUP_SECRET);
   onTestFinished(() => void vi.unstubAllEnvs());
   await withServer({ env }, async ({ url }) => {
-    const { request, read } = callsTo(url);
+    const { request, read } = callsTo(url, waits.job);
     expect(await request('POST', '/admin/restore', {})).toMatchObject({ status: 202 });
     // Tenants return 503 until they are restored.
     const lists = /^\/t\/(default|implicit|archive|adapters|crowded)\/v1\/kv\?prefix=$/;

@@ -1,57 +1,36 @@
+// @module-tag long
 /**
  * A new version replaces a release member by member, as in a deployment. Meanwhile members of both
  * versions form one group, and clients use a router of either version. Their history must be
  * linearizable.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { build } from 'esbuild';
 import { expect, it, vi } from 'vitest';
-import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
+import { kvNamespace } from '../../../src/client/entries/kv.ts';
+import { connect } from '../../../src/client/index.ts';
 import type { WorkerCode } from '../../../src/serving/workerd-config.ts';
 import { Gateway } from '../../support/gateway.ts';
+import { mixedWorker, type Release, type Stage } from '../../support/mixed-worker.ts';
 import { NodesLoad } from '../../support/nodes-load.ts';
-import { releasedScript } from '../../support/released-worker.ts';
+import { releasedClient } from '../../support/released-client.ts';
 import { withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
-interface Stage {
-  /** The slots whose members run the release. */
-  readonly released: readonly number[];
-  readonly router: 'released' | 'present';
-}
-
-const stages: readonly Stage[] = [
+const upgrade: readonly Stage[] = [
   { released: [1, 2, 3], router: 'released' },
   { released: [1, 3], router: 'released' },
   { released: [3], router: 'present' },
   { released: [], router: 'present' },
 ];
 
-/** Builds one Worker with both versions. `directory` contains the release. */
-async function mixedWorker(directory: string, { released, router }: Stage): Promise<WorkerCode> {
-  const contents = `
-    import { DurableObject } from 'cloudflare:workers';
-    import * as present from './src/index.ts';
-    import * as released from '${join(directory, 'worker.js')}';
-    export class RaftNode extends DurableObject {
-      constructor(ctx, env) {
-        super(ctx, env);
-        const place = Number(ctx.id.name.split('/')[1]);
-        const version = ${JSON.stringify(released)}.includes(place) ? 'released' : 'present';
-        console.log('place', place, 'runs', version);
-        return new { released, present }[version].RaftNode(ctx, env);
-      }
-    }
-    export default { fetch: (...request) => ${router}.default.fetch(...request) };`;
-  const stdin = { contents, resolveDir: workerBuild.absWorkingDir, loader: 'js' } as const;
-  const { outputFiles } = await build({ ...workerBuild, stdin });
-  return { script: outputFiles[0]?.text ?? '', compatibility: await readCompatibility() };
-}
+const rollback: readonly Stage[] = [
+  { released: [2], router: 'released' },
+  { released: [1, 2], router: 'present' },
+  { released: [1, 2, 3], router: 'released' },
+];
 
 /** For calls that are safe to repeat. A leader abandons a transfer after an election timeout, which a stall can use up. */
 const eventually = <T>(call: () => Promise<T>) =>
-  vi.waitFor(call, { timeout: 120_000, interval: 250 });
+  vi.waitFor(call, { timeout: waits.recovery, interval: 250 });
 
 class Client {
   private readonly gateway: Gateway;
@@ -111,106 +90,130 @@ class Client {
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
-it('members of 0.1.0 and of this version serve as one group during a deployment', {
-  tags: 'long',
-}, async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-deploy-'));
-  writeFileSync(join(directory, 'worker.js'), releasedScript('worker-rules-14.js.gz'));
-  const workers = await Promise.all(stages.map((stage) => mixedWorker(directory, stage)));
+/** `atEachStage` adds what only some releases can do. */
+async function deploy(
+  version: Release,
+  stages: readonly Stage[],
+  atEachStage?: (url: string, at: number) => Promise<void>,
+): Promise<void> {
+  const workers = await Promise.all(stages.map((stage) => mixedWorker(version, stage)));
   let running = 0;
   const worker = async () => workers[running] as WorkerCode;
-  try {
-    await withServer({ worker }, async (server) => {
-      const load = new NodesLoad([server.url]);
-      const keys = new Client(server.url);
-      // These writes use another tenant, because the load must account for every revision of its
-      // own.
-      const others = new Client(server.url, 'others');
-      for (const [at, { released }] of stages.entries()) {
-        const from = server.log().length;
-        running = at;
-        if (at > 0) await server.restart();
-        await load.untilWritten();
-        await keys.rotateLeadership(() => load.untilWritten());
-        await others.rotateLeadership(() => others.writeLeaseAndTxn());
-        for (const slot of [1, 2, 3])
-          expect(server.log().slice(from)).toContain(
-            `place ${slot} runs ${released.includes(slot) ? 'released' : 'present'}`,
-          );
-      }
-      await load.finish();
-      for (const client of [keys, others]) {
-        expect(new Set(await client.hashes()).size).toBe(1);
-        client.close();
-      }
-    });
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
-});
+  await withServer({ worker }, async (server) => {
+    const load = new NodesLoad([server.url]);
+    const keys = new Client(server.url);
+    // These writes use another tenant, because the load must account for every revision of its
+    // own.
+    const others = new Client(server.url, 'others');
+    for (const [at, { released }] of stages.entries()) {
+      const from = server.log().length;
+      running = at;
+      if (at > 0) await server.restart();
+      await load.untilWritten();
+      await keys.rotateLeadership(() => load.untilWritten());
+      await others.rotateLeadership(() => others.writeLeaseAndTxn());
+      await atEachStage?.(server.url, at);
+      for (const slot of [1, 2, 3])
+        expect(server.log().slice(from)).toContain(
+          `place ${slot} runs ${released.includes(slot) ? 'released' : 'present'}`,
+        );
+    }
+    await load.finish();
+    for (const client of [keys, others]) {
+      expect(new Set(await client.hashes()).size).toBe(1);
+      client.close();
+    }
+  });
+}
 
-it('snapshots are sent both ways between 0.1.0 and this version, which can be rolled back', {
-  tags: 'long',
-}, async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-deploy-'));
-  writeFileSync(join(directory, 'worker.js'), releasedScript('worker-rules-14.js.gz'));
+async function exchangeSnapshots(version: Release): Promise<void> {
   const all = [1, 2, 3, 4, 5];
   let stage: Stage = { released: all, router: 'released' };
-  try {
-    await withServer({ worker: () => mixedWorker(directory, stage) }, async (server) => {
-      const [client, gateway] = [new Client(server.url), new Gateway(server.url)];
-      const call = async (method: string, path: string, body?: object) => {
-        const { status, text } = await gateway.send(method, path, body && JSON.stringify(body));
-        expect(status, text).toBe(200);
-        return JSON.parse(text);
-      };
-      const written = new Map<string, string>();
-      /** Writes enough to compact the log, so that a new member needs a snapshot. */
-      const write = async (round: number) => {
-        await client.writeLeaseAndTxn();
-        for (let n = 0; n < 50; n += 1) {
-          const [key, value] = [`flow/${n % 30}`, `${round} ${n}`.padEnd(n < 20 ? 1_000_000 : 10)];
-          expect(await gateway.put(key, value)).toMatchObject({ acknowledged: true });
-          written.set(key, value);
-        }
-        const { revision } = await gateway.range({ key: 'flow/0' });
-        await client.callRpc('kv/compaction', { revision: revision - 32, physical: true });
-      };
-      const expectAllAt = async (slots: readonly number[]) => {
-        const found = await gateway.all('flow/', 5);
-        expect(new Map(found.map(({ key, value }) => [`${key}`, `${value}`]))).toEqual(written);
-        expect(new Set(await client.hashes(slots)).size).toBe(1);
-      };
-      const add = async (leader: number, voters: readonly number[]) => {
-        await eventually(() => call('POST', '/v1/leader', { to: leader }));
-        await eventually(() => call('PUT', '/v1/members', { voters }));
-        const { members } = await call('GET', '/v1/status');
-        // The new member's log begins after the snapshot.
-        expect(members.at(-1)).toMatchObject({
-          place: voters.at(-1),
-          firstIndex: expect.toSatisfy((index) => index > 1),
-        });
-        await expectAllAt(voters);
-      };
-      await write(1);
-      stage = { released: [1, 3, 5], router: 'present' };
-      await server.restart();
-      await add(1, [1, 2, 3, 4]);
-      await write(2);
-      await add(4, all);
-      await eventually(() => call('POST', '/v1/leader', { to: 5 }));
+  await withServer({ worker: () => mixedWorker(version, stage) }, async (server) => {
+    const [client, gateway] = [new Client(server.url), new Gateway(server.url)];
+    const call = async (method: string, path: string, body?: object) => {
+      const { status, text } = await gateway.send(method, path, body && JSON.stringify(body));
+      expect(status, text).toBe(200);
+      return JSON.parse(text);
+    };
+    const written = new Map<string, string>();
+    /** Writes enough to compact the log, so that a new member needs a snapshot. */
+    const write = async (round: number) => {
       await client.writeLeaseAndTxn();
-      await expectAllAt(all);
+      for (let n = 0; n < 50; n += 1) {
+        const [key, value] = [`flow/${n % 30}`, `${round} ${n}`.padEnd(n < 20 ? 1_000_000 : 10)];
+        expect(await gateway.put(key, value)).toMatchObject({ acknowledged: true });
+        written.set(key, value);
+      }
+      const { revision } = await gateway.range({ key: 'flow/0' });
+      await client.callRpc('kv/compaction', { revision: revision - 32, physical: true });
+    };
+    const expectAllAt = async (slots: readonly number[]) => {
+      const found = await gateway.all('flow/', 5);
+      expect(new Map(found.map(({ key, value }) => [`${key}`, `${value}`]))).toEqual(written);
+      expect(new Set(await client.hashes(slots)).size).toBe(1);
+    };
+    const add = async (leader: number, voters: readonly number[]) => {
+      await eventually(() => call('POST', '/v1/leader', { to: leader }));
+      await eventually(() => call('PUT', '/v1/members', { voters }));
       const { members } = await call('GET', '/v1/status');
-      expect(members.filter((member: object) => 'conversion' in member)).toEqual([]);
+      // The new member's log begins after the snapshot.
+      expect(members.at(-1)).toMatchObject({
+        place: voters.at(-1),
+        firstIndex: expect.toSatisfy((index) => index > 1),
+      });
+      await expectAllAt(voters);
+    };
+    await write(1);
+    stage = { released: [1, 3, 5], router: 'present' };
+    await server.restart();
+    await add(1, [1, 2, 3, 4]);
+    await write(2);
+    await add(4, all);
+    await eventually(() => call('POST', '/v1/leader', { to: 5 }));
+    await client.writeLeaseAndTxn();
+    await expectAllAt(all);
+    const { members } = await call('GET', '/v1/status');
+    expect(members.filter((member: object) => 'conversion' in member)).toEqual([]);
 
-      stage = { released: all, router: 'released' };
-      await server.restart();
-      await client.writeLeaseAndTxn();
-      await expectAllAt(all);
-      for (const one of [client, gateway]) one.close();
+    stage = { released: all, router: 'released' };
+    await server.restart();
+    await client.writeLeaseAndTxn();
+    await expectAllAt(all);
+    for (const one of [client, gateway]) one.close();
+  });
+}
+
+/** The clients of both versions take turns under one lock, and continue with what the earlier stages stored. */
+async function useBothClients(url: string, stage: number): Promise<void> {
+  for (const [at, library] of [releasedClient(), { connect, kvNamespace }].entries()) {
+    const db = library.connect(`${url}/t/clients`, { timeout: '30s' });
+    const kv = library.kvNamespace(db, { prefix: 'kv/' });
+    const turn = 2 * stage + at;
+    expect((await kv.getWithMetadata('last')).metadata).toBe(turn === 0 ? null : turn - 1);
+    await kv.put('last', '', { metadata: turn, expirationTtl: 3_600 });
+    await db.increment('paid', { once: 'the only payment' });
+    const released = await db.withLock('job', async (lock) => {
+      await lock.increment('turns', { once: true });
+      return lock;
     });
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
+    await expect(released.put('turns', '0')).rejects.toMatchObject({ code: 'fenced-out' });
+    const items = await db.getMany(['paid', 'turns']);
+    expect(items.map((item) => item?.json())).toEqual([1, turn + 1]);
   }
-});
+  const members = new Client(url, 'clients');
+  expect(new Set(await members.hashes()).size).toBe(1);
+  members.close();
+}
+
+it('members and clients of 0.5.0 and of this version work together during an upgrade and a rollback', () =>
+  deploy('0.5.0', [...upgrade, ...rollback], useBothClients));
+
+it('snapshots are sent both ways between 0.5.0 and this version, which can be rolled back', () =>
+  exchangeSnapshots('0.5.0'));
+
+it('members of 0.1.0 and of this version serve as one group during a deployment', () =>
+  deploy('0.1.0', upgrade));
+
+it('snapshots are sent both ways between 0.1.0 and this version, which can be rolled back', () =>
+  exchangeSnapshots('0.1.0'));

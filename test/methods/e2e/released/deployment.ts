@@ -1,3 +1,4 @@
+import type { KvNamespace } from '../../../../src/client/entries/kv.ts';
 import type * as RateLimit from '../../../../src/client/entries/rate-limit.ts';
 
 /** The format of the `deployment-*.json.gz` fixtures, which make-deployment.ts writes. */
@@ -9,14 +10,25 @@ export interface Deployment {
   /** A snapshot of the tenant `acme`, in base64. */
   readonly snapshot: string;
   /** What the release returned just before it stopped. */
-  readonly reads: readonly {
-    readonly call: Call;
-    readonly status: number;
-    readonly body: object;
-  }[];
+  readonly reads: readonly Exchange[];
+  /** Idempotent writes, whose responses are stored for a day after `recordedAtMs`. Recorded since 0.5.0. */
+  readonly writes: readonly Exchange[];
+  readonly recordedAtMs: number;
 }
 
-export type Call = readonly [method: string, path: string, body?: unknown, token?: string];
+export interface Exchange {
+  readonly call: Call;
+  readonly status: number;
+  readonly body: object;
+}
+
+export type Call = readonly [
+  method: string,
+  path: string,
+  body?: unknown,
+  token?: string | null,
+  headers?: Readonly<Record<string, string>>,
+];
 
 /** Deleted tenants are purged at once. Otherwise, the test would change as a fixture ages. */
 export const variables = { API_TOKEN: 'sesame', OPEN_TENANTS: 'true', KEEP_DELETED_DAYS: '0' };
@@ -27,8 +39,12 @@ export const backupVariables = (directory: string) => ({
   BACKUP_SECRET: 'the secret of the recorded backups',
 });
 
-export function send(url: string, [method, path, body, token = variables.API_TOKEN]: Call) {
-  const headers = { authorization: `Bearer ${token}`, accept: 'application/json' };
+export function send(url: string, [method, path, body, token, extra]: Call) {
+  const headers = {
+    authorization: `Bearer ${token ?? variables.API_TOKEN}`,
+    accept: 'application/json',
+    ...extra,
+  };
   return fetch(url + path, { method, headers, body: body ? JSON.stringify(body) : null });
 }
 
@@ -41,3 +57,14 @@ export function adapterLimits({ fixedWindow, slidingWindow, tokenBucket }: typeo
     bucket: tokenBucket({ limit: 1, burst: 5, per }),
   };
 }
+
+/** The keys of the Workers KV namespace that the tenant `moves` takes over, under two prefixes. */
+export const oldKeys = ['copied', 'deleted', 'overwritten', 'uncopied'].map((name) => ({ name }));
+
+export const readOld = async (name: string) => ({
+  value: new TextEncoder().encode(`old ${name}`),
+  metadata: { name },
+});
+
+export const oldNamespace = () =>
+  ({ get: async (name: string) => `old ${name}` }) as unknown as KvNamespace;

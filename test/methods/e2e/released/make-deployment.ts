@@ -5,8 +5,8 @@
  *   git worktree add --detach ../released v0.5.0 && (cd ../released && npm install)
  *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.5.0
  *
- * The other fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0)
- * and c001510 (0.4.0).
+ * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
+ * c001510 (0.4.0) and b4dde91 (0.5.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
@@ -23,6 +23,10 @@ import {
   backupVariables,
   type Call,
   type Deployment,
+  type Exchange,
+  oldKeys,
+  oldNamespace,
+  readOld,
   send,
   variables,
 } from './deployment.ts';
@@ -69,14 +73,15 @@ async function succeed(...call: Call): Promise<Response> {
 
 const write = async (...call: Call) => JSON.parse((await (await succeed(...call)).text()) || '{}');
 
-const reads: Deployment['reads'][number][] = [];
+const reads: Exchange[] = [];
+const writes: Exchange[] = [];
 
 async function record(status: number, ...call: Call): Promise<void> {
   const response = await send(`${url}`, call);
   const text = await response.text();
   if (response.status !== status) throw new Error(`${call[1]}: ${response.status} ${text}`);
   const body = JSON.parse(text, (name, value) => (unstableFields.has(name) ? undefined : value));
-  reads.push({ call, status, body });
+  (call[4]?.['idempotency-key'] ? writes : reads).push({ call, status, body });
 }
 
 async function until(condition: () => Promise<boolean> | boolean): Promise<void> {
@@ -131,6 +136,58 @@ async function useAdapters(tenantUrl: string): Promise<void> {
   await rateLimit.rateLimiter(db, { limits: adapterLimits(rateLimit) }).consume('ann', { cost: 3 });
   // This key expires within seconds, so it must not be recorded.
   await until(async () => (await db.get('rate/bucket/clock/ann')) === null);
+}
+
+/** Sending one of these again returns its stored response. */
+async function recordFencedWrites(name: string, fence: string, isHeld: boolean): Promise<void> {
+  const then = [{ type: 'increment', key: 'paid', by: 10 }];
+  const compare = [{ key: 'absent', target: 'mod_revision', value: 1 }];
+  const requests = [
+    [201, 'PUT', `kv/${name}`, 1],
+    [200, 'POST', 'increment/paid', { by: 1 }],
+    [200, 'POST', 'txn', { then }],
+    [200, 'POST', 'txn', { compare, then }],
+    [200, 'DELETE', `kv/${name}`, null],
+  ] as const;
+  for (const [at, [status, method, path, body]] of requests.entries()) {
+    const headers = { 'kv-fence': fence, 'idempotency-key': `${name}-${at}` };
+    await record(isHeld ? status : 412, method, `/t/locks/v1/${path}`, body, null, headers);
+  }
+}
+
+/** Leaves a held lock with two waiters, and the stored responses of a former holder. */
+async function useLocks(): Promise<void> {
+  const path = '/t/locks/v1/locks/job';
+  const { token } = await write('POST', path, { ttl, owner: 'former' });
+  await recordFencedWrites('accepted', `job=${token}`, true);
+  await write('DELETE', path, null, null, { 'if-match': `"${token}"` });
+  await write('POST', path, { ttl, owner: 'ann' });
+  await recordFencedWrites('refused', `job=${token}`, false);
+  const db = await connectTo(`${url}/t/locks`);
+  for (const [at, owner] of ['bob', 'eve'].entries()) {
+    void db.withLock('job', () => {}, { ttl, owner }).catch(() => {});
+    await until(async () => (await db.list({ prefix: 'job/' })).items.length === at + 2);
+  }
+  await record(200, 'GET', path);
+  await record(200, 'GET', '/t/locks/v1/kv?prefix=');
+}
+
+/** Leaves a move from Workers KV that has copied one key, and another that has ended. */
+async function moveFromWorkersKv(): Promise<void> {
+  const db = await connectTo(`${url}/t/moves`);
+  const { Move } = await load('../transfer/move/copy.ts');
+  const { movingNamespace } = await load('../transfer/move/fallback.ts');
+  for (const prefix of ['running/', 'ended/']) {
+    const kv = movingNamespace({ db, prefix, old: oldNamespace });
+    await kv.put('overwritten', 'new');
+    await kv.delete('deleted');
+  }
+  await new Move(db, 'running/', readOld).run('copy', oldKeys.slice(0, 1), () => {});
+  const ended = new Move(db, 'ended/', readOld);
+  for (const pass of ['copy', 'verify']) await ended.run(pass, oldKeys, () => {});
+  await ended.end();
+  await ended.removeMarkers();
+  await record(200, 'GET', '/t/moves/v1/kv?prefix=');
 }
 
 await write('PUT', '/admin/tenants/acme', { labels: { plan: 'gold' }, quota_bytes: 1 << 28 });
@@ -204,6 +261,9 @@ if (isAtLeast('0.5.0')) {
   await record(200, 'GET', '/t/crowded/v1/kv?prefix=');
   await record(410, 'GET', '/t/crowded/v1/kv?prefix=&revision=2');
 
+  await useLocks();
+  await moveFromWorkersKv();
+
   // A purge leaves a marker beside the tenant's backups.
   await write('PUT', '/admin/tenants/purged', { size: 1 });
   await write('PUT', '/t/purged/v1/kv/owner', 1);
@@ -251,6 +311,7 @@ await record(401, 'GET', '/v1/kv/app/0', null, revoked.token);
 await record(403, 'GET', '/t/paused/v1/kv/owner');
 await record(404, 'GET', '/t/gone/v1/kv/owner');
 await record(200, 'GET', '/admin/tenants');
+if (isAtLeast('0.5.0')) await record(200, 'GET', '/admin/tenants?include=implicit');
 const snapshot = Buffer.from(await (await succeed('GET', `${acme}/v1/snapshot`)).arrayBuffer());
 
 server.kill();
@@ -260,6 +321,8 @@ const deployment: Deployment = {
   backups: filesIn(backupDir),
   snapshot: snapshot.toString('base64'),
   reads,
+  writes,
+  recordedAtMs: Date.now(),
 };
 if (isAtLeast('0.5.0') && !pathsIn(dataDir).some(hasUnsavedTransactions))
   throw new Error('Every member has saved its transactions, so none would be replayed');
@@ -268,3 +331,5 @@ writeFileSync(
   join(import.meta.dirname, `deployment-${version}.json.gz`),
   gzipSync(JSON.stringify(deployment), { level: 9 }),
 );
+// The waiters would keep trying to reach the server.
+process.exit();

@@ -1,0 +1,47 @@
+/** One Worker in which some members, and perhaps the router, run a release, and the rest runs today's code. */
+import { build, type Plugin } from 'esbuild';
+import { readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
+import type { WorkerCode } from '../../src/serving/workerd-config.ts';
+import { releasedScript } from './released-worker.ts';
+
+/** The oldest release that may run beside this version, and the latest. */
+const files = { '0.1.0': 'worker-rules-14.js.gz', '0.5.0': 'worker-0.5.0.js.gz' };
+export type Release = keyof typeof files;
+
+export interface Stage {
+  /** The slots whose members run the release. */
+  readonly released: readonly number[];
+  readonly router: 'released' | 'present';
+}
+
+export async function mixedWorker(
+  version: Release,
+  { released, router }: Stage,
+): Promise<WorkerCode> {
+  const contents = `
+    import { DurableObject } from 'cloudflare:workers';
+    import * as present from './src/index.ts';
+    import * as released from 'release';
+    export class RaftNode extends DurableObject {
+      constructor(ctx, env) {
+        super(ctx, env);
+        const place = Number(ctx.id.name.split('/')[1]);
+        const version = ${JSON.stringify(released)}.includes(place) ? 'released' : 'present';
+        console.log('place', place, 'runs', version);
+        return new { released, present }[version].RaftNode(ctx, env);
+      }
+    }
+    export default { fetch: (...request) => ${router}.default.fetch(...request) };`;
+  const stdin = { contents, resolveDir: workerBuild.absWorkingDir, loader: 'js' } as const;
+  const release: Plugin = {
+    name: 'release',
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: /^release$/ }, () => ({ path: version, namespace: 'release' }));
+      onLoad({ filter: /./, namespace: 'release' }, () => ({
+        contents: releasedScript(files[version]),
+      }));
+    },
+  };
+  const { outputFiles } = await build({ ...workerBuild, stdin, plugins: [release] });
+  return { script: outputFiles[0]?.text ?? '', compatibility: await readCompatibility() };
+}
