@@ -20,6 +20,7 @@ import { projectFiles, unitFiles } from './test/support/projects.ts';
 import './test/support/quick.ts';
 import { QuietReporter } from './test/support/reporter.ts';
 import { WaitingFirst } from './test/support/sequencer.ts';
+import { waits } from './test/support/waits.ts';
 
 setSeed();
 
@@ -44,8 +45,7 @@ const common = {
   maxWorkers,
   testTimeout: 300_000,
   hookTimeout: 120_000,
-  // A job whose step times out under load is retried a minute later.
-  expect: { poll: { timeout: 180_000 } },
+  expect: { poll: { timeout: waits.prompt } },
 };
 
 const pure = {

@@ -21,8 +21,9 @@ import { testCallContext } from '../support/call-context.ts';
 import { certPath } from '../support/cert-path.ts';
 import { freePort } from '../support/free-port.ts';
 import { emptyMessage, type StubHandler, startStubService } from '../support/stub-service.ts';
+import { waits } from '../support/waits.ts';
 
-const eventually = <T>(check: () => T) => vi.waitFor(check, { timeout: 180_000 });
+const eventually = <T>(check: () => T) => vi.waitFor(check, { timeout: waits.prompt });
 const unknown = { message: etcdErrors.OutcomeUnknown.message };
 const empty = new Uint8Array();
 const hang: StubHandler = () => {};

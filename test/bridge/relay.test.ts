@@ -23,6 +23,7 @@ import { Connections } from '../../src/bridge/listener/connections.ts';
 import { tlsPolicyOf } from '../../src/serving/tls-policy.ts';
 import { certPath } from '../support/cert-path.ts';
 import { startInProcessBridge } from '../support/in-process-bridge.ts';
+import { waits } from '../support/waits.ts';
 
 const service = createServer(async (request, response) => {
   last = () => response.end('last');
@@ -181,7 +182,7 @@ describe('raw bytes', () => {
         side === 'client' ? [client, service] : [service, client];
       reset.resetAndDestroy();
       await new Promise((resolve) => other.on('close', resolve));
-      await vi.waitFor(() => expect(relay.count).toBe(0), 60_000);
+      await vi.waitFor(() => expect(relay.count).toBe(0), waits.recovery);
     },
   );
 });

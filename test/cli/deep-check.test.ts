@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { Load } from '../../src/cli/client/deep/load.ts';
 import { reportOf } from '../../src/cli/client/deep/report.ts';
 import { fakeService, lost, problem, type Responder, type SentRequest } from '../client/fake.ts';
+import { waits } from '../support/waits.ts';
 
 interface Version {
   readonly key: string;
@@ -74,7 +75,7 @@ class Store {
 async function reportOn(store: Store, isEnough: () => boolean) {
   const { db } = fakeService([store.serve], { breaker: false });
   const load = new Load(db, { prefix: 'p/', lease: '1', everyMs: 1, untilMs: Infinity });
-  await vi.waitFor(() => expect(isEnough()).toBe(true), { timeout: 60_000, interval: 5 });
+  await vi.waitFor(() => expect(isEnough()).toBe(true), { timeout: waits.recovery, interval: 5 });
   const found = {
     operations: await load.finish(),
     codes: load.codes,

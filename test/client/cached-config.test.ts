@@ -7,6 +7,7 @@ import type { RouterEnv } from '../../src/router/env.ts';
 import { fakeMembers } from '../router/support/members.ts';
 import { RealLeader } from '../router/support/real-leader.ts';
 import { Group } from '../router/watch/group.ts';
+import { waits } from '../support/waits.ts';
 
 const app = createRouter();
 let nowMs = 0;
@@ -133,7 +134,7 @@ test.each([
   service.fault = () => promise;
   nowMs += 10_000;
   const slow = flags();
-  await vi.waitFor(() => expect(service.urls).toHaveLength(2), 60_000);
+  await vi.waitFor(() => expect(service.urls).toHaveLength(2), waits.prompt);
   service.fault = fault;
   nowMs += 3_000;
   await Promise.allSettled([flags()]);

@@ -4,6 +4,7 @@ import { runInNewContext } from 'node:vm';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { kvNamespace } from '../../src/client/entries/kv.ts';
 import { connect } from '../../src/client/index.ts';
+import { waits } from '../support/waits.ts';
 import { fakeService, fakeTime, hang, json, refused, settled } from './fake.ts';
 import { inProcess } from './in-process.ts';
 
@@ -97,7 +98,7 @@ test('calls that share a signal share one listener, and all of them are aborted'
     db.config('a/', { signal }),
   ]);
   const results = Promise.allSettled(calls.flat());
-  await vi.waitFor(() => expect(sent.length).toBe(40), 60_000);
+  await vi.waitFor(() => expect(sent.length).toBe(40), waits.prompt);
   expect(getEventListeners(signal, 'abort').length).toBe(1);
   stop.abort();
   expect(await results).toMatchObject(Array(40).fill({ reason: { code: 'aborted' } }));

@@ -11,6 +11,7 @@ import {
   tokenBucket,
 } from '../../src/client/entries/rate-limit.ts';
 import { connect, type Item } from '../../src/client/index.ts';
+import { waits } from '../support/waits.ts';
 import { inProcess } from './in-process.ts';
 
 afterEach(() => void vi.useRealTimers());
@@ -409,7 +410,10 @@ describe('a remembered refusal', () => {
       fetch.mockClear().mockReturnValueOnce(late.promise);
       fetch.mockResolvedValueOnce(new Response('', { status: 400 }));
       const asked = ask('ann');
-      await vi.waitFor(() => expect(fetch).toHaveBeenCalled(), { timeout: 60_000, interval: 1 });
+      await vi.waitFor(() => expect(fetch).toHaveBeenCalled(), {
+        timeout: waits.prompt,
+        interval: 1,
+      });
       await expect(reset('ann')).rejects.toThrow('400');
       late.resolve(Response.json(body));
       await asked;

@@ -21,6 +21,7 @@ import {
   useIsolateWithLeader,
 } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { waits } from '../support/waits.ts';
 
 const app = createRouter();
 
@@ -159,7 +160,7 @@ test.each([
     const init = method === 'PUT' ? { body: 'x', headers: { 'idempotency-key': '"a"' } } : {};
     const response = app.request(`/v1/kv/a${query}`, { method, ...init }, fake.env);
     // The key is hashed first, which takes no time that is advanced here.
-    await vi.waitFor(() => expect(calledSlots(fake)).toEqual([1]), 60_000);
+    await vi.waitFor(() => expect(calledSlots(fake)).toEqual([1]), waits.prompt);
     await vi.advanceTimersByTimeAsync(5_000);
     expect((await response).status).toBeLessThan(500);
     const begun = fake.sent.filter(
@@ -181,7 +182,7 @@ test.each([
     });
     const init = method === 'PUT' ? { body: 'x', headers: { 'idempotency-key': '"a"' } } : {};
     const response = app.request('/v1/kv/a', { method, ...init }, fake.env);
-    await vi.waitFor(() => expect(calledSlots(fake)).toEqual([1]), 60_000);
+    await vi.waitFor(() => expect(calledSlots(fake)).toEqual([1]), waits.prompt);
     await vi.advanceTimersByTimeAsync(4_000);
     expect((await response).status).toBeLessThan(500);
     expect(requests(fake)).toBe(1);

@@ -5,9 +5,10 @@
 import { expect, vi } from 'vitest';
 import type { MemberStatus } from '../../src/api/member.ts';
 import type { Gateway } from './gateway.ts';
+import { waits } from './waits.ts';
 
 /** An idle leader contacts a follower that it could not reach again after a minute. */
-const waitOptions = { timeout: 120_000, interval: 50 };
+const waitOptions = { timeout: waits.recovery, interval: 50 };
 
 /** Waits until every member has applied the same entries and is idle, and returns their status. */
 export function membersInSync(gateway: Gateway): Promise<readonly MemberStatus[]> {

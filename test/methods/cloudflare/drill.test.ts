@@ -5,6 +5,7 @@ import { promisify } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import type { DrillReport } from '../../../src/cli/client/drill/drill.ts';
 import { withNodes } from '../../support/nodes.ts';
+import { waits } from '../../support/waits.ts';
 import { apiToken, deploy } from './deployment.ts';
 
 const LOCATION_HINTS = '1=weur,2=eeur,3=enam';
@@ -27,7 +28,7 @@ async function passDrill(url: string, ...flags: string[]): Promise<DrillReport> 
     const text = await response.text();
     return response.ok ? 'ok' : text;
   };
-  await expect.poll(put).toBe('ok');
+  await expect.poll(put, { timeout: waits.recovery }).toBe('ok');
   const drill = check(url, '--drill', '--json', ...flags);
   const outcomes = new Set<string>();
   while (!(await Promise.race([drill, sleep(200)]))) outcomes.add(await put());
@@ -88,7 +89,9 @@ it("an interrupted drill's tenant needs no attention, and is not exported", {
   const { name } = (await deployment.call('POST', '/admin/drills')).json;
   const record = async () => (await deployment.call('GET', `/admin/tenants/${name}`)).json;
   await deployment.call('PUT', `/t/${name}/v1/kv/a`, '1');
-  await expect.poll(record).toMatchObject({ region_risk: { reason: 'shared-region' } });
+  await expect
+    .poll(record, { timeout: waits.recovery })
+    .toMatchObject({ region_risk: { reason: 'shared-region' } });
   expect((await record()).attention).toBeUndefined();
   const env = { ...process.env, QUORATE_URL: deployment.url, QUORATE_TOKEN: apiToken };
   const args = ['test/support/quorate.ts', 'tenants', 'export', '--json'];

@@ -1,8 +1,9 @@
 import { expect, it, vi } from 'vitest';
+import { waits } from '../../support/waits.ts';
 import { deploy } from './deployment.ts';
 
 const kv = '/t/acme/v1/kv/flag';
-const eventually = { timeout: 180_000, interval: 100 };
+const eventually = { timeout: waits.recovery, interval: 100 };
 
 it('serves current reads in Asia without leaving the region', { tags: 'long' }, async () => {
   const deployment = await deploy();
@@ -17,7 +18,7 @@ it('serves current reads in Asia without leaving the region', { tags: 'long' }, 
   await succeed('PUT', '/admin/tenants/acme', { regions: ['weur', 'eeur', 'enam'] });
   await succeed('PATCH', '/admin/tenants/acme', { replicas: ['apac'], local_reads: true });
   const move = async () => (await succeed('GET', '/admin/tenants/acme')).move;
-  await expect.poll(move, eventually).toBeUndefined();
+  await expect.poll(move, { ...eventually, timeout: waits.job }).toBeUndefined();
   const { id, token = '' } = await succeed('POST', '/t/acme/v1/tokens', { scope: 'read' });
   await succeed('PUT', kv, '0');
 

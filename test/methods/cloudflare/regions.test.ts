@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { waits } from '../../support/waits.ts';
 import { type Deployment, deploy } from './deployment.ts';
 
 const europe = ['weur', 'eeur', 'enam', 'weur', 'eeur'];
@@ -43,16 +44,21 @@ describe('regions on Cloudflare', { tags: 'long' }, () => {
       const { members = [], move } = (await deployment.call('GET', '/admin/registry')).json;
       return move ?? members.filter(({ role }: { role: string }) => role === 'learner');
     };
-    const slow = { timeout: 120_000, interval: 500 };
+    const slow = { timeout: waits.recovery, interval: 500 };
     const first = await deploy({ vars: { MEMBERS: '1', REGISTRY_REPLICAS: 'apac' } });
     await expect
       .poll(async () => (await first.call('PUT', '/admin/tenants/acme', {})).status, slow)
       .toBeLessThan(300);
-    await expect.poll(() => learnersOf(first), slow).toMatchObject([{ id: 817, reachable: true }]);
+    await expect
+      .poll(() => learnersOf(first), { ...slow, timeout: waits.job })
+      .toMatchObject([{ id: 817, reachable: true }]);
     expect((await first.objects())['_system/817']?.hint).toBe('apac');
     const second = await first.redeploy({ MEMBERS: '1' });
     await expect
-      .poll(async () => (await second.call('GET', '/admin/registry')).json.members, slow)
+      .poll(async () => (await second.call('GET', '/admin/registry')).json.members, {
+        ...slow,
+        timeout: waits.job,
+      })
       .toMatchObject([{ id: 1 }]);
   });
 
@@ -80,7 +86,7 @@ describe('regions on Cloudflare', { tags: 'long' }, () => {
     await expect.poll(() => reportedRegions(deployment, '/t/acme')).toEqual(asia);
     await deployment.call('PATCH', path, { size: 3, regions: ['apac', 'oc'] });
     await expect
-      .poll(async () => (await deployment.call('GET', path)).json, { timeout: 180_000 })
+      .poll(async () => (await deployment.call('GET', path)).json, { timeout: waits.recovery })
       .toMatchObject({ members: [1, 2, 4], attention: ['region-risk'] });
   });
 

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { waits } from '../../support/waits.ts';
 import { type Deployment, deploy } from './deployment.ts';
 
 const memoryCeilingMiB = 96;
@@ -47,7 +48,7 @@ it('serves, moves, backs up and restores a tenant on Cloudflare', { tags: 'long'
   const target = ['apac', 'oc', 'wnam'];
   expect((await call('PATCH', '/admin/tenants/acme', { regions: target })).status).toBe(202);
   const move = async () => (await call('GET', '/admin/tenants/acme')).json.move;
-  await expect.poll(move, { timeout: 180_000, interval: 250 }).toBeUndefined();
+  await expect.poll(move, { timeout: waits.job, interval: 250 }).toBeUndefined();
   expect((await call('PUT', `${acme}/kv/k99`, 'moved')).status).toBe(201);
   await expect.poll(watchedKeys).toEqual([...keys, 'k99']);
   // The status has no region for a member that does not respond within two seconds.
@@ -65,14 +66,16 @@ it('serves, moves, backs up and restores a tenant on Cloudflare', { tags: 'long'
   const backups = async () =>
     (await next.call('GET', '/admin/backups?tenant=acme&check=1')).json.items;
   await expect
-    .poll(backups, { timeout: 180_000, interval: 250 })
+    .poll(backups, { timeout: waits.job, interval: 250 })
     .toContainEqual(expect.objectContaining({ check: 'ok' }));
   const [{ backup }] = await backups();
   expect((await next.call('POST', '/admin/tenants/copy/restore', { backup })).status).toBeLessThan(
     300,
   );
   const restored = async () => (await next.call('GET', '/t/copy/v1/kv?prefix=k')).json.items;
-  await expect.poll(restored).toEqual((await next.call('GET', `${acme}/kv?prefix=k`)).json.items);
+  await expect
+    .poll(restored, { timeout: waits.recovery })
+    .toEqual((await next.call('GET', `${acme}/kv?prefix=k`)).json.items);
   await expectHealthy(next);
 });
 

@@ -35,7 +35,7 @@ it('streams that share sockets outlive the requests that own them', { tags: 'lon
       await put();
       revisions.push(3 + revisions.length);
       await expect
-        .poll(() => shared.map((stream) => stream.revisions()), { timeout: 180_000 })
+        .poll(() => shared.map((stream) => stream.revisions()))
         .toEqual(shared.map(() => revisions));
     }
   }

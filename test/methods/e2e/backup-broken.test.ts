@@ -9,6 +9,7 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { restoreSnapshot, takeSnapshot } from '../../support/backup.ts';
 import { Gateway } from '../../support/gateway.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const value = 'x'.repeat(500_000);
 const keys = 60;
@@ -67,7 +68,7 @@ async function isInitialized(gateway: Gateway): Promise<boolean> {
 
 it('clients that stop reading and disconnect do not block later snapshots', async () => {
   // The service takes a while to notice the disconnects.
-  const waitOptions = { timeout: 180_000, interval: 250 };
+  const waitOptions = { timeout: waits.recovery, interval: 250 };
   for (let round = 0; round < 3; round += 1) {
     const readers = await Promise.all(
       [1, 2, 3, 4].map(() => vi.waitFor(() => beginReading(server.url), waitOptions)),

@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { afterEach, expect, it, vi } from 'vitest';
 import { startS3 } from '../../support/s3-server.ts';
 import { startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-backups-'));
 const cleanups: (() => unknown)[] = [];
@@ -45,7 +46,7 @@ async function startWithBackup(destination: Record<string, string>) {
   expect((await request('GET', '/v1/kv/a')).status).toBe(200);
   const list = async (query = '') =>
     JSON.parse((await request('GET', `/admin/backups${query}`)).text);
-  await vi.waitFor(async () => expect((await list()).items).toHaveLength(3), 180_000);
+  await vi.waitFor(async () => expect((await list()).items).toHaveLength(3), waits.job);
   const acmeBackups = async () => (await list('?tenant=acme&check=1')).items;
   // If a minute has just begun, the next round has followed at once.
   const first = (await acmeBackups()).at(-1);
@@ -74,7 +75,7 @@ it('scheduled backups are saved to a directory, and the next one is incremental'
   await request('PUT', '/t/acme/v1/kv/a', 'changed');
   const newest = async () => JSON.parse((await request('GET', '/admin/backups')).text).items[0];
   await vi.waitFor(async () => expect(await newest()).toMatchObject({ revision: 14 }), {
-    timeout: 180_000,
+    timeout: waits.job,
     interval: 500,
   });
   const [second] = await acmeBackups();
@@ -114,14 +115,14 @@ it('a deployment that has lost its data directory logs a warning, and is restore
   const lost = await start({ OPEN_TENANTS: 'true', ...backups });
   await vi.waitFor(
     () => expect(readdirSync(join(backups.BACKUP_TO, '_registry'))).toHaveLength(2),
-    180_000,
+    waits.job,
   );
   expect(lost.server.log()).not.toMatch('started empty');
   await cleanups.pop()?.();
   rmSync(dataDir, { recursive: true });
 
   const request = await start({ OPEN_TENANTS: 'true', ...backups });
-  await vi.waitFor(() => expect(request.server.log()).toMatch('started empty'), 180_000);
+  await vi.waitFor(() => expect(request.server.log()).toMatch('started empty'), waits.recovery);
   expect((await request('GET', '/v1/kv/a')).status).toBe(404);
   const main = join(import.meta.dirname, '..', '..', 'support', 'quorate.ts');
   const login = ['--server', request.server.url, '--token', 's'];

@@ -20,8 +20,10 @@ import { readCluster } from '../../../src/serving/cluster-file.ts';
 import { GrpcClient, startBridge } from '../../support/bridge.ts';
 import { withNodes } from '../../support/nodes.ts';
 import type { Server } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
-const eventually = <T>(work: () => T) => vi.waitFor(work, { timeout: 180_000, interval: 100 });
+const eventually = <T>(work: () => T) =>
+  vi.waitFor(work, { timeout: waits.recovery, interval: 100 });
 const key = Buffer.from('k');
 
 /** Watches the key as etcd's clients do: when its stream ends, it resumes at the next revision. */

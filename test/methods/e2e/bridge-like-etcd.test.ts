@@ -17,6 +17,7 @@ import {
   type StubService,
   startStubService,
 } from '../../support/stub-service.ts';
+import { waits } from '../../support/waits.ts';
 
 let target: StubService;
 let bridge: Bridge;
@@ -54,7 +55,7 @@ it('a put of 1.4 MiB takes few round trips on a high-latency link', async () => 
     const before = link.roundTrips();
     await put(1.4 * 1024 * 1024);
     expect(link.roundTrips() - before).toBeLessThanOrEqual(11);
-  }, 180_000);
+  }, waits.prompt);
   client.close();
   link.stop();
 });

@@ -5,6 +5,7 @@ import { Etcd3 } from 'etcd3';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { startBridge } from '../../support/bridge.ts';
 import { withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const env = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true' };
 
@@ -29,7 +30,7 @@ it('open watches are canceled, and later calls and watches reach the successor',
     expect((await fetch(url, { method: 'DELETE', headers })).status).toBe(200);
     expect(String((await canceled)[0])).toContain('the tenant was deleted');
     expect(await Promise.all([client.get('k'), client.get('k')])).toEqual([null, null]);
-    await (await vi.waitFor(() => expectWatchable('new'), { timeout: 180_000 })).cancel();
+    await (await vi.waitFor(() => expectWatchable('new'), { timeout: waits.recovery })).cancel();
 
     // A new router starts at the old group, and its first request still succeeds.
     await bridge.stop();

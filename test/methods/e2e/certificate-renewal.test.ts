@@ -17,6 +17,7 @@ import { Agent, fetch } from 'undici';
 import { expect, it, onTestFailed, onTestFinished } from 'vitest';
 import { freePort } from '../../support/free-port.ts';
 import { Program } from '../../support/program.ts';
+import { waits } from '../../support/waits.ts';
 import { type Issued, issue } from '../../support/x509.ts';
 
 const [oldCa, newCa] = [issue('old CA'), issue('new CA')];
@@ -125,7 +126,9 @@ it('three nodes under load change to a new CA without losing a write or their qu
   await expect.poll(() => acknowledged.length).toBeGreaterThan(20);
   secret.update(newCa);
   await expect
-    .poll(() => nodes.every((node) => renewed.test(node.printed())), { timeout: 180_000 })
+    .poll(() => nodes.every((node) => renewed.test(node.printed())), {
+      timeout: nodes.length * waits.recovery,
+    })
     .toBe(true);
   isDone = true;
   await Promise.all(writers);

@@ -28,6 +28,7 @@ import { freePort } from '../../support/free-port.ts';
 import { startS3 } from '../../support/s3-server.ts';
 import { startServer, withServer } from '../../support/server.ts';
 import { startStubService } from '../../support/stub-service.ts';
+import { waits } from '../../support/waits.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-cli-'));
 const login = join(directory, 'login.json');
@@ -368,7 +369,7 @@ describe('locks', () => {
       await vi.waitFor(() => {
         expect(existsSync(ready)).toBe(true);
         expect(errors).toContain(last === 'wait' ? '' : 'work stays locked');
-      }, 180_000);
+      }, waits.prompt);
       expect((await run(['lock', 'work', '--wait', '0s', '--', 'true'])).code).toBe(1);
       holder.kill('SIGTERM');
       expect(await once(holder, 'exit')).toEqual([code, null]);

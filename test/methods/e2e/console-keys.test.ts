@@ -456,7 +456,7 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
       return [value, metadata, (await db.get(name))?.expiresAt?.getTime() ?? null];
     };
     const becomes = (name: string, expected: unknown[]) =>
-      expect.poll(() => state(name), { timeout: 180_000 }).toEqual(expected);
+      expect.poll(() => state(name)).toEqual(expected);
     const keys = async () => (await db.list({ prefix: '' })).items.map(({ key }) => key);
     return { db, kv, state, becomes, keys };
   }

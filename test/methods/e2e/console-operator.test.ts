@@ -16,12 +16,13 @@ import {
   withPage,
 } from '../../support/browser.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-operator-'));
 const closed = { API_TOKEN: 's3cret', OPEN_TENANTS: 'false' };
 const backups = { BACKUP_EVERY: '1h', BACKUP_TO: join(directory, 'backups') };
 const markup = '<img src=x onerror=alert(1)>';
-const slow = { timeout: 180_000, interval: 250 };
+const slow = { timeout: waits.job, interval: 250 };
 /** Rejects every alert, so that a job fails. */
 const pager = createServer((_, response) => response.writeHead(500).end());
 let server: Server;

@@ -19,9 +19,10 @@ import {
 } from '../../support/browser.ts';
 import { withNodes } from '../../support/nodes.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const secret = 's3cret';
-const slow = { timeout: 180_000 };
+const slow = { timeout: waits.recovery };
 let server: Server;
 let backups: string;
 let reader: string;
@@ -275,9 +276,9 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       await page.getByLabel('Region 3').selectOption('apac');
       await press(page, 'Change regions');
       await press(page, 'Move tenant');
-      await page.getByText(/Member \d+ \(apac\) joined/).waitFor(slow);
+      await page.getByText(/Member \d+ \(apac\) joined/).waitFor({ timeout: waits.job });
       await checkPage(page, 'move');
-      await page.getByText('Member 3 (enam) left').waitFor(slow);
+      await page.getByText('Member 3 (enam) left').waitFor({ timeout: waits.job });
       await page.locator('.picture').getByText('Asia-Pacific').waitFor();
     });
   });
@@ -292,10 +293,10 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       await checkPage(page, 'replicas-dialog');
       await press(page, 'Change replicas');
       await press(page, 'Turn on local reads');
-      await page.getByText('Replicas: apac, oc').waitFor(slow);
+      await page.getByText('Replicas: apac, oc').waitFor({ timeout: waits.job });
 
       await page.goto(`${server.url}/console/#/t/near/members/`);
-      await page.getByRole('row', { name: /877 replica/ }).waitFor(slow);
+      await page.getByRole('row', { name: /877 replica/ }).waitFor({ timeout: waits.job });
       await vi.waitFor(async () => {
         await callApi('GET', '/t/near/v1/kv/flag');
         await page

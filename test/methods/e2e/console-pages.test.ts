@@ -11,11 +11,12 @@ import {
   withPage,
 } from '../../support/browser.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const env = { API_TOKEN: 's3cret', OPEN_TENANTS: 'false' };
 const phone = { viewport: { width: 390, height: 800 }, hasTouch: true };
 const dark = { colorScheme: 'dark' } as const;
-const slow = { timeout: 180_000 };
+const slow = { timeout: waits.recovery };
 /** A name from an untrusted user. */
 const markup = '<img src=x onerror=alert(1)>';
 let server: Server;

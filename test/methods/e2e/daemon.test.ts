@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { freePort } from '../../support/free-port.ts';
 import { Program } from '../../support/program.ts';
+import { waits } from '../../support/waits.ts';
 
 const hasIpv6 = Object.values(networkInterfaces())
   .flat()
@@ -36,7 +37,9 @@ async function statusOf(host: string, port: number, path: string): Promise<strin
 
 async function expectAllToRespond(host: string): Promise<void> {
   for (const port of ports)
-    await expect.poll(() => statusOf(host, port, '/health'), { timeout: 180_000 }).toBe('200');
+    await expect
+      .poll(() => statusOf(host, port, '/health'), { timeout: waits.recovery })
+      .toBe('200');
 }
 
 it('serves HTTP/1.0 without a Host header on every listener', () =>

@@ -8,6 +8,7 @@ import { expect, it, vi } from 'vitest';
 import type { DiskSpace } from '../../../src/api/cluster/disk.ts';
 import { databaseOf, databasesDirectory, objectIdOf } from '../../../src/serving/database-files.ts';
 import { type Server, withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const token = 'secret-token';
 const options = { members: 1, watchesDisk: true, env: { API_TOKEN: token } } as const;
@@ -24,7 +25,7 @@ function untilStatus(status: number, ...sent: Parameters<typeof call>): Promise<
     const response = await call(...sent);
     expect(response.status === 201 ? 200 : response.status, response.text).toBe(status);
     return response.text;
-  }, 180_000);
+  }, waits.recovery);
 }
 
 const fileOf = ({ dataDir }: Server, tenant: string) =>
@@ -43,7 +44,7 @@ function untilNoted(server: Server, tenant: string, index: number): Promise<void
   return vi.waitFor(() => {
     const { committed } = JSON.parse(readFileSync(noteOf(server, tenant), 'utf8'));
     expect(committed).toBeGreaterThanOrEqual(index);
-  }, 180_000);
+  }, waits.recovery);
 }
 
 async function commitIndexOf(server: Server, tenant: string): Promise<number> {
@@ -94,7 +95,7 @@ it('after the loss of a majority, the error names the recovery options and the n
         notes.map((note) =>
           join(databasesDirectory(server.dataDir), JSON.parse(readFileSync(note, 'utf8')).file),
         ),
-      180_000,
+      waits.recovery,
     );
     const remove = (file: string) => {
       for (const suffix of ['', '-wal', '-shm']) rmSync(file + suffix, { force: true });
@@ -120,7 +121,7 @@ it('a lost registry is reported as an error instead of appearing empty', async (
     await server.restart();
     await vi.waitFor(async () => {
       expect((await call(server, 'GET', '/admin/tenants')).text).toContain('database file');
-    }, 180_000);
+    }, waits.recovery);
   });
 });
 
@@ -131,7 +132,7 @@ it('deleted values are in no file after a purge, or after a defragmentation and 
     await untilStatus(200, server, 'PUT', '/v1/kv/a', 'compacted-'.repeat(5_000));
     expect(filesWith(server, 'purged-')).not.toEqual([]);
     await call(server, 'DELETE', '/admin/tenants/acme?purge=1');
-    await vi.waitFor(() => expect(filesWith(server, 'purged-')).toEqual([]), 180_000);
+    await vi.waitFor(() => expect(filesWith(server, 'purged-')).toEqual([]), waits.job);
 
     const { revision } = JSON.parse(await untilStatus(200, server, 'PUT', '/v1/kv/a', 'kept'));
     await call(server, 'POST', '/v1/compact', JSON.stringify({ revision, physical: true }));
@@ -174,7 +175,7 @@ it('a full disk is reported everywhere, while reads and purges work', async () =
           status,
           text: expect.stringContaining(text),
         });
-    }, 180_000);
+    }, waits.recovery);
     await call(server, 'DELETE', '/admin/tenants/acme?purge=1');
     await untilStatus(404, server, 'GET', '/admin/tenants/acme');
     await reportDiskSpace(server, 'enough');

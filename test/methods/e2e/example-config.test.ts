@@ -9,6 +9,7 @@ import { arePortsFree } from '../../../src/serving/free-port.ts';
 import { freePort } from '../../support/free-port.ts';
 import { Program } from '../../support/program.ts';
 import { startStubService } from '../../support/stub-service.ts';
+import { waits } from '../../support/waits.ts';
 
 it('one command serves the page and a service that allows its origin, and stops both', async () => {
   const program = Program.start('examples/config-store/main.ts', {
@@ -45,7 +46,7 @@ it('a killed service is restarted, even if its port is temporarily in use', asyn
     // The program is paused, so that it cannot restart the service before the port is taken.
     process.kill(program.pid, 'SIGSTOP');
     process.kill(pid, 'SIGKILL');
-    await vi.waitUntil(() => arePortsFree([{ host: '127.0.0.1', port }]), 180_000);
+    await vi.waitUntil(() => arePortsFree([{ host: '127.0.0.1', port }]), waits.prompt);
     const other = await startStubService(port);
     process.kill(program.pid, 'SIGCONT');
     await program.waitForOutput(/Restarting it[\s\S]*address already in use/);

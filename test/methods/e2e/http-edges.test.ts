@@ -54,7 +54,7 @@ it('a connection stays usable after requests whose bodies were not needed', asyn
       socket.write(`${request} HTTP/1.1\r\nhost: x\r\n${framing}\r\n\r\n`);
       await sleep(50);
       socket.write(body);
-      await expect.poll(() => received, { timeout: 180_000 }).toContain(`HTTP/1.1 ${status}`);
+      await expect.poll(() => received).toContain(`HTTP/1.1 ${status}`);
     }
     socket.destroy();
   });

@@ -4,10 +4,11 @@
 import { readdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const tenants = 20;
 /** workerd evicts after 10 s, and may be late. */
-const waitOptions = { timeout: 120_000, interval: 500 };
+const waitOptions = { timeout: waits.recovery, interval: 500 };
 
 it('an idle tenant holds no file open, and keeps its data, watches and leases', async () => {
   await withServer({ members: 3, env: { EVICT_IDLE: 'true' } }, async ({ url, pid }) => {

@@ -11,6 +11,7 @@ import type { NodeOptions } from '../../../src/serving/node-options.ts';
 import { sendWithProof } from '../../../src/serving/peer-http.ts';
 import { optionsForNodes, withNodes } from '../../support/nodes.ts';
 import { type Server, startServer, withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 interface Member {
   readonly ID: string;
@@ -42,7 +43,10 @@ interface Status {
 const longTimeout = 'timeout=60s';
 /** Retries `work` until it succeeds, because it may fail during a leader change. */
 const eventually = <T>(work: () => Promise<T>) =>
-  vi.waitFor(work, { timeout: 120_000, interval: 250 });
+  vi.waitFor(work, { timeout: waits.recovery, interval: 250 });
+/** For what needs the registry to move members. */
+const afterJob = <T>(work: () => Promise<T>) =>
+  vi.waitFor(work, { timeout: waits.job, interval: 250 });
 
 const withAdmin = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true' };
 
@@ -112,7 +116,7 @@ async function addNode(at: Server, name: string, directory: string, env = {}): P
 /** Resolves when each tenant has exactly `size` members, all of them initialized voters. */
 async function untilSpread({ url }: Server, size: number): Promise<void> {
   for (const tenant of tenants)
-    await eventually(async () => {
+    await afterJob(async () => {
       const { members } = await callApi<Status>(url, `${tenant}/v1/status`);
       const voters = members.filter(({ born, role }) => born && role !== 'learner');
       expect([tenant, members.length, voters.length]).toEqual([tenant, size, size]);
@@ -123,7 +127,7 @@ const nodesAt = ({ url }: Server) => callApi<Nodes>(url, '/v1/nodes');
 
 /** Waits as an operator does before changing the next node. */
 async function untilRedundant(at: Server): Promise<void> {
-  await eventually(async () => expect(await nodesAt(at)).toMatchObject({ redundant: true }));
+  await afterJob(async () => expect(await nodesAt(at)).toMatchObject({ redundant: true }));
 }
 
 async function fill({ url }: Server, value: string): Promise<void> {
@@ -194,7 +198,7 @@ it('a lost node is removed, and a new node replaces it in all tenants', {
   await withGrowableCluster(async ([first, second, third], add) => {
     await fill(first, 'old');
     await third.kill9();
-    await eventually(() => removeNode(first, 'c'));
+    await afterJob(() => removeNode(first, 'c'));
     // Only a node that is expected gets the secret.
     const { nodes: known } = readCluster(first.dataDir) as Cluster;
     const unexpectedNode = { name: 'x', url: 'http://127.0.0.1:9', token: 'test' };
@@ -238,7 +242,7 @@ it('a fourth node takes over from one that is removed while it serves', {
     await untilNamed(first, 4);
     for (const tenant of tenants.slice(1))
       expect((await callApi<Status>(first.url, `${tenant}/v1/status`)).members).toHaveLength(3);
-    await eventually(() => removeNode(second, 'a'));
+    await afterJob(() => removeNode(second, 'a'));
     await untilSpread(second, 3);
     await first.kill9();
     await untilServed(joined, 'old');
@@ -260,7 +264,7 @@ it('tenants are created while a node is down, and get a member on it when it ret
       // Each of these names has its slot 1 on a different node.
       const names = ['new-a', 'new-b', 'new-c'];
       for (const name of names) await createAndFill(second, third, name);
-      await eventually(async () => {
+      await afterJob(async () => {
         const refused = await fetch(`${second.url}/t/implicit/v1/kv/k`, {
           method: 'PUT',
           body: 'x',
@@ -292,9 +296,9 @@ it('removing a node is refused while a tenant would lose its quorum', {
     // The default tenant has four members, so it would keep its quorum. The others have three.
     await eventually(() => expect(removeNode(second, 'a')).rejects.toThrow('unhealthy cluster'));
     expect(await membersAt(second)).toHaveLength(4);
-    await eventually(() => removeNode(second, 'c'));
+    await afterJob(() => removeNode(second, 'c'));
     await untilSpread(second, 3);
-    await eventually(() => removeNode(second, 'a'));
+    await afterJob(() => removeNode(second, 'a'));
     await expectEverywhere([second, joined], 'kept');
   });
 });
@@ -332,7 +336,7 @@ it.each([1, 3] as const)(
         await expectEverywhere([second, third], 'newer');
         // All founding slots were on the first node.
         await createAndFill(second, third, 'in-outage');
-        await eventually(() => removeNode(second, 'a'));
+        await afterJob(() => removeNode(second, 'a'));
         expect((await membersAt(third)).length).toBe(2);
         const url = `${third.url}/t/born-later/v1/kv/k?${longTimeout}`;
         expect((await fetch(url, { method: 'PUT', body: 'x' })).status).toBe(201);
@@ -380,7 +384,7 @@ it('a replaced default tenant has a member on every node, and is found after its
       const replaced = await admin(second, 'POST', '/replace');
       const { id } = (await replaced.json()) as { id: string };
       expect(replaced.ok).toBe(true);
-      await eventually(async () => {
+      await afterJob(async () => {
         const urls = (await membersAt(third)).flatMap(({ peerURLs }) => peerURLs);
         expect(urls).toEqual(expect.arrayContaining(nodes.map(({ url }) => url)));
       });
@@ -389,7 +393,7 @@ it('a replaced default tenant has a member on every node, and is found after its
       // This node has all tombstones of the first `default`.
       const isFirst = ({ peerURLs }: Member) =>
         peerURLs.includes(readCluster(first.dataDir)?.nodes[0]?.url ?? '');
-      await eventually(async () => {
+      await afterJob(async () => {
         const member = (await membersAt(second)).find(isFirst);
         if (member) await callApi(second.url, '/v3/cluster/member/remove', { ID: member.ID });
       });

@@ -18,6 +18,7 @@ import { GrpcClient } from '../../support/bridge.ts';
 import { certPath } from '../../support/cert-path.ts';
 import { optionsForNodes } from '../../support/nodes.ts';
 import { Program } from '../../support/program.ts';
+import { waits } from '../../support/waits.ts';
 
 const ca = readFileSync(certPath('authority.pem'));
 const directory = mkdtempSync(join(tmpdir(), 'quorate-tls-'));
@@ -75,7 +76,7 @@ it('three nodes with certificates serve clients that have one, also when a node 
       await vi.waitFor(async () => {
         const put = await fetch(at(url), { method: 'PUT', body: url, dispatcher: alice });
         expect(put.ok).toBe(true);
-      }, 180_000);
+      }, waits.recovery);
       expect(await (await fetch(at(url), { dispatcher: alice })).text()).toBe(url);
     }
     const peer = nodes[1]?.url ?? '';
@@ -108,7 +109,7 @@ it('a node with certificates joins three others, with the flags that `etcdctl me
       return `${response.status} ${await response.text()}`;
     };
     // The cluster refuses while the other nodes seem unreachable, as they may during a stall.
-    await expect.poll(add, { interval: 250 }).toMatch(/^200 /);
+    await expect.poll(add, { timeout: waits.recovery, interval: 250 }).toMatch(/^200 /);
     const fourth = start('d', listOf([...founding, joining as Node]), 'existing');
     programs.push(fourth);
     const own = await fourth.waitForOutput(listening);

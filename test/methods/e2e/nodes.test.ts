@@ -14,6 +14,7 @@ import { membersInSync } from '../../support/members-in-sync.ts';
 import { optionsForNodes, withNodes } from '../../support/nodes.ts';
 import { Program } from '../../support/program.ts';
 import { type Server, withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 /** Writes one key after another until `isOver`, and remembers which writes were acknowledged. */
 class Writer {
@@ -273,7 +274,7 @@ it('a standalone service becomes the first of three nodes, with all its tenants 
           return (await request(`${url}${tenant}/v1/kv/short`))[0];
         };
         // The lease may expire during a stall.
-        await expect.poll(putLeased).toBe(200);
+        await expect.poll(putLeased, { timeout: waits.recovery }).toBe(200);
       }
     });
     boots = bootsIn(dataDir);
@@ -286,7 +287,7 @@ it('a standalone service becomes the first of three nodes, with all its tenants 
         expect(await request(`${url}${tenant}/v1/kv/name`)).toEqual([200, `of ${tenant}`]);
       // A new leader renews all leases.
       const readLeased = async () => (await request(`${servers[0]?.url}${tenant}/v1/kv/short`))[0];
-      await expect.poll(readLeased).toBe(404);
+      await expect.poll(readLeased, { timeout: waits.recovery }).toBe(404);
     }
     await servers[0]?.kill9();
     await sleep(200);
@@ -305,7 +306,9 @@ it('an unused cluster can tolerate the loss of a node, so `status --wait` return
 }, async () => {
   await withNodes(async ([server]) => {
     const nodes = async () => (await fetch(`${server?.url}/v1/nodes`)).json();
-    await expect.poll(nodes).toMatchObject({ redundant: true, risk: null });
+    await expect
+      .poll(nodes, { timeout: waits.recovery })
+      .toMatchObject({ redundant: true, risk: null });
   });
 });
 

@@ -9,6 +9,7 @@ import {
 } from '../../../src/client/entries/rate-limit.ts';
 import { connect } from '../../../src/client/index.ts';
 import { startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const { url, stop } = await startServer({ chaos: true });
 afterAll(() => stop());
@@ -55,7 +56,7 @@ it.each(Object.entries({ fixedWindow, slidingWindow, tokenBucket }))(
     const load = () => Promise.all(Array.from({ length: 64 }, callTwice));
     await db.get('ready');
     for (const fault of [transferLeadership, crashLeader])
-      await Promise.all([vi.waitFor(fault, 180_000), load()]);
+      await Promise.all([vi.waitFor(fault, waits.recovery), load()]);
     while (counts.refused < 64 && counts.admitted <= limit) await load();
     expect(counts.admitted).toBeLessThanOrEqual(limit);
     // A bucket may refuse its last token to a caller whose timestamp is older than the first one's.

@@ -21,6 +21,7 @@ import {
 import { identifyProcess, isAlive, type ProcessIdentity } from '../../../src/serving/processes.ts';
 import { GrpcClient } from '../../support/bridge.ts';
 import { Gateway } from '../../support/gateway.ts';
+import { waits } from '../../support/waits.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 
@@ -37,7 +38,7 @@ afterEach(async () => {
     await program.ended;
   }
   // The guard stops workerd when its parent is killed.
-  await vi.waitUntil(() => !isWorkerdRunning(), 180_000);
+  await vi.waitUntil(() => !isWorkerdRunning(), waits.prompt);
   rmSync(dataDir, { recursive: true, force: true });
 });
 

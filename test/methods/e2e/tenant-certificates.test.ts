@@ -21,11 +21,12 @@ import * as rpc from '../../../src/api/gen/rpc_pb.js';
 import { splitAddress } from '../../../src/bridge/listener/address.ts';
 import { type Bridge, GrpcClient, startBridge } from '../../support/bridge.ts';
 import { Program } from '../../support/program.ts';
+import { waits } from '../../support/waits.ts';
 import { type Issued, issue } from '../../support/x509.ts';
 
 const token = 'the-operator+secret&';
 const asOperator = { authorization: `Bearer ${token}` };
-const waitOptions = { timeout: 180_000 };
+const waitOptions = { timeout: waits.recovery };
 const directory = mkdtempSync(join(tmpdir(), 'quorate-certificates-'));
 const [serverCa, clientCa] = [issue('servers'), issue('customers')];
 const operator = issue('operator', clientCa);

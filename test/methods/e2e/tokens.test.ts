@@ -3,6 +3,7 @@ import { Etcd3 } from 'etcd3';
 import { expect, it, vi } from 'vitest';
 import { startBridge } from '../../support/bridge.ts';
 import { withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const env = { API_TOKEN: 's3cret', OPEN_TENANTS: 'true' };
 
@@ -88,7 +89,7 @@ it('a customer needs only its token, which works until it is revoked', async () 
       expect(members).toMatchObject([{ health: 'ok' }, { health: 'ok' }, { health: 'ok' }]);
       const place = expect.any(Number);
       expect(members[leader - 1].roundTrips).toContainEqual({ place, ms: expect.any(Number) });
-    }, 120_000);
+    }, waits.recovery);
     expect(await read('/v1/kv?prefix=app/&contains=TW')).toMatchObject({
       items: [{ value: 'two' }],
     });

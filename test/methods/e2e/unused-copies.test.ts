@@ -8,12 +8,13 @@ import { databaseOf, databasesDirectory, objectIdOf } from '../../../src/serving
 import { deleteUnusedCopies } from '../../../src/serving/unused-copies.ts';
 import { withNodes } from '../../support/nodes.ts';
 import { type Server, withServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const env = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true', MEMBERS: '1' };
 const headers = { authorization: 'Bearer secret' };
 const erased = 'value-of-a-purged-tenant';
 const eventually = (work: () => Promise<void>) =>
-  vi.waitFor(work, { timeout: 180_000, interval: 250 });
+  vi.waitFor(work, { timeout: waits.recovery, interval: 250 });
 
 const clean = ({ dataDir }: Server) =>
   deleteUnusedCopies(dataDir, readCluster(dataDir) as Cluster, null, () => {});

@@ -14,6 +14,7 @@ import { type Bridge, startBridge } from '../../support/bridge.ts';
 import { certPath } from '../../support/cert-path.ts';
 import { withServer } from '../../support/server.ts';
 import { numberFromEnvironment } from '../../support/settings.ts';
+import { waits } from '../../support/waits.ts';
 
 const gopath = '/usr/share/gocode';
 const isMissing =
@@ -114,7 +115,7 @@ it.skipIf(isMissing)(
         out += data;
       });
       const expectRounds = (times: number) =>
-        expect.poll(() => out, { timeout: 60_000 }).toBe('all heard\n'.repeat(times));
+        expect.poll(() => out, { timeout: waits.recovery }).toBe('all heard\n'.repeat(times));
       try {
         await expectRounds(1);
         for (const times of [2, 3]) {

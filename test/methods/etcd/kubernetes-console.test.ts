@@ -13,8 +13,9 @@ import { type Bridge, startBridge } from '../../support/bridge.ts';
 import { type ApiResponse, ControlPlane, kubernetesVersion } from '../../support/kubernetes.ts';
 import { type RecordedObject, recordedValue, samplePath } from '../../support/kubernetes-sample.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
-const slow = { timeout: 60_000, interval: 250 };
+const slow = { timeout: waits.recovery, interval: 250 };
 const web = '/apis/apps/v1/namespaces/shop/deployments/web';
 
 describe.skipIf(kubernetesVersion() === null)('the console and a real kube-apiserver', () => {

@@ -7,6 +7,7 @@ import { etcdVersion, withEtcd } from '../../support/etcd.ts';
 import { ControlPlane, create, follow, kubernetesVersion } from '../../support/kubernetes.ts';
 import { quorate, whileMigrating } from '../../support/migrate.ts';
 import { startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 /** Events have leases. The API server has no cache of them, so their watches read the store's own history. */
 const events = '/api/v1/namespaces/kube-system/events';
@@ -81,7 +82,7 @@ it.skipIf(!kubernetesVersion() || !etcdVersion())(
         const replayed: string[] = [];
         const replaying = follow(plane, events, since, replayed, stopped.signal);
         const all = [...written, 'last'];
-        await expect.poll(() => [seen, replayed], { timeout: 60_000 }).toEqual([all, all]);
+        await expect.poll(() => [seen, replayed], { timeout: waits.recovery }).toEqual([all, all]);
         stopped.abort();
         await Promise.all([watching, replaying]);
       },

@@ -9,6 +9,7 @@ import { defineServe } from '../../../src/cli/serve.ts';
 import { type Bridge, startBridge } from '../../support/bridge.ts';
 import { ControlPlane, create, follow, kubernetesVersion } from '../../support/kubernetes.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const version = kubernetesVersion();
 if (version === null)
@@ -67,7 +68,7 @@ describe.skipIf(version === null)(`Kubernetes ${version}`, () => {
       const validate = async () =>
         (await planeOf(1).request('POST', `${path}?dryRun=All&fieldValidation=Strict`, object))
           .body;
-      await expect.poll(validate, { timeout: 60_000 }).toMatchObject({ kind: object.kind });
+      await expect.poll(validate, { timeout: waits.recovery }).toMatchObject({ kind: object.kind });
     }
     const serve = new Command();
     defineServe(serve, { worker: () => Promise.reject(new Error('not started')) });
@@ -90,7 +91,7 @@ describe.skipIf(version === null)(`Kubernetes ${version}`, () => {
     });
     expect(created.status).toBe(201);
     const pods = async () => (await planeOf(0).request('GET', `${core}/pods`)).body.items.length;
-    await expect.poll(pods, { timeout: 60_000 }).toBe(3);
+    await expect.poll(pods, { timeout: waits.recovery }).toBe(3);
   });
 
   it('writers with a stale object get a conflict, and no update is lost', async () => {
@@ -126,7 +127,7 @@ describe.skipIf(version === null)(`Kubernetes ${version}`, () => {
       for (let n = next++; n < objects; n = next++) await create(planeOf(0), all, `s${n}`);
     };
     const writing = Promise.all(Array.from({ length: writers }, write));
-    await expect.poll(() => next, { timeout: 60_000 }).toBeGreaterThan(objects / 3);
+    await expect.poll(() => next, { timeout: waits.recovery }).toBeGreaterThan(objects / 3);
     await server.kill9();
     await server.restart();
     await writing;
@@ -141,7 +142,7 @@ describe.skipIf(version === null)(`Kubernetes ${version}`, () => {
       continueToken = body.metadata.continue ?? '';
     } while (continueToken !== '');
     expect([names.size, revisions.size]).toEqual([objects, 1]);
-    await expect.poll(() => seen.length, { timeout: 60_000 }).toBe(objects);
+    await expect.poll(() => seen.length, { timeout: waits.recovery }).toBe(objects);
     expect(new Set(seen).size).toBe(objects);
     stopped.abort();
     await watching;

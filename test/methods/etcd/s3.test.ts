@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { S3Files } from '../../../src/backup/s3.ts';
 import { type Seaweed, startSeaweed } from '../../support/seaweed.ts';
 import { type Server, startServer } from '../../support/server.ts';
+import { waits } from '../../support/waits.ts';
 
 const isInstalled = spawnSync('weed', ['version']).status === 0;
 if (!isInstalled) console.log('No weed on the PATH (conda-forge: seaweedfs): nothing to run.');
@@ -91,7 +92,7 @@ describe.skipIf(!isInstalled)('SeaweedFS', () => {
   async function firstResult(server: Server) {
     const current = async () =>
       (await backups(server)).filter(({ owner }: { owner?: string }) => owner !== 'former');
-    await vi.waitFor(async () => expect(await current()).toHaveLength(1), 60_000);
+    await vi.waitFor(async () => expect(await current()).toHaveLength(1), waits.recovery);
     return (await current())[0];
   }
 

@@ -9,6 +9,7 @@ import { type MemberStatus, memberName, memberPaths } from '../../../src/api/mem
 import type { Platform } from '../../../src/node-do/platform.ts';
 import type { RaftNode } from '../../../src/node-do/raft-node.ts';
 import { crash, evict } from '../../support/instances.ts';
+import { waits } from '../../support/waits.ts';
 
 interface TestEnv {
   readonly RAFT_NODE: DurableObjectNamespace<RaftNode>;
@@ -50,7 +51,7 @@ const waitUntilIdle = (tenant: string) =>
       expect(members.map(({ atRest }) => atRest)).toEqual([true, true, true]);
       expect(new Set(members.map(({ appliedIndex }) => appliedIndex)).size).toBe(1);
     },
-    { timeout: 180_000, interval: 50 },
+    { timeout: waits.recovery, interval: 50 },
   );
 
 describe('a group in workerd', () => {
@@ -251,7 +252,7 @@ describe('a large reply', () => {
       };
     });
     const results = Promise.allSettled([1, 2, 3].map(() => sendRange(stub, reader.signal)));
-    await vi.waitFor(() => expect(prepared).toBe(3), 180_000);
+    await vi.waitFor(() => expect(prepared).toBe(3), waits.prompt);
     reader.abort();
     await results;
     expect(await bytesFrom('unsent')).toBeGreaterThan(7_000_000);
@@ -274,7 +275,7 @@ it('a self-hosted member restarts if its clock is set back, because its timers f
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 3_600_000 });
   try {
     const putAgain = async () => expect((await put('set-back', 'a', '2')).status).toBe(200);
-    await vi.waitFor(putAgain, 180_000);
+    await vi.waitFor(putAgain, waits.recovery);
     expect(await boot()).toBeGreaterThan(before);
   } finally {
     vi.useRealTimers();

@@ -26,6 +26,7 @@ import {
 import { LeaderRequestSchema, LeaderResponseSchema } from '../../../src/api/gen/v3election_pb.js';
 import { LockRequestSchema, LockResponseSchema } from '../../../src/api/gen/v3lock_pb.js';
 import { framed, frames } from '../../support/frames.ts';
+import { waits } from '../../support/waits.ts';
 
 const type = 'application/protobuf';
 const bytes = (text: string) => new TextEncoder().encode(text);
@@ -250,7 +251,7 @@ describe('a watch with the subprotocol protobuf', () => {
 
   it('may send 20,000 requests without reading, and is closed at the next one', {
     tags: 'long',
-    timeout: 180_000,
+    timeout: waits.recovery,
   }, async () => {
     const offered = ['protobuf-receipts'];
     const [most, more] = [await open('asking', offered), await open('asking', offered)];

@@ -16,6 +16,7 @@ import { startDeadline } from '../../../src/group/deadline.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { crashingAfter } from '../../support/crashing-env.ts';
+import { waits } from '../../support/waits.ts';
 
 const own = { ...(env as unknown as RouterEnv), API_TOKEN: 's', OPEN_TENANTS: 'false' };
 const app = createRouter();
@@ -102,7 +103,7 @@ describe('a tenant with real members', () => {
     const reported = { members: [1], usage: { revision: 2 } };
     await vi.waitFor(
       async () => expect(await send('GET', at)).toMatchObject([200, reported]),
-      180_000,
+      waits.recovery,
     );
     for (const size of [3, 1]) {
       expect(await send('PATCH', at, { size })).toMatchObject([200, { size }]);
@@ -116,7 +117,7 @@ describe('a tenant with real members', () => {
     expect(await (await adminRequest('GET', '/t/grown/v1/kv/a')).text()).toBe('1');
     await vi.waitFor(
       async () => expect(await send('GET', at)).toMatchObject([200, reported]),
-      180_000,
+      waits.recovery,
     );
   });
 });
@@ -192,7 +193,10 @@ describe('a clone', { tags: 'long' }, () => {
       const cloneBody = { as: `crashed-${calls}`, at: 4 };
       if ((await clone(cloneBody, crashingAfter(calls, own))).status === 201) break;
       crashes += 1;
-      await vi.waitFor(async () => expect((await clone(cloneBody)).status).toBe(201), 180_000);
+      await vi.waitFor(
+        async () => expect((await clone(cloneBody)).status).toBe(201),
+        waits.recovery,
+      );
       expect(await keysOf(cloneBody.as)).toHaveLength(2);
     }
     expect(crashes).toBeGreaterThan(2);
@@ -229,7 +233,7 @@ describe('a clone', { tags: 'long' }, () => {
 describe('a step that its router has left unfinished', () => {
   it('is finished by a member of the registry when its alarm fires', { tags: 'long' }, async () => {
     await leaveUnfinished('left', 3);
-    await vi.waitFor(async () => expect(await stateOf('left')).toBe('active'), 180_000);
+    await vi.waitFor(async () => expect(await stateOf('left')).toBe('active'), waits.job);
   });
 
   it('is also finished if it copies a tenant', { tags: 'long' }, async () => {
@@ -238,6 +242,6 @@ describe('a step that its router has left unfinished', () => {
     const copy = { from: firstIdOf('original'), revision: 0, stream: null };
     await leaveUnfinished('copy', 1, { copy });
     const value = async () => (await adminRequest('GET', '/t/copy/v1/kv/a')).text();
-    await vi.waitFor(async () => expect(await value()).toBe('1'), 180_000);
+    await vi.waitFor(async () => expect(await value()).toBe('1'), waits.job);
   });
 });

@@ -14,12 +14,13 @@ import { connect } from '../../../../src/client/index.ts';
 import { type S3Server, startS3 } from '../../../support/s3-server.ts';
 import { type Server, startServer } from '../../../support/server.ts';
 import { type StubService, startStubService } from '../../../support/stub-service.ts';
+import { waits } from '../../../support/waits.ts';
 import type { Report } from './worker.ts';
 
 const names = Array.from({ length: 20 }, (_, n) => `t${n}`);
 /** As large as a request may be. */
 const largeValue = 'x'.repeat(1_570_000);
-const waitOptions = { timeout: 180_000, interval: 250 };
+const waitOptions = { timeout: waits.job, interval: 250 };
 const dataDir = mkdtempSync(join(tmpdir(), 'quorate-limits-'));
 const alerted = new Set<string>();
 let s3: S3Server;
@@ -174,14 +175,14 @@ it('a watch that runs out of subrequests continues in a new request, and misses 
     expect(written.length).toBeLessThan(20);
     for (const slot of [1, 2, 3]) await callApi('POST', `/chaos/abort?tenant=t0&place=${slot}`);
     written.push((await db.put('watched', 'x', { once: true })).revision);
-    await vi.waitFor(() => expect(seen).toEqual(written), 180_000);
+    await vi.waitFor(() => expect(seen).toEqual(written), waits.recovery);
   }
   controller.abort();
   await watching.catch(() => {});
 });
 
 it('the registry finishes the clone and the purges whose requests ran out of subrequests', async () => {
-  await vi.waitFor(() => callApi('GET', '/t/late/v1/kv/d'), { ...waitOptions, timeout: 120_000 });
+  await vi.waitFor(() => callApi('GET', '/t/late/v1/kv/d'), waitOptions);
   await vi.waitFor(async () => {
     const { items } = await get('/admin/tenants?state=purging');
     expect(items).toEqual([]);
