@@ -208,6 +208,8 @@ export interface MemberStatus {
     /** Only at the leader: the slots of members that lag, and that commits have stopped waiting for. */
     readonly cleared: readonly number[];
   };
+  /** The groups that recoveries have given up for this one, if any. Version 0.5.0 omits it. */
+  readonly givenUp?: readonly string[];
   /** The member was removed, and has not deleted all of its data yet. */
   readonly isWiping?: true;
   /** The slot had a member, and its database is gone or outdated. */

@@ -191,8 +191,8 @@ export async function memberStatus(
  */
 function leaderOf(members: readonly SlotStatus[]): number | null {
   let leader: MemberStatus | null = null;
-  for (const member of members) {
-    if (!('born' in member) || member.role !== 'leader') continue;
+  for (const member of currentMembers(members)) {
+    if (member.role !== 'leader') continue;
     if (leader === null || member.term > leader.term) leader = member;
   }
   return leader?.place ?? null;
@@ -202,9 +202,16 @@ export function isInitialized(member: SlotStatus): member is MemberStatus {
   return 'born' in member && member.born;
 }
 
+/** Omits the members of groups that were given up, because terms and indexes compare only within a group. */
+export function currentMembers(members: readonly SlotStatus[]): MemberStatus[] {
+  const running = members.filter(isInitialized);
+  const givenUp = running.flatMap((member) => member.givenUp ?? []);
+  return running.filter(({ groupId }) => !givenUp.includes(groupId ?? ''));
+}
+
 /** The member that knows of the latest changes. */
 export function newestOf({ members }: GroupStatus): MemberStatus | undefined {
-  return members.filter(isInitialized).toSorted((a, b) => b.commitIndex - a.commitIndex)[0];
+  return currentMembers(members).toSorted((a, b) => b.commitIndex - a.commitIndex)[0];
 }
 
 /** The rules of version 0.3.0, the last one whose members do not report theirs. */

@@ -151,6 +151,10 @@ export interface Founding {
   witnessSlots(): number[];
   /** The name of the node that hosts a slot of this tenant, in a cluster of nodes. */
   nodeNameOf(slot: number): string | undefined;
+  /** Whether the slot's node has left the cluster. */
+  isOnRemovedNode(slot: number): boolean;
+  /** In a cluster of nodes, returns true for this slot's first call since its node started. */
+  hasJustReturned(): boolean;
 }
 
 /** The database file of a member on a self-hosted node. */
@@ -230,8 +234,10 @@ export interface DamageMark {
   readonly groupId: string;
   /** The group's last known members, or null if they could not be read. */
   readonly members: Configuration | null;
-  /** The incarnation under which the slot can join again. */
+  /** The incarnation under which the slot can join again. Empty if an operator has to erase it first. */
   readonly offered: string;
+  /** The ID of the member's group, if a recovery has given it up. `groupId` and `members` are then its successor's. */
+  readonly givenUp?: string;
   /** How often the database has rejected the mark. */
   readonly failedSaves?: number;
 }

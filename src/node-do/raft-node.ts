@@ -19,13 +19,14 @@ import {
   furtherSlots,
   haveNodesChanged,
   isInherited,
+  isOnRemovedNode,
   nodeList,
   nodeNameOf,
   nodeOf,
   suffixOf,
   witnessSlots,
 } from '../api/cluster/node-list.ts';
-import { isAcceptedByMajority, type NodesEnv } from '../api/cluster/nodes.ts';
+import { isAcceptedByMajority, isFirstUse, type NodesEnv } from '../api/cluster/nodes.ts';
 import { configOf, ownEnv } from '../api/config.ts';
 import type { ConversionError } from '../api/conversion.ts';
 import { isScratchId } from '../api/drill.ts';
@@ -388,6 +389,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       isInherited: () => isInherited(env, name.tenant, name.place),
       witnessSlots: () => witnessSlots(env, name.tenant),
       nodeNameOf: (slot) => nodeNameOf(env, name.tenant, slot),
+      isOnRemovedNode: (slot) => isOnRemovedNode(env, name.tenant, slot),
+      hasJustReturned: () => isFirstUse(env, name.tenant, name.place),
       checkFounding: () => this.checkFounding(name.tenant, this.invocation.depth),
       log: (change) => logChange(name.tenant, change),
       failedConversions,

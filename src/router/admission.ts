@@ -150,8 +150,14 @@ function admitCaller(
   return surface.unauthenticated(env, isOperatorToken ? adminOnly : undefined);
 }
 
-/** These paths can resolve a CORRUPT alarm. None of them gives access to keys, which include secrets. */
-const repairPaths = ['/v1/members', '/v1/leader', '/v3/maintenance/alarm'];
+/** These paths can resolve a CORRUPT alarm or a lost quorum. None of them gives access to keys, which include secrets. */
+const repairPaths = [
+  '/v1/status',
+  '/v1/recover',
+  '/v1/members',
+  '/v1/leader',
+  '/v3/maintenance/alarm',
+];
 
 function isRegistryRepair({ request, env, site, presented }: RequestContext): boolean {
   return (

@@ -3,6 +3,7 @@
 import { expect, it, vi } from 'vitest';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import { key, path } from './cluster.ts';
+import { stateOf } from './lost-majority.ts';
 
 /** Only members 4 and 5 of five survive. */
 async function loseQuorum(isMember5Behind: boolean) {
@@ -26,7 +27,7 @@ it('reachable survivors leave the old group, the others are listed, and a repeat
   expect((await recover({ place: 5, successor: 4 })).status).toBe(412);
   const { json } = await recover({ place: 4 });
   expect(json.remaining).toMatchObject([{ place: 1 }, { place: 2 }, { place: 3 }]);
-  expect(group.status(5).born).toBe(false);
+  expect(stateOf(group, 5)).toBe('empty');
   const repeat = await recover({ place: 5, successor: 4 });
   expect([repeat.status, repeat.json.group]).toEqual([200, json.group]);
 });
@@ -36,9 +37,9 @@ it('a survivor with a longer log keeps its data until the operator names it', as
   const { json } = await recover({ place: 5 });
   const detail = 'it may have writes that the recovered member lacks';
   expect(json.remaining).toContainEqual({ place: 4, detail });
-  expect(group.status(4).born).toBe(true);
+  expect(stateOf(group, 4)).toBe('stopped');
   expect((await recover({ place: 4, successor: 5 })).status).toBe(200);
-  expect(group.status(4).born).toBe(false);
+  expect(stateOf(group, 4)).toBe('empty');
 });
 
 it('a survivor keeps an acknowledged write that the longer log of a former leader lacks', async () => {
@@ -72,5 +73,5 @@ it('a survivor keeps an acknowledged write that the longer log of a former leade
     place: former,
   });
   expect(json.remaining).toContainEqual(expect.objectContaining({ place: other }));
-  expect(group.status(other).born).toBe(true);
+  expect(stateOf(group, other)).toBe('stopped');
 });

@@ -6,6 +6,8 @@ import type { Founding, Platform, Reports } from '../../src/node-do/platform.ts'
 export const freeFounding: Founding = {
   mayFound: async () => true,
   checkFounding: async () => 'allowed',
+  isOnRemovedNode: () => false,
+  hasJustReturned: () => false,
   furtherSlots: () => [],
   founderSlots: () => foundingSlots,
   isInherited: () => false,

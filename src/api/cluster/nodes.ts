@@ -6,7 +6,7 @@
 import { dateMs } from '../clock.ts';
 import { configOf } from '../config.ts';
 import { perIsolate } from '../isolate.ts';
-import type { TenantId } from '../member.ts';
+import { memberName, type TenantId } from '../member.ts';
 import { abortAfter } from '../util/abort-after.ts';
 import { isDiskFull } from './disk.ts';
 import { listLocalTenants } from './local-tenants.ts';
@@ -117,6 +117,15 @@ const reachableForMs = 100;
 export const pingTimeoutMs = 1_000;
 const clientUrls = perIsolate(() => new Map<number, string>());
 const fullNodes = perIsolate(() => new Set<number>());
+
+const usedSlots = perIsolate(() => new Set<string>());
+
+/** In a cluster, returns true for a slot's first call since this node started. */
+export function isFirstUse(env: NodesEnv, tenant: TenantId, slot: number): boolean {
+  if (nodeList(env) === null || usedSlots().has(memberName(tenant, slot))) return false;
+  usedSlots().add(memberName(tenant, slot));
+  return true;
+}
 
 /** For another node, the result comes from its response to the last ping. */
 export function hasFullDisk(env: NodesEnv, number: number): boolean {

@@ -71,6 +71,7 @@ export async function clusterHealthOf(env: ControlEnv, only?: TenantId): Promise
   const fragile: string[] = [];
   const lagging: string[] = [];
   const outdated: string[] = [];
+  const split: string[] = [];
   let isComplete = tenants !== null;
   await forEachTenant(tenants ?? [], concurrentTenantsMax, async (tenant) => {
     if (isExpired(deadline)) {
@@ -79,6 +80,8 @@ export async function clusterHealthOf(env: ControlEnv, only?: TenantId): Promise
     }
     const status = await groupStatus(env, tenant);
     if (outdatedSlots(status).length > 0) outdated.push(tenant);
+    const groups = new Set(status.members.filter(isInitialized).map(({ groupId }) => groupId));
+    if (groups.size > 1) split.push(tenant);
     // Reading the sizes scans the registry, so a tenant's own check does that only if it has one voter.
     if (!only || newestOf(status)?.voters.length === 1) sizes ??= sizesIfAvailable(env, deadline);
     const awaited = await nodesAwaitingVoter(env, tenant, status, (await sizes)?.get(tenant));
@@ -104,6 +107,7 @@ export async function clusterHealthOf(env: ControlEnv, only?: TenantId): Promise
   const leaving = (nodeList(env) as NodeList).nodes.filter((node) => node.leaving);
   const risks: readonly (readonly [string, readonly string[]])[] = [
     [`${hasMajority ? '' : 'there is no majority, and '}no response from`, inState('silent')],
+    ['a recovery has left two groups in tenant', split.sort()],
     ['the disk is full on', inState('disk-full')],
     ['a node was rolled back to a version that cannot serve tenant', outdated.sort()],
     ['the cluster is still removing', leaving.map(({ name, url }) => name || url)],

@@ -4,7 +4,7 @@
  */
 
 import { dateMs, steadyMs } from '../../api/clock.ts';
-import { type TenantId, withMetrics } from '../../api/member.ts';
+import { systemTenant, type TenantId, withMetrics } from '../../api/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, newestOf, witnessesOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
@@ -26,6 +26,7 @@ interface Recovery {
 export async function prepareRecovery(env: ControlEnv, id: TenantId): Promise<Recovery | null> {
   const status = await groupStatus(env, id, { [withMetrics]: '1' });
   const name = newestOf(status)?.metrics?.name || id;
+  if (id === systemTenant) return { id, name, isConfirmed: true, status };
   const context = { env, deadline: startDeadline(null, steadyMs()) };
   try {
     const mayServe = await retryOnConflict(async () => {
@@ -53,6 +54,8 @@ export async function finishRecovery(
   env: ControlEnv,
   { id, name, isConfirmed }: Recovery,
 ): Promise<string | undefined> {
+  if (id === systemTenant)
+    return 'the registry may have lost recent changes, so repeat any recent revocations and changes to tenants';
   const advice =
     'the recovered member may have outdated settings; when the registry is back, change any setting to send them all again';
   if (!isConfirmed)

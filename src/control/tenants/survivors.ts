@@ -1,4 +1,4 @@
-/** After a recovery, the other members of the old group serve its data until they are told to leave it. */
+/** After a recovery, the other members of the old group stop. This erases those whose data is not needed. */
 import {
   type MemberStatus,
   memberPaths,
@@ -17,7 +17,7 @@ interface Remaining {
   readonly detail: string;
 }
 
-/** Returns the members that may still belong to the old group. The status is from before the recovery, with metrics. */
+/** Returns the members that may still have the old group's data. The status is from before the recovery, with metrics. */
 export async function dismissSurvivors(
   env: ControlEnv,
   { tenant, members }: GroupStatus,
@@ -30,6 +30,7 @@ export async function dismissSurvivors(
     // Leaving erases the member's data.
     if (!chosen || !hasAllWritesOf(chosen, member))
       return 'it may have writes that the recovered member lacks';
+    if (chosen.metrics?.alarms?.includes('CORRUPT')) return 'it may have the only correct data';
     const init = { method: 'POST', body: JSON.stringify(request) };
     const hasLeft = await withTimeout(leaveTimeoutMs, async () => {
       const reply = await memberStub(env, tenant, member.place).fetch(memberPaths.yield, init);

@@ -3,7 +3,7 @@
  *
  * The member no longer takes part in its group, and its data stays untouched. The slot redirects
  * routers to the other members, and requests a replacement from the control plane until the group
- * has removed the member.
+ * has removed the member. A member whose group was given up stops in the same way (slot/given-up.ts).
  */
 import { create } from '@bufbuild/protobuf';
 import { type MemberReply, type MemberRequest, Redirect_Reason } from '../../api/gen/member_pb.js';
@@ -78,8 +78,8 @@ export class DamagedSlot {
   }
 
   private get isRemoved(): boolean {
-    const { members } = this.mark;
-    return members !== null && !hasSlot(members, this.platform.slot);
+    const { members, givenUp } = this.mark;
+    return givenUp !== undefined || (members !== null && !hasSlot(members, this.platform.slot));
   }
 
   /** Called once in each instance, and at each alarm. It must not be called within a transaction. */
@@ -106,7 +106,7 @@ export class DamagedSlot {
 
   /** Records the group's members, as announced by a leader. */
   remember(groupId: string, members: Configuration): void {
-    this.update({ groupId, members });
+    if (groupId !== this.mark.givenUp) this.update({ groupId, members });
   }
 
   async serve(request: MemberRequest): Promise<MemberReply> {
@@ -136,13 +136,14 @@ export class DamagedSlot {
 
   /** Whether the group can do without this member, so that it must not be recovered from here. */
   async hasSoundMajority(): Promise<boolean> {
+    if (this.mark.givenUp) return false;
     const { quorum } = await this.survey();
     return this.isRemoved || quorum === 'all-sound' || quorum === 'majority';
   }
 
   status(): MemberStatus {
     const { platform } = this;
-    const { reason, foundAt, groupId, members } = this.mark;
+    const { reason, foundAt, groupId, members, givenUp } = this.mark;
     const databaseBytes = orElse(() => platform.databaseBytes(), 0);
     return {
       ...uninitializedStatus,
@@ -150,12 +151,12 @@ export class DamagedSlot {
       place: platform.slot,
       born: false,
       incarnation: null,
-      groupId: groupId || null,
+      groupId: givenUp || groupId || null,
       voters: members?.voters.map(slotOf) ?? [],
       learners: members?.learners.map(slotOf) ?? [],
       databaseBytes,
       counters: structuredClone(this.context.counters),
-      damage: { reason, foundAt, isReusable: !platform.hasRoomFor(databaseBytes) },
+      damage: { reason, foundAt, isReusable: !givenUp && !platform.hasRoomFor(databaseBytes) },
     };
   }
 

@@ -7,6 +7,8 @@ import {
   type BirthAnswer,
   BirthAnswerSchema,
   BirthQuestionSchema,
+  type Succession,
+  SuccessionSchema,
   Tombstone_Kind,
 } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
@@ -48,6 +50,7 @@ export class SlotClient {
   async announceMembers({ voters, learners }: MembershipTarget): Promise<boolean> {
     const { core, birth, self } = this.member;
     const present = core.configuration;
+    const succession = successionOf(this.member);
     const [allVoters, allLearners] = [
       new Set([...present.voters, ...voters]),
       new Set([...present.learners, ...learners]),
@@ -57,7 +60,7 @@ export class SlotClient {
       outgoing: [],
       learners: [...allLearners].filter((id) => !allVoters.has(id)),
     });
-    const query = create(BirthQuestionSchema, { groupId: birth.groupId, members });
+    const query = create(BirthQuestionSchema, { groupId: birth.groupId, members, succession });
     const body = toBinary(BirthQuestionSchema, query);
     const others = foundingSlots.filter((slot) => slot !== slotOf(self));
     const responses = await Promise.all(others.map((slot) => querySlot(this.platform, slot, body)));
@@ -180,18 +183,32 @@ export class SlotClient {
   /**
    * Whether a removed member knows of its removal, or no longer exists. If it still considers
    * itself a member, this query makes it contact the leader, whose reply reports the removal.
+   * A member of a group that this one has replaced stops instead.
    */
   async knowsItWasRemoved(id: MemberId): Promise<boolean> {
     const { core, birth, self } = this.member;
+    if (this.platform.isOnRemovedNode(slotOf(id))) return true;
     const leader = toWireMember(core.leaderHint ?? self);
-    const query = create(BirthQuestionSchema, { groupId: birth.groupId, leader });
+    const succession = successionOf(this.member);
+    const query = create(BirthQuestionSchema, { groupId: birth.groupId, leader, succession });
     const response = await querySlot(
       this.platform,
       slotOf(id),
       toBinary(BirthQuestionSchema, query),
     );
+    // Version 0.5.0 ignores the succession.
+    if (response?.state.case === 'record' && birth.givenUp.includes(response.state.value.groupId))
+      return false;
     return response !== null && !isResponseFrom(response, birth.groupId, id);
   }
+}
+
+/** Undefined unless the member's group began with a recovery. */
+export function successionOf({ birth, core }: LocalMember): Succession | undefined {
+  const { groupId, givenUp } = birth;
+  if (givenUp.length === 0) return undefined;
+  const members = toWireConfiguration(core.configuration);
+  return create(SuccessionSchema, { groupId, givenUp, members });
 }
 
 /** Sends an encoded BirthQuestion. Returns null if the slot does not respond in time. */
@@ -200,12 +217,10 @@ export async function querySlot(
   slot: number,
   body: Uint8Array,
   hint: LocationHint | null = null,
+  timeoutMs = queryTimeoutMs,
 ): Promise<BirthAnswer | null> {
   try {
-    return fromBinary(
-      BirthAnswerSchema,
-      await platform.call(slot, 'birth', body, queryTimeoutMs, hint),
-    );
+    return fromBinary(BirthAnswerSchema, await platform.call(slot, 'birth', body, timeoutMs, hint));
   } catch {
     return null;
   }

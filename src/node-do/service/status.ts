@@ -115,6 +115,7 @@ function groupStatus(member: ObservedMember, code: CodeVersion) {
   const leader = core.leaderHint;
   return {
     groupId: member.birth.groupId,
+    ...(member.birth.givenUp.length > 0 && { givenUp: member.birth.givenUp }),
     memberId: String(member.roster.idOf(member.self)),
     boot: member.boot,
     role: roleOf(member),

@@ -17,8 +17,10 @@ import type { Replica } from '../replica/replica.ts';
 import { noPlan, saveBirth, saveIncarnation } from '../storage/identity.ts';
 import { takeOver } from '../storage/log-store.ts';
 import { firstCommands } from '../storage/recovery.ts';
+import { readRemovedMembers } from '../upkeep/removed-members.ts';
 import { groupsWithout, hasLiveMajority, knownGroup } from './birth.ts';
 import { birthTimeoutMs } from './founder.ts';
+import { peersOf } from './given-up.ts';
 import type { SlotState } from './state.ts';
 
 /**
@@ -82,11 +84,13 @@ export class Recovery {
     if (
       !successorGroup?.members ||
       successorGroup.groupId === givenUp ||
-      recoverable(this.state) !== member
+      recoverable(this.state)?.birth.groupId !== givenUp
     )
       return null;
     // It is the other way around: this group has replaced that one.
     if (member.birth.givenUp.includes(successorGroup.groupId)) return null;
+    const { damaged } = this.state;
+    if (damaged?.mark.givenUp) this.state.erase(this.platform.randomId(), damaged.tombstone);
     this.state.replica?.leaveGroup('lost');
     this.state.remember(successorGroup.groupId, successorGroup.members);
     return successorGroup.groupId;
@@ -106,7 +110,7 @@ export class Recovery {
   private async isReplaced({ birth, self, core }: LocalMember): Promise<boolean> {
     // The members are queried too, because the group may have left the founding slots.
     const members = allMembers(core.configuration).map(slotOf);
-    const near = [...foundingSlots, ...members];
+    const near = [...foundingSlots, ...members, ...successorOf(this.state).slots];
     const responses = new Map<number, BirthAnswer | null>();
     // Groups that this one has replaced may have come back. They are no reason to abandon this one.
     const others = () =>
@@ -134,6 +138,13 @@ export function recoverable(state: SlotState): Replica | null {
   return salvage?.hasLog ? salvage.replica : state.replica;
 }
 
+/** The group that has replaced this stopped member's, if any. That group may be lost too. */
+function successorOf({ damaged }: SlotState) {
+  const { givenUp, groupId = '', members } = damaged?.mark ?? {};
+  if (!givenUp || !members) return { groups: [], slots: [] };
+  return { groups: [groupId], slots: allMembers(members).map(slotOf) };
+}
+
 /**
  * Creates a new group with this member alone. Its whole log counts as committed, and entries that
  * it lacks are lost.
@@ -142,11 +153,15 @@ async function recoverAlone(state: SlotState, replica: Replica): Promise<string>
   const { sql, slot } = state.platform;
   const incarnation = state.platform.randomId();
   const founding = { voters: [{ place: slot, incarnation }], outgoing: [], learners: [] };
+  const successor = successorOf(state);
+  const removed = readRemovedMembers(sql).map(({ id }) => slotOf(id));
+  const former = [...peersOf(replica), ...removed, ...successor.slots];
   const birth = create(BirthRecordSchema, {
     groupId: state.platform.randomId(),
     size: 1,
     founding,
-    givenUp: [...replica.birth.givenUp, replica.birth.groupId],
+    givenUp: [...replica.birth.givenUp, replica.birth.groupId, ...successor.groups],
+    givenUpSlots: [...new Set([...replica.birth.givenUpSlots, ...former])],
     fitsByDefault: replica.birth.fitsByDefault,
   });
   state.platform.transaction(() => {
@@ -170,6 +185,7 @@ async function recoverAlone(state: SlotState, replica: Replica): Promise<string>
     plan: noPlan,
   };
   const alone = state.startReplica(state.identity, birth);
+  alone.trackRemovedSlots(birth.givenUpSlots);
   await alone.findLeader(0, state.platform.now() + birthTimeoutMs);
   // The remaining members of the old group may know only the founding slots, and learn of the new
   // group from them.

@@ -30,6 +30,7 @@ import { credentialsOf } from '../callers.ts';
 import { fromWireMember, toWireConfiguration } from '../codec.ts';
 import type { Counters } from '../counters.ts';
 import { EnvelopeReader } from '../peers/envelopes.ts';
+import { successionOf } from '../peers/slot-client.ts';
 import {
   type CodeVersion,
   type Platform,
@@ -51,6 +52,7 @@ import { closeCode } from '../watch/messages.ts';
 import { writeRefusal } from '../write-refusals.ts';
 import { redirectToGroup } from './birth.ts';
 import { birthTimeoutMs, Founder } from './founder.ts';
+import { lookAt, lookForSuccessor, stopIfGivenUp } from './given-up.ts';
 import { replyAfterLoss } from './loss.ts';
 import { Recovery, recoverable } from './recovery.ts';
 import { Restore } from './restore.ts';
@@ -67,6 +69,8 @@ export class Slot {
   private readonly restore: Restore;
   private readonly founder: Founder;
   private readonly envelopes = new EnvelopeReader();
+  /** The check for a recovery that this member's node has missed. Undefined until the first request. */
+  private returning: Promise<void> | null | undefined;
 
   /** Reads a fixed number of rows and writes nothing. */
   constructor(
@@ -86,6 +90,7 @@ export class Slot {
     this.restore = new Restore(state, this.founder);
     this.recovery = new Recovery(state);
     state.start();
+    if (!state.replica) this.returning = null;
   }
 
   /**
@@ -108,6 +113,8 @@ export class Slot {
   ): Promise<Uint8Array[]> {
     const { requestsIn, totals } = this.counters;
     requestsIn.client += 1;
+    if (this.returning === undefined) this.returning = this.checkAfterReturn();
+    if (this.returning) await this.returning;
     const serveOne = async (request: Uint8Array) =>
       encodeReply(await this.serveRequest(request, isWaitedFor));
     const startedMs = this.platform.wallTime();
@@ -128,6 +135,13 @@ export class Slot {
     for (const { length } of replies) totals.clientBytesSent += length;
     this.state.replica?.afterRequests();
     return replies;
+  }
+
+  private checkAfterReturn(): Promise<void> | null {
+    if (!this.state.replica || !this.platform.hasJustReturned()) return null;
+    return lookForSuccessor(this.state, this.state.replica).finally(() => {
+      this.returning = null;
+    });
   }
 
   private async serveRequest(body: Uint8Array, isWaitedFor?: () => boolean): Promise<MemberReply> {
@@ -181,6 +195,8 @@ export class Slot {
     if (envelope.minProtocol > this.code.protocol) return emptyEnvelope();
     if (!this.state.replica) this.state.adopt(envelope);
     const { replica } = this.state;
+    if (envelope.from && replica?.birth.givenUp.includes(envelope.groupId))
+      void lookAt(this.platform, envelope.from.place, successionOf(replica));
     if (!replica?.isForUs(envelope) || replica.isMute) return emptyEnvelope();
     const append = () => replica.onEnvelope(envelope, body.length);
     const { traceparents } = envelope;
@@ -202,6 +218,7 @@ export class Slot {
     this.counters.requestsIn.birth += 1;
     const query = fromBinary(BirthQuestionSchema, body);
     const { groupId, leader, members, isLook, pinnedTerm, dissent, agreement } = query;
+    if (query.succession) stopIfGivenUp(this.state, query.succession);
     if (dissent && this.state.replica && this.state.identity?.incarnation === dissent.incarnation) {
       const reason = dissentReason(Number(dissent.revision));
       this.state.stopAsDamaged(
@@ -226,7 +243,8 @@ export class Slot {
       return toBinary(BirthAnswerSchema, create(BirthAnswerSchema, response));
     }
     // An existing group names itself when it calls an empty slot, so this one is being founded.
-    const isFounding = !this.state.identity && groupId === '' && !agreement && !query.isDamaged;
+    const isFounding =
+      !this.state.identity && groupId === '' && !agreement && !query.isDamaged && !query.succession;
     if (isFounding && this.platform.hasRegions)
       this.platform.transaction(() => confirmCreationHint(this.platform.sql));
     if (isLook && !this.state.identity) {

@@ -22,7 +22,7 @@ import { type Finding, orElse, withDetection } from '../damage/detection.ts';
 import { loadMark } from '../damage/mark.ts';
 import type { SlotContext } from '../damage/salvage.ts';
 import { SuspectedDamage } from '../damage/suspected-damage.ts';
-import { slotOf } from '../ids.ts';
+import { anyIncarnation, memberId, slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import { querySlot } from '../peers/slot-client.ts';
 import type { CodeVersion, DamageMark, Platform, SlotNote } from '../platform.ts';
@@ -151,7 +151,7 @@ export class SlotState {
       .catch(() => {});
   }
 
-  private erase(incarnation: string, tombstone: Tombstone | null): void {
+  erase(incarnation: string, tombstone: Tombstone | null): void {
     const { platform } = this;
     const region = orElse(() => loadCreationHint(platform.sql), null);
     // A boot number below the one in the slot's note would look like lost data (loss.ts).
@@ -313,6 +313,8 @@ export class SlotState {
     if (reason === 'deleted')
       for (const { id } of readRemovedMembers(this.platform.sql))
         members.learners.push(toWireMember(id));
+    for (const slot of reason === 'deleted' ? member.birth.givenUpSlots : [])
+      members.learners.push(toWireMember(memberId(slot, anyIncarnation)));
     const former = this.identity.incarnation;
     const tombstone = create(TombstoneSchema, { kind, groupId, members, incarnation: former });
     if (reason === 'deleted') tombstone.replacedBy = member.machine.settings.replacedBy;

@@ -12,6 +12,7 @@ import {
   furtherSlots,
   haveNodesChanged,
   isInherited,
+  isOnRemovedNode,
   isRemoved,
   joinedNodes,
   type NodeList,
@@ -23,6 +24,7 @@ import {
 } from '../../../src/api/cluster/node-list.ts';
 import {
   isAcceptedByMajority,
+  isFirstUse,
   nodeHeaders,
   pingStatus,
   tenantsPath,
@@ -333,6 +335,8 @@ export class Sites extends Deployment {
       furtherSlots: () => furtherSlots(env),
       founderSlots: () => founderSlots(env, id),
       isInherited: () => isInherited(env, id, instance.slot),
+      isOnRemovedNode: (slot) => isOnRemovedNode(env, id, slot),
+      hasJustReturned: () => running.run(isolate, () => isFirstUse(env, id, instance.slot)),
       witnessSlots: () => witnessSlots(env, id),
       nodeNameOf: (slot) => nodeNameOf(env, id, slot),
     };

@@ -1,0 +1,56 @@
+/**
+ * Stops a member whose group a recovery has given up (consensus rule 23). It may have writes that the
+ * new group lacks, so it keeps its data like a damaged member, and version 0.5.0 leaves it stopped too.
+ */
+import { create, toBinary } from '@bufbuild/protobuf';
+import { pingTimeoutMs } from '../../api/cluster/nodes.ts';
+import { BirthQuestionSchema, type Succession, SuccessionSchema } from '../../api/gen/peer_pb.js';
+import { allMembers } from '../../raft/configuration.ts';
+import { fromWireConfiguration } from '../codec.ts';
+import { slotOf } from '../ids.ts';
+import type { LocalMember } from '../local-member.ts';
+import { querySlot } from '../peers/slot-client.ts';
+import type { Platform } from '../platform.ts';
+import { knownGroup } from './birth.ts';
+import type { SlotState } from './state.ts';
+
+export function stopIfGivenUp(state: SlotState, succession: Succession): void {
+  const { platform, replica } = state;
+  const { groupId, members } = succession;
+  if (!replica || !members || !succession.givenUp.includes(replica.birth.groupId)) return;
+  const givenUp = replica.birth.groupId;
+  const reason = `a recovery has replaced its group ${givenUp}`;
+  const successor = { groupId, members: fromWireConfiguration(members) };
+  const mark = state.markOf({ reason, isCertain: true });
+  state.stopAsDamaged({ ...mark, ...successor, givenUp, offered: '' });
+  platform.log(`member ${platform.slot} has stopped and keeps its data, because ${reason}`);
+  // The new group may not know of these members, or may not reach them.
+  for (const slot of peersOf(replica)) void lookAt(platform, slot, succession);
+}
+
+/** Queries the peers, and the members of any other group that they name. */
+export async function lookForSuccessor(state: SlotState, member: LocalMember): Promise<void> {
+  const queried = new Set([state.platform.slot]);
+  const query = async (slot: number): Promise<void> => {
+    if (queried.has(slot)) return;
+    queried.add(slot);
+    const response = await lookAt(state.platform, slot);
+    const { groupId, members } = knownGroup([response]) ?? {};
+    if (!groupId || !members || groupId === member.birth.groupId) return;
+    if (response?.state.case === 'record') {
+      const { givenUp } = response.state.value;
+      stopIfGivenUp(state, create(SuccessionSchema, { groupId, members, givenUp }));
+    } else await Promise.all(members.voters.map(({ place }) => query(place)));
+  };
+  await Promise.all(peersOf(member).map(query));
+}
+
+/** Queries a slot, and passes on the proof if there is one. Clients may be waiting, so the timeout is short. */
+export function lookAt(platform: Platform, slot: number, succession?: Succession) {
+  const query = create(BirthQuestionSchema, { isLook: true, succession });
+  return querySlot(platform, slot, toBinary(BirthQuestionSchema, query), null, pingTimeoutMs);
+}
+
+export function peersOf({ core, self }: LocalMember): number[] {
+  return allMembers(core.configuration).flatMap((id) => (id === self ? [] : slotOf(id)));
+}
