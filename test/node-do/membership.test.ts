@@ -649,11 +649,10 @@ describe('recovery from a lost quorum', () => {
     const unreachable = new Set([1, 3, 4, 5]);
     cluster.drop = ({ from, to }) => unreachable.has(from) || unreachable.has(to);
     await cluster.world.settle(cluster.instance(2).member.recovery.recover(groupId ?? ''));
-    // Slot 1 still belongs to the old group, so it does not store the new group's location.
-    unreachable.delete(1);
     const value = { error: 'MemberUnreachable' };
     expect(await change(cluster, 2, [2], [6, 7, 8])).toMatchObject({ case: 'failure', value });
-    unreachable.delete(4);
+    // The old group's member stops, and stores the new group's location.
+    unreachable.delete(1);
     expect(await change(cluster, 2, [2], [6, 7, 8])).toMatchObject({ case: 'response' });
   });
 
@@ -851,7 +850,7 @@ describe('recovery from a lost quorum', () => {
     const { member } = cluster.instance(2);
     expect(await cluster.world.settle(member.recovery.recover('another'))).toBe(null);
     expect(await cluster.world.settle(member.recovery.recover(groupId ?? ''))).not.toBe(null);
-    cluster.drop = () => false;
+    cluster.drop = ({ from }) => from === 2;
     await put(cluster, 2, 'a', 'new');
     // Members 1 and 3 are still a quorum of the old group, but none of its writes reach member 2.
     await sendUntilServed(cluster, putOp('a', 'old'), [1, 3]);
