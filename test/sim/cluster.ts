@@ -182,6 +182,8 @@ export class Cluster {
   readonly log: string[] = [];
   /** The messages in the responses to calls between members, e.g. "1>2 readReply". */
   readonly responses: string[] = [];
+  /** If false, `responses` and the envelopes of `traffic` stay empty, which saves CPU time. */
+  decodesMessages = true;
   private readonly slotStates = new Map<number, SimSlot>();
   readonly codeOf: (slot: number) => CodeVersion;
   readonly preferredPlaces: readonly number[];
@@ -259,7 +261,9 @@ export class Cluster {
 
   /** The instances that are in memory. */
   get running(): Instance[] {
-    return [...this.slotStates.values()].flatMap(({ instance }) => instance ?? []);
+    const all: Instance[] = [];
+    for (const { instance } of this.slotStates.values()) if (instance) all.push(instance);
+    return all;
   }
 
   /**
@@ -392,12 +396,13 @@ export class Cluster {
     hint: LocationHint | null = null,
     depth = 1,
   ): Promise<Uint8Array> {
-    const envelope = path === 'peer' ? fromBinary(EnvelopeSchema, body) : null;
+    const isDecoded = path === 'peer' && this.decodesMessages;
+    const envelope = isDecoded ? fromBinary(EnvelopeSchema, body) : null;
     const call = { from, to, path, envelope, depth, ...(hint && { hint }) };
     const serve = async (instance: Instance) => {
       if (path === 'birth') this.noteHint(instance, hint ?? this.hintFor(to));
       const reply = await this.handle(instance, path, body);
-      if (path === 'peer')
+      if (isDecoded)
         for (const { body } of fromBinary(EnvelopeSchema, reply).messages)
           this.responses.push(`${to}>${from} ${body.case}`);
       return reply;

@@ -24,6 +24,7 @@ const pageBytes = 512;
 export class NodeSql implements Sql {
   readonly database: DatabaseSync;
   readonly counters: NodeSqlCounters = { rowsRead: 0, rowsWritten: 0, statements: 0 };
+  private readonly ownStatements = new Map<string, StatementSync>();
   private readonly statements = new Map<string, StatementSync>();
   /** Statements that a loop of `iterate` holds open. */
   private readonly busy = new Set<StatementSync>();
@@ -68,20 +69,23 @@ export class NodeSql implements Sql {
 
   /** Excludes free pages, as the platform does. */
   get bytesInUse(): number {
-    const [row] = this.database
-      .prepare(
-        'SELECT (p.page_count - f.freelist_count) * s.page_size AS bytes FROM pragma_page_count p, pragma_freelist_count f, pragma_page_size s',
-      )
-      .all() as { bytes: number }[];
-    return row?.bytes ?? 0;
+    const pragma = (name: string) => this.runOwn(`PRAGMA ${name}`)?.[name] as number;
+    return (pragma('page_count') - pragma('freelist_count')) * pragma('page_size');
+  }
+
+  /** Runs a statement that the product does not send, so it is neither checked nor counted. */
+  private runOwn(query: string) {
+    const statement = this.ownStatements.get(query) ?? this.database.prepare(query);
+    this.ownStatements.set(query, statement);
+    return statement.get();
   }
 
   /** Runs `body` atomically, like the object's transactionSync. */
   transaction<T>(body: () => T): T {
-    this.database.exec('BEGIN');
+    this.runOwn('BEGIN');
     try {
       const result = body();
-      this.database.exec('COMMIT');
+      this.runOwn('COMMIT');
       return result;
     } catch (error) {
       // SQLite has already rolled back if the database is full.
