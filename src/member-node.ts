@@ -15,6 +15,7 @@ import { scheduleBackups, warnOfLostData } from './control/backups/round.ts';
 import type { ControlEnv } from './control/env.ts';
 import { followRegistryReplicas } from './control/members/registry-move.ts';
 import { watchVoters } from './control/members/replacement.ts';
+import { growBuiltInGroups } from './control/nodes/balance.ts';
 import { requestRebalance, storeNodeList } from './control/nodes/change.ts';
 import { discoverLocalTenants } from './control/nodes/discovery.ts';
 import { checkFounding } from './control/restore/founding.ts';
@@ -47,7 +48,7 @@ export class RaftNode extends Node {
 
   protected override onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
     const env = this.controlEnv();
-    void storeNodeList(env);
+    void storeNodeList(env).then(() => growBuiltInGroups(env, tenant));
     void scheduleBackups(env);
     void discoverLocalTenants(env);
     if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);

@@ -1,15 +1,12 @@
 /** Decides which members a tenant should have. It changes nothing: members/loop.ts acts on the decision. */
 
 import {
-  hasShrunk,
-  haveNodesChanged,
   isDeparting,
   isInherited,
   newSlotAt,
   nodeList,
   nodeOf,
-  stayingNodes,
-  votersMax,
+  onePerNode,
 } from '../api/cluster/node-list.ts';
 import { configOf } from '../api/config.ts';
 import { foundingSlots } from '../api/limits.ts';
@@ -21,86 +18,76 @@ import {
   regionOfSlot,
   voterSlots,
 } from '../api/location-hints.ts';
-import { isDefaultId, type MemberStatus, type TenantId } from '../api/member.ts';
+import type { TenantId } from '../api/member.ts';
 import { spreadVoters, withRoomForMore } from '../api/spread.ts';
 import { isSameRegions } from '../api/tenant-settings.ts';
-import { type GroupEnv, groupSize } from '../group/env.ts';
-import { type GroupStatus, newestOf } from '../group/status.ts';
+import type { GroupEnv } from '../group/env.ts';
+import { type GroupStatus, isInitialized, newestOf } from '../group/status.ts';
 import type { ControlEnv } from './env.ts';
 import { Unfinished } from './jobs/job.ts';
+import { type Members, type SizeSource, votingNodes, wantedVoters } from './wanted-voters.ts';
 
-/**
- * A number of voters, `keep` for the current number, or `automatic`, which lets a group without
- * a chosen size grow with the nodes.
- */
-export type SizeRule = number | 'keep' | 'automatic';
+/** These facts only rank the choices. Apart from `presumedLost`, none of them makes a voter move. */
+export interface Health {
+  /** Voters that count as lost, because they are damaged or have been unreachable for too long. */
+  readonly presumedLost?: readonly number[];
+  /** The nodes that do not respond, or whose disks are full. */
+  readonly downNodes?: readonly number[];
+  /** The learners that this move has added and is still waiting for. */
+  readonly copying?: readonly number[];
+}
 
 /**
  * Returns the desired slots of the tenant's voters. On a cluster of nodes, each voter should be on
  * a node of its own: a voter whose node is leaving, has lost its data or is shared is replaced by one
- * on a free node. Without one, the group shrinks to `votersMax`. Apart from that, a group
- * grows into the lowest free slots and shrinks from the
- * highest. `presumedLost` lists voters that count as lost together with their nodes, because they
- * have been unreachable for too long.
+ * on a free node. Healthy nodes are added first and dropped last. Apart from that, a group grows
+ * into the lowest free slots and shrinks from the highest.
  */
 export function desiredVoters(
   env: GroupEnv,
   tenant: TenantId,
-  { voters, leaderPlace: leaderSlot }: Pick<MemberStatus, 'voters'> & Partial<MemberStatus>,
+  group: Members,
   status: Pick<GroupStatus, 'members'>,
-  rule: SizeRule,
-  presumedLost: readonly number[] = [],
+  source: SizeSource,
+  { presumedLost = [], downNodes = [], copying = [] }: Health = {},
 ): number[] {
-  const list = nodeList(env);
-  const nodes = list === null ? [] : stayingNodes(list).map(({ number }) => number);
-  const size = Math.min(votersMax(env), sizeBy(rule, env, tenant, voters.length, nodes.length));
-  const isShrunk = typeof rule === 'number' && size < voters.length;
-  const rank = (slot: number) => (slot === leaderSlot && !isShrunk ? 0 : slot);
+  const size = wantedVoters(env, tenant, source, group);
+  const nodeAt = (slot: number) => nodeOf(env, tenant, slot) ?? 0;
+  const isShrunk = typeof source.target === 'number' && size < group.voters.length;
+  const rank = (slot: number) => (slot === group.leaderPlace && !isShrunk ? 0 : slot);
+  const failing = (slot: number) => Number(isFailing(status, slot));
   const lost = (slot: number) => presumedLost.includes(slot) || isLost(env, tenant, status, slot);
-  const downNodes = presumedLost
-    .filter((slot) => voters.includes(slot) && !isLost(env, tenant, status, slot))
-    .map((slot) => nodeOf(env, tenant, slot));
-
-  const slotByNode = new Map<number, number>();
-  const spare: number[] = [];
-  for (const slot of voters.toSorted((a, b) => rank(a) - rank(b))) {
-    if (isDeparting(env, tenant, slot)) continue;
-    const node = nodeOf(env, tenant, slot) ?? 0;
-    if (lost(slot) || slotByNode.has(node)) spare.push(slot);
-    else slotByNode.set(node, slot);
-  }
-  const free = nodes.filter((node) => !slotByNode.has(node) && !downNodes.includes(node));
-  const start = free.length > 0 ? (nodeOf(env, tenant, 1) ?? 0) % free.length : 0;
-  const added = [...free.slice(start), ...free.slice(0, start)].map((node) =>
-    newSlotAt(env, tenant, node),
-  );
+  const voters = group.voters
+    .filter((slot) => !isDeparting(env, tenant, slot))
+    .sort((a, b) => failing(a) - failing(b) || rank(a) - rank(b));
+  const sound = voters.filter((slot) => !lost(slot));
+  const kept = onePerNode(env, tenant, sound);
+  // A lost voter is rebuilt on its own node rather than on one that is down.
+  const stranded = voters.filter((slot) => lost(slot) && !isWiped(status, slot));
+  const taken = onePerNode(env, tenant, [...kept, ...stranded]);
+  const free = votingNodes(env, tenant, group).filter((node) => !taken.map(nodeAt).includes(node));
+  const start = free.length > 0 ? nodeAt(1) % free.length : 0;
+  const delay = (slot: number) =>
+    copying.map(nodeAt).includes(nodeAt(slot)) ? -1 : Number(downNodes.includes(nodeAt(slot)));
+  const added = [...free.slice(start), ...free.slice(0, start)]
+    .map((node) => newSlotAt(env, tenant, node))
+    .concat(taken.slice(kept.length))
+    .sort((a, b) => delay(a) - delay(b))
+    .slice(0, free.length);
   // Members that cannot be replaced stay, the live ones first.
   const loss = (slot: number) =>
     Number(lost(slot)) + Number(hasLostNode(env, tenant, status, slot));
-  spare.sort((a, b) => loss(a) - loss(b));
-  const slots = new Set([...slotByNode.values(), ...added, ...spare]);
+  const spare = voters.toSorted((a, b) => loss(a) - loss(b) || delay(a) - delay(b));
+  const unused = free.map((node) => newSlotAt(env, tenant, node));
+  const slots = new Set([...kept, ...added, ...spare, ...unused]);
   for (let slot = 1; slots.size < size; slot += 1) slots.add(slot);
   return [...slots].slice(0, size).sort((a, b) => a - b);
 }
 
-function sizeBy(
-  rule: SizeRule,
-  env: GroupEnv,
-  tenant: TenantId,
-  voters: number,
-  nodes: number,
-): number {
-  // On a cluster, the members of the default tenant represent the nodes.
-  const isDefault = isDefaultId(tenant);
-  if (typeof rule === 'number') return isDefault && nodes > 0 ? nodes : rule;
-  // `member add` gives the default tenant a member on each new node.
-  const grows = voters === 1 && (isDefault ? !haveNodesChanged(env) : rule === 'automatic');
-  if (grows) return Math.max(1, Math.min(groupSize(env), nodes));
-  // Members of the default tenant that share a node then leave.
-  if (isDefault) return Math.min(voters, Math.max(3, nodes));
-  // After a removal, an even number of voters shows that the group was short of a node.
-  const isShort = rule === 'automatic' && voters % 2 === 0 && hasShrunk(env);
-  return isShort ? voters + 1 : voters;
+/** Whether the member is unreachable, damaged, wiped or out of disk space. */
+export function isFailing({ members }: Pick<GroupStatus, 'members'>, slot: number): boolean {
+  const reported = members.find((member) => member.place === slot);
+  return reported !== undefined && (!isInitialized(reported) || reported.isDiskFull === true);
 }
 
 /**

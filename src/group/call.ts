@@ -236,7 +236,10 @@ function cachedCommonFields(attempt: RoutedCall): Uint8Array {
   // A number is faster to look up than a string. No two parts share a bit.
   const flags = Number(isReadHere(attempt)) * 2 + Number(withoutCount);
   const cacheKey =
-    replyBytesMax * 128 + groupSize(attempt.env) * 16 + kindNumbers[kind] * 4 + flags;
+    replyBytesMax * 128 +
+    groupSize(attempt.env, attempt.tenant) * 16 +
+    kindNumbers[kind] * 4 +
+    flags;
   const known = commonFields.get(credentials);
   const rest = known?.get(cacheKey) ?? encodeCommonFields(attempt);
   if (known === undefined) commonFields.set(credentials, new Map([[cacheKey, rest]]));
@@ -254,7 +257,7 @@ function encodeCommonFields(attempt: RoutedCall): Uint8Array {
   const { kind, credentials, freshness, suspectTerm = null } = attempt;
   request.protocol = protocolVersion;
   if (suspectTerm !== null) request.suspectTerm = suspectTerm;
-  request.groupSize = groupSize(attempt.env);
+  request.groupSize = groupSize(attempt.env, attempt.tenant);
   request.token = credentials.token;
   request.operator = credentials.operator;
   request.user = credentials.user;

@@ -1,9 +1,10 @@
 /** The bindings and variables that a client of Raft groups needs. */
 
-import { joinedNodes, nodeList } from '../api/cluster/node-list.ts';
+import { joinedNodes, type ListEnv, nodeList } from '../api/cluster/node-list.ts';
 import type { NodesEnv } from '../api/cluster/nodes.ts';
 import { configOf } from '../api/config.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
+import { isDefaultId, systemTenant } from '../api/member.ts';
 import type { SubrequestEnv } from '../api/subrequests.ts';
 import type { OtlpEnv } from '../api/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
@@ -41,12 +42,13 @@ export type KeepAlive = (work: Promise<unknown>) => void;
 const groupSizes = [5, 3, 1] as const;
 const defaultGroupSize = 3;
 
-export function groupSize(env: GroupEnv): 1 | 3 | 5 {
+/** The size of a new group. On a cluster, MEMBERS does not reduce that of `default` or the registry. */
+export function groupSize(env: ListEnv, tenant = ''): 1 | 3 | 5 {
   const chosen = configOf(env).members;
-  if (chosen !== undefined) return chosen;
   const list = nodeList(env);
-  if (list === null) return defaultGroupSize;
+  if (list === null) return chosen ?? defaultGroupSize;
+  if (chosen !== undefined && tenant !== systemTenant && !isDefaultId(tenant)) return chosen;
   // In a cluster that has shrunk below three nodes, a tenant gets its other members when nodes are added.
   const nodes = Math.max(Math.min(list.ring.length, defaultGroupSize), joinedNodes(list).length);
-  return groupSizes.find((size) => size <= nodes) ?? 1;
+  return groupSizes.find((size) => size <= nodes || size === chosen) ?? 1;
 }

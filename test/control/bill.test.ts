@@ -96,7 +96,7 @@ test('a deleted tenant is billed until its data are wiped, and its days are kept
   ]);
   fleet.world.now = Date.parse('2028-02-01');
   await fleet.runJobs();
-  expect(fleet.registryKeys()).toEqual(['retired/acme']);
+  expect(fleet.registryKeys()).toEqual(['purged/acme/acme', 'retired/acme']);
 });
 
 test('a report from a purged tenant is not stored', async () => {

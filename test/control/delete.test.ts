@@ -41,7 +41,7 @@ describe('DELETE /admin/tenants/{name}?purge=1', () => {
     expect([...fleet.wiped].sort()).toEqual([1, 2, 3, 4, 5, 7].map((slot) => `acme/${slot}`));
     expect((await send('GET', '/t/acme/v1/kv/a')).json.code).toBe('tenant-not-found');
     expect((await send('GET', '/admin/tenants')).json.items).toEqual([]);
-    expect(leftOver()).toEqual(['retired/acme']);
+    expect(leftOver()).toEqual(['purged/acme/acme', 'retired/acme']);
   });
 
   test.each(['true', 'false'])(
@@ -163,7 +163,7 @@ describe('DELETE /admin/tenants/{name}', () => {
     expect(fleet.wiped.size).toBe(0);
     fleet.skip(2_000);
     await fleet.runJobs();
-    expect(leftOver()).toEqual(['retired/acme']);
+    expect(leftOver()).toEqual(['purged/acme/acme', 'retired/acme']);
     expect((await undelete('acme')).json.code).toBe('tenant-not-found');
   });
 
@@ -191,7 +191,7 @@ describe('DELETE /admin/tenants/{name}', () => {
     resetFleet({ KEEP_DELETED_DAYS: '0' });
     await send('PUT', path);
     expect((await send('DELETE', path)).status).toBe(204);
-    expect(leftOver()).toEqual(['retired/acme']);
+    expect(leftOver()).toEqual(['purged/acme/acme', 'retired/acme']);
   });
 
   test.each([[{}], [{ id: '' }], [{ id: 'a/b' }], [{ id: 7 }], [undefined]])(
@@ -234,7 +234,7 @@ describe('a crash after any request to a member converges to the desired state',
       beginIsolate();
       await fireAlarm();
       const exists = (await send('GET', '/admin/tenants/acme')).status === 200;
-      const wanted = exists ? ['tenants/acme', 'acme'] : ['retired/acme'];
+      const wanted = exists ? ['tenants/acme', 'acme'] : ['purged/acme/acme', 'retired/acme'];
       expect([calls, ...leftOver()]).toEqual([calls, ...wanted]);
       expect(exists).toBe(fleet.wiped.size === 0);
       expect(calls - crashStep + 1).toBeLessThan(60);
@@ -277,6 +277,6 @@ describe('a crash after any request to a member converges to the desired state',
     expect(attempts).toBeLessThan(10);
     fleet.fake.onOtherRequest = other;
     for (let minute = 0; minute < 61; minute += 1) await fireAlarm();
-    expect(leftOver()).toEqual(['retired/acme']);
+    expect(leftOver()).toEqual(['purged/acme/acme', 'retired/acme']);
   });
 });

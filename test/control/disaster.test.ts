@@ -110,7 +110,7 @@ test('a dry run and a wrong secret change nothing, and a tenant with data is ski
   ]);
   // The operator chooses the backup over the new data.
   await next.must('DELETE', '/admin/tenants/shop?purge=1');
-  expect((await next.restore()).counts).toMatchObject({ restored: 2 });
+  expect((await next.restore({ revive: ['shop'] })).counts).toMatchObject({ restored: 2 });
   expect(await read(next, 'shop')).toBe('shop');
 });
 

@@ -9,93 +9,17 @@ import { vacate } from '../../src/control/restore/vacate.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
-import { addNode } from '../sim/deployment/nodes.ts';
-import { Run } from '../sim/deployment/run.ts';
-import { type Block, peerUrlOf, replicaOf } from '../sim/deployment/sites.ts';
+import { type Block, replicaOf } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { Nodes } from './cluster.ts';
+import { scenario } from './operator.ts';
 
 afterEach(() => {
   restoreClock();
   beginIsolate();
   vi.restoreAllMocks();
 });
-
-class Operator extends Run {
-  async ok(method: string, path: string, body?: unknown) {
-    const { status, text, json } = await this.send(method, path, body);
-    expect(status >= 200 && status < 300, text).toBe(true);
-    return json;
-  }
-
-  /** Without `spec`, the tenant is implicit. */
-  async create(name: string, spec?: object) {
-    if (spec) await this.ok('PUT', `/admin/tenants/${name}`, spec);
-    await this.ok('PUT', `/t/${name}/v1/kv/k`, 1);
-  }
-
-  async add() {
-    await addNode(this);
-    await this.fleet.sleep(20_000);
-  }
-
-  async restartWith(vars: object) {
-    Object.assign(this.fleet.vars, vars);
-    for (const node of this.fleet.sites) stopNode(this, node);
-    this.fleet.down.clear();
-    await this.fleet.sleep(10_000);
-  }
-
-  async idOf(node: number): Promise<string> {
-    const { members } = await this.ok('POST', '/v3/cluster/member/list', { linearizable: true });
-    return members.find(({ name }: { name: string }) => name === `n${node}`).ID;
-  }
-
-  /** Returns the error message, or 'removed'. */
-  async remove(node: number, options: { site?: number; token?: string } = {}): Promise<string> {
-    const body = { ID: await this.idOf(node) };
-    const { json, status } = await this.send('POST', '/v3/cluster/member/remove', body, options);
-    return status === 200 ? 'removed' : json.message;
-  }
-
-  async untilLeaving() {
-    for (let ms = 0; !nodeList(this.fleet.vars)?.nodes.some(({ leaving }) => leaving); ms += 1) {
-      expect(ms).toBeLessThan(5_000);
-      await this.fleet.sleep(1);
-    }
-  }
-
-  /** The nodes of the group's voters and learners. */
-  nodesOf(id: string): number[] {
-    const { voters = [], learners = [] } = membersOf(this.fleet.group(id))[0] ?? {};
-    return [...voters, ...learners].map((slot) => this.fleet.siteOf(id, slot)).sort();
-  }
-
-  expectOn(ids: readonly string[], nodes: readonly number[]) {
-    expect(ids.map((id) => [id, this.nodesOf(id)])).toEqual(ids.map((id) => [id, nodes]));
-  }
-
-  async expectSettled() {
-    await this.fleet.sleep(100_000);
-    const { items } = await this.ok('GET', '/admin/jobs');
-    expect(items.filter(({ error }: { error?: string }) => error)).toEqual([]);
-    expect((await this.ok('GET', '/admin/tenants?attention=1')).items).toEqual([]);
-    if (this.fleet.sites.length >= 3) expect((await this.ok('GET', '/v1/nodes')).risk).toBeNull();
-  }
-}
-
-function scenario(title: string, nodes: number, work: (run: Operator) => Promise<void>) {
-  test(title, async () => {
-    for (const level of ['log', 'warn', 'error'] as const)
-      vi.spyOn(console, level).mockReturnValue();
-    const run = new Operator(1, { nodes }, () => {});
-    Object.assign(run.fleet.layout, { distanceMs: 2 });
-    Object.assign(run.fleet.vars, { OPEN_TENANTS: 'true', REPLACE_AFTER: '1m' });
-    const start = run.ok('PUT', '/v1/kv/k', 1).then(() => run.fleet.sleep(10_000));
-    await run.fleet.world.settle(start.then(() => work(run)));
-  });
-}
 
 scenario('every kind of tenant follows a cluster down to one node and back', 3, async (run) => {
   for (const name of ['implicit', 'adopted']) await run.create(name);
@@ -196,10 +120,8 @@ scenario('a node that is added while `default` is replaced gets a member of it',
   Object.assign(run.fleet.layout, { distanceMs: 60 });
   const replaced = run.ok('POST', '/admin/tenants/default/replace', {});
   while (!run.fleet.registryKeys('tenants/').includes('tenants/default')) await run.fleet.sleep(10);
-  const { json } = await run.send('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
-  expect(json.message).toContain('default is being replaced');
-  const { id } = await replaced;
   await run.add();
+  const { id } = await replaced;
   run.expectOn([id], [1, 2, 3, 4]);
   await run.expectSettled();
 });

@@ -3,9 +3,10 @@ import { beforeEach, expect, it } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import { adoptList, type NodeList } from '../../src/api/cluster/node-list.ts';
 import type { MemberStatus, TenantId } from '../../src/api/member.ts';
-import { readSizes, sizeRuleOf } from '../../src/control/nodes/sizes.ts';
+import { readSizes } from '../../src/control/nodes/sizes.ts';
 import { desiredVoters } from '../../src/control/placement.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
+import { wantedVoters } from '../../src/control/wanted-voters.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { groupSize } from '../../src/group/env.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
@@ -33,9 +34,16 @@ it.each([
 ])('a voter whose node is considered lost %s', (_, nodes, voters) => {
   const status = { members: [{ place: 3, error: 'unreachable' }] };
   const present = { voters: [1, 2, 3] };
-  expect(desiredVoters(envOf(nodesOf(nodes)), 'acme' as TenantId, present, status, 3, [3])).toEqual(
-    voters,
-  );
+  expect(
+    desiredVoters(
+      envOf(nodesOf(nodes)),
+      'acme' as TenantId,
+      present,
+      status,
+      { target: 3 },
+      { presumedLost: [3] },
+    ),
+  ).toEqual(voters);
 });
 
 it.each([
@@ -58,13 +66,28 @@ it.each([
   ['stays alone if it was made so', nodesOf(3), 'lone', [1], {}, [1]],
   ['stays alone if all are', nodesOf(3), 'sized', [1], { MEMBERS: '1' }, [1]],
   ['keeps three members with five nodes', nodesOf(5), 'sized', [1, 2, 3], {}, [1, 2, 3]],
-  ['is left to `member add` if it is the default one', nodesOf(3, 1, 3), 'default', [1], {}, [1]],
+  [
+    'is on every node if it is `default`',
+    nodesOf(4),
+    'default',
+    [1],
+    { MEMBERS: '1' },
+    [1, 2, 3, 4],
+  ],
+  [
+    'grows to five if it is the registry',
+    nodesOf(5),
+    '_system',
+    [1, 2, 3],
+    { MEMBERS: '1' },
+    [1, 2, 3, 4, 5],
+  ],
 ])('a tenant %s', (_, list, name, voters, vars, expected) => {
   const tenant = name as TenantId;
   const env = envOf(list, vars);
   const own = { place: 1, born: true, leaderPlace: 1, voters } as unknown as MemberStatus;
   const status = { tenant, leader: 1, members: [own] };
-  const slots = desiredVoters(env, tenant, own, status, name === 'lone' ? 'keep' : 'automatic');
+  const slots = desiredVoters(env, tenant, own, status, name === 'lone' ? { target: 'keep' } : {});
   expect(slots).toEqual(expected);
 });
 
@@ -78,7 +101,9 @@ it.each([
 ])('a tenant with a chosen size %s', (_, list, voters, size, expected) => {
   const env = list === null ? ({} as RouterEnv) : envOf(list);
   const member = { voters, leaderPlace: voters.at(-1) as number };
-  expect(desiredVoters(env, 'sized' as TenantId, member, { members: [] }, size)).toEqual(expected);
+  expect(
+    desiredVoters(env, 'sized' as TenantId, member, { members: [] }, { target: size }),
+  ).toEqual(expected);
 });
 
 it('a record follows its tenant to three members, unless an operator has chosen a size of one', async () => {
@@ -95,10 +120,8 @@ it('a record follows its tenant to three members, unless an operator has chosen 
   const context = { env, deadline: startDeadline(null, steadyMs()) };
   const names = ['usual', 'chosen', 'later'] as TenantId[];
   const sizes = await fleet.run(readSizes(context));
-  expect(names.map((id) => sizeRuleOf(env, id, 1, sizes.get(id)))).toEqual([
-    'automatic',
-    'keep',
-    'keep',
+  expect(names.map((id) => wantedVoters(env, id, sizes.get(id) ?? {}, { voters: [1] }))).toEqual([
+    3, 1, 1,
   ]);
   const usage = { atMs: 0, members: [1, 1002, 1003], bytes: 1, revision: 1 };
   await fleet.run(reportUsage(env, { id: 'usual', name: 'usual', ...usage }));

@@ -75,7 +75,7 @@ test('a report from a tenant that does not have its name is not stored', async (
   await report();
   await send('DELETE', `${path}?purge=1`);
   await report();
-  expect(fleet.registryKeys()).toEqual(['retired/acme']);
+  expect(fleet.registryKeys()).toEqual(['purged/acme/acme', 'retired/acme']);
 });
 
 test('an undeleted tenant keeps its usage, although its leader has not reported again', async () => {

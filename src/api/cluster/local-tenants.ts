@@ -3,9 +3,9 @@
  * file is not named after the object. So each member creates a file with its tenant's ID when it
  * starts.
  */
-import type { TenantId } from '../member.ts';
+import { parseMemberName, type TenantId } from '../member.ts';
 import type { ListEnv } from './node-list.ts';
-import { hasSlotNotesMark } from './slot-notes.ts';
+import { hasSlotNotesMark, objectNameOf, slotNotesDirectory } from './slot-notes.ts';
 
 const directoryUrl = 'http://notes/tenants/';
 const recordedTenants = new Set<TenantId>();
@@ -34,4 +34,14 @@ export async function listLocalTenants({ NOTES }: ListEnv): Promise<TenantId[]> 
   if (!response?.ok) return [...recordedTenants];
   const files = (await response.json()) as { readonly name: TenantId }[];
   return files.map(({ name }) => name);
+}
+
+/** The slots that have a note on this node, which include all that hold data. Throws if they cannot be listed. */
+export async function listLocalSlots({ NOTES }: ListEnv, tenant?: string) {
+  const response = await NOTES?.fetch(`http://notes/${slotNotesDirectory}/`);
+  if (!response || response.status === 404) return [];
+  if (!response.ok) throw new Error(`cannot list the notes of slots: status ${response.status}`);
+  return ((await response.json()) as { readonly name: string }[])
+    .flatMap(({ name }) => parseMemberName(objectNameOf(name)) ?? [])
+    .filter((slot) => tenant === undefined || slot.tenant === tenant);
 }

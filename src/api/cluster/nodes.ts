@@ -6,10 +6,10 @@
 import { dateMs } from '../clock.ts';
 import { configOf } from '../config.ts';
 import { perIsolate } from '../isolate.ts';
-import { memberName, type TenantId } from '../member.ts';
+import { type MemberName, memberName, type TenantId } from '../member.ts';
 import { abortAfter } from '../util/abort-after.ts';
 import { isDiskFull } from './disk.ts';
-import { listLocalTenants } from './local-tenants.ts';
+import { listLocalSlots, listLocalTenants } from './local-tenants.ts';
 import {
   adoptList,
   decodeList,
@@ -55,6 +55,9 @@ export const memberUrl = 'http://member';
 
 /** Returns the IDs of the tenants that have a member on the node, as JSON. */
 export const tenantsPath = '/tenants';
+
+/** Returns the node's slots, as JSON, of the tenant whose ID follows the path. */
+export const slotsPath = '/slots/';
 
 /** Returns the CopyVerdict, as JSON, of the tenant whose ID follows the path. */
 export const copiesPath = '/copies/';
@@ -247,14 +250,27 @@ export function reachesMajority(env: NodesEnv): Promise<boolean> {
 /** Returns the tenants that have a member on that node. */
 export async function tenantsOnNode(env: NodesEnv, number: number): Promise<TenantId[]> {
   const isHere = number === configOf(env).node;
-  if (isHere) return listLocalTenants(env);
+  return isHere ? listLocalTenants(env) : listOnNode(env, number, tenantsPath);
+}
+
+/** Returns the tenant's slots that may hold data on that node. */
+export async function slotsOnNode(env: NodesEnv, number: number, id: TenantId): Promise<number[]> {
+  const isHere = nodeList(env) === null || number === configOf(env).node;
+  const slots = isHere
+    ? listLocalSlots(env, id)
+    : listOnNode<MemberName>(env, number, slotsPath + id);
+  return (await slots).map(({ place }) => place);
+}
+
+async function listOnNode<Item>(env: NodesEnv, number: number, path: string): Promise<Item[]> {
   const node = otherNode(env, number);
   // A call to a machine that is cut off would wait for minutes.
   await probeNode(node);
   const { service, headers } = node;
-  const response = await service.fetch(memberUrl + tenantsPath, { headers });
+  const response = await service.fetch(memberUrl + path, { headers });
   if (!response.ok) throw new Error(`status ${response.status}`);
-  return (await response.json()) as TenantId[];
+  // An older version takes an unknown path for a ping.
+  return response.status === pingStatus ? [] : ((await response.json()) as Item[]);
 }
 
 /**

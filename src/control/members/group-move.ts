@@ -14,7 +14,6 @@ import { type ControlEnv, registryReplicas } from '../env.ts';
 import { dueKey, failureKey, jobIds, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { NoGroup } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
-import type { SizeRule } from '../placement.ts';
 import {
   type AuditEvent,
   Conflict,
@@ -28,6 +27,7 @@ import {
 } from '../registry.ts';
 import { type Placement, placementSchema, storedMoveSchema } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
+import type { SizeRule } from '../wanted-voters.ts';
 import { nextPollMs, reachTarget, startMove } from './loop.ts';
 import { type MoveState, type MoveTarget, unique } from './plan.ts';
 import { applyLeaderRegion } from './settings.ts';

@@ -8,18 +8,21 @@
 
 import { create } from '@bufbuild/protobuf';
 import { dateMs, sleep } from '../../api/clock.ts';
-import { isOnRemovedNode, nodeList } from '../../api/cluster/node-list.ts';
+import { isOnRemovedNode, nodeList, nodeOf } from '../../api/cluster/node-list.ts';
 import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import type { MemberStatus, TenantId } from '../../api/member.ts';
 import type { Move } from '../../api/responses/tenant.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { memberStatus } from '../../group/status.ts';
 import { jobTimeMs } from '../agreed-time.ts';
+import type { ControlEnv } from '../env.ts';
 import { reserveMs } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type GroupView, leaderStatus, NoLeader, submit } from '../membership.ts';
+import { startMembers } from '../nodes/start-members.ts';
 import { desiredLeader, isSameSlots, isWiped, slotRegions } from '../placement.ts';
 import type { ControlContext } from '../registry.ts';
+import { representsNodes } from '../wanted-voters.ts';
 import {
   isReady,
   isStalled,
@@ -107,6 +110,8 @@ export async function reachTarget(
       await recordDamagedCopies(context, id, damagedMembers(group.status));
       const planner = state.move.reason === 'replicas' ? planReplicas : planVoters;
       const plan = await planner(env, id, target, state, view);
+      const addsNode = representsNodes(env, id, view.leader) && hasNewNode(env, id, view, plan);
+      if (addsNode && (await startMembers(context, id)).hasChanged) continue;
       if (progressOf(plan) !== progressOf(state)) {
         const move = { ...plan.move, progressed_at: new Date(dateMs()).toISOString() };
         state = { move, placement: plan.placement };
@@ -150,6 +155,11 @@ async function viewOf(context: ControlContext, id: TenantId, isFirst: boolean): 
   if (nodeList(context.env) === null) return view;
   await sleep(1_000);
   return leaderStatus(context, id);
+}
+
+function hasNewNode(env: ControlEnv, id: TenantId, { leader }: GroupView, { voters }: MovePlan) {
+  const nodes = [...leader.voters, ...leader.learners].map((slot) => nodeOf(env, id, slot));
+  return voters.some((slot) => !nodes.includes(nodeOf(env, id, slot)));
 }
 
 function progressOf({ move, placement }: MoveState): string {

@@ -2,6 +2,7 @@
 
 import { dateMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
+import { hasFullDisk, pingAllNodes } from '../../api/cluster/nodes.ts';
 import { isReplicaSlot } from '../../api/location-hints.ts';
 import type { MemberStatus, TenantId } from '../../api/member.ts';
 import type { Move } from '../../api/responses/tenant.ts';
@@ -11,14 +12,15 @@ import { chooseReachable, type GroupView } from '../membership.ts';
 import {
   desiredVoters,
   hasLostNode,
+  isFailing,
   isSameSlots,
   isWiped,
   regionsByMember,
-  type SizeRule,
   slotRegions,
   votersInRegions,
 } from '../placement.ts';
 import { moveStalledMs, type Placement } from '../rows/record.ts';
+import { type SizeRule, voterCount } from '../wanted-voters.ts';
 import { inUsableSlots, isDamaged, successorsOfLearners } from './rebuild.ts';
 import { regionsToGrow, votersAfterShrink } from './resize.ts';
 
@@ -81,10 +83,15 @@ export async function planVoters(
   const size = placement.wanted?.length ?? target.size;
   const regionOf = slotRegions(placement.foundingRegions, view.status);
 
-  const count = typeof size === 'number' ? size : leader.voters.length;
-  // A shrink drops damaged voters first, because none of them could take over.
-  const surplus = Math.max(0, leader.voters.length - count);
-  const dropped = leader.voters.filter((slot) => isDamaged(view.status, slot)).slice(0, surplus);
+  const count = typeof size === 'number' ? size : voterCount(leader);
+  // A shrink drops damaged voters first, because none of them could take over, and then unreachable ones.
+  // Once new members vote, the surplus consists of those that they replace.
+  const ranksHealth = !isOnNodes && !move.joining.some((slot) => leader.voters.includes(slot));
+  const unfit = new Set([
+    ...leader.voters.filter((slot) => isDamaged(view.status, slot)),
+    ...leader.voters.filter((slot) => ranksHealth && isFailing(view.status, slot)),
+  ]);
+  const dropped = [...unfit].slice(0, Math.max(0, leader.voters.length - count));
   const avoided = [...lost, ...dropped];
   const inRegions = () =>
     chooseInRegions(env, id, target.regions, { move, placement }, view, {
@@ -92,8 +99,16 @@ export async function planVoters(
       candidates: members.filter((slot) => !avoided.includes(slot)),
       unavailable: [...(placement.borrowed ? [] : others), ...avoided],
     });
-  const onNodes = () =>
-    inUsableSlots(env, id, view, desiredVoters(env, id, leader, view.status, size, avoided), lost);
+  const onNodes = async () => {
+    const group = { ...leader, learners: others };
+    const copying = own.filter((slot) => move.joining.includes(slot) && !lost.includes(slot));
+    const health = { presumedLost: avoided, copying };
+    const choose = (downNodes: readonly number[]) =>
+      desiredVoters(env, id, group, view.status, { target: size }, { ...health, downNodes });
+    // A ping of a node that hangs takes a second, so it is sent only if the choice may depend on it.
+    const addsNone = choose([]).every((slot) => [...leader.voters, ...copying].includes(slot));
+    return inUsableSlots(env, id, view, choose(addsNone ? [] : await findDownNodes(env)), lost);
+  };
   const voters =
     target.onlySlot !== undefined ? [target.onlySlot] : await (isOnNodes ? onNodes() : inRegions());
   const renewing = isOnNodes ? slotsToRenew(view, voters, lost) : [];
@@ -139,6 +154,12 @@ export async function planVoters(
       ...(fixesSize && { wanted: voters.map(() => null) }),
     },
   };
+}
+
+async function findDownNodes(env: ControlEnv): Promise<number[]> {
+  const { unreachable } = await pingAllNodes(env);
+  const nodes = nodeList(env)?.nodes.map(({ number }) => number) ?? [];
+  return nodes.filter((node) => unreachable.includes(node) || hasFullDisk(env, node));
 }
 
 /** Chooses `count` voters outside a cluster of nodes. `candidates` are the members that may stay. */

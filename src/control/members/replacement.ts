@@ -254,7 +254,7 @@ function beginMove(
 function hasFreeNode(env: ControlEnv, id: TenantId, status: GroupStatus, lost: readonly number[]) {
   const leader = newestOf(status);
   if (leader === undefined) return false;
-  const voters = desiredVoters(env, id, leader, status, 'keep', lost);
+  const voters = desiredVoters(env, id, leader, status, { target: 'keep' }, { presumedLost: lost });
   return (
     !isSameSlots(voters, leader.voters) || slotsToRenew({ status, leader }, voters, lost).length > 0
   );

@@ -62,4 +62,4 @@ export async function awaitVoters(
 }
 
 export const expectedVoters = (env: ControlEnv, id: TenantId, size: number) =>
-  desiredVoters(env, id, { voters: [foundingSlots[0]] }, { members: [] }, size);
+  desiredVoters(env, id, { voters: [foundingSlots[0]] }, { members: [] }, { target: size });

@@ -3,7 +3,8 @@
  * Unfinished.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
+import { isOnRemovedNode, joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
+import { slotsOnNode } from '../../api/cluster/nodes.ts';
 import { BirthQuestionSchema } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
 import {
@@ -17,6 +18,7 @@ import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, tenantKey } from '../registry.ts';
+import type { Tenant } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { withDamagedCopies } from './rebuild.ts';
 
@@ -47,6 +49,24 @@ export async function wipeSlots(
       next = [...new Set(named.flat())].filter((slot) => !wiped.has(slot));
     }
   });
+}
+
+/**
+ * Also wipes the slots that each node lists, because a recovery or a change of members can leave a copy that no
+ * slot points to. Call it only for a purge that the registry has recorded.
+ */
+export async function wipeAllCopies(context: ControlContext, tenant: Tenant, used: number[]) {
+  const { env, deadline } = context;
+  const { id, replaced_by } = tenant;
+  const list = nodeList(env);
+  const nodes = list ? joinedNodes(list) : [{ number: 0, name: 'localhost' }];
+  const query = (node: number) =>
+    withTimeout(remainingMs(deadline) / 2, () => slotsOnNode(env, node, id)).catch(() => null);
+  const listed = await Promise.all(nodes.map(({ number }) => query(number)));
+  await wipeSlots(context, id, [...used, ...listed.flatMap((slots) => slots ?? [])], replaced_by);
+  const down = nodes.find((_, at) => listed[at] === null);
+  if (down) throw new Unfinished(`node ${down.name} is unavailable, and may have a copy of ${id}`);
+  if (nodeList(env)?.version !== list?.version) throw new Unfinished('the nodes have just changed');
 }
 
 /**

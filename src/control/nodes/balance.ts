@@ -1,16 +1,21 @@
 /** Gives one group the members that it should have on the present nodes. */
-import { isInherited, votersMax } from '../../api/cluster/node-list.ts';
+
+import { steadyMs } from '../../api/clock.ts';
+import { isInherited, nodeList, votersMax } from '../../api/cluster/node-list.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { foundingSlots } from '../../api/limits.ts';
-import { isDefaultId, type TenantId } from '../../api/member.ts';
+import { defaultTenant, isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
+import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, memberStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { moveGroup } from '../members/group-move.ts';
+import { moveGroup, requestMove } from '../members/group-move.ts';
 import { desiredVoters, hasLostNode, isSameSlots } from '../placement.ts';
-import { type ControlContext, tenantKey } from '../registry.ts';
+import { type ControlContext, RegistryError, tenantKey } from '../registry.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { forgetSize, rememberSize, type SizeSource, sizeRuleOf } from './sizes.ts';
+import { type SizeSource, voterCount, wantedVoters } from '../wanted-voters.ts';
+import { forgetSize, rememberSize } from './sizes.ts';
 
 /** Each move may copy a whole tenant. */
 export const movesAtOnce = 2;
@@ -39,11 +44,15 @@ export async function balanceGroup(
 async function move(context: ControlContext, status: GroupStatus, source: SizeSource) {
   const { env } = context;
   const { tenant: id } = status;
-  const voters = newestOf(status)?.voters ?? [];
-  const size = sizeRuleOf(env, id, voters.length, source);
-  const { record } = source;
-  if (!record && !isDefaultId(id) && voters.length > votersMax(env))
-    await rememberSize(context, id, voters);
+  const group = newestOf(status) ?? { voters: [] };
+  const { record, formerSize } = source;
+  if (!record && !isDefaultId(id) && voterCount(group) > votersMax(env))
+    await rememberSize(context, id, group);
+  const wanted = wantedVoters(env, id, source, group);
+  // The loop does not read the record, and the nodes may change again, so it gets the rule and not its result.
+  const rules = ['keep', record?.tenant.size ?? formerSize ?? 'keep', 'automatic'] as const;
+  const size =
+    rules.find((target) => wantedVoters(env, id, { target }, group) === wanted) ?? 'keep';
   // A number replaces the target of a resize, so it must come from the current record.
   const owner = typeof size === 'number' ? record?.tenant : undefined;
   if (owner) {
@@ -60,9 +69,8 @@ function isBalanced(env: ControlEnv, status: GroupStatus, source: SizeSource): b
   const { tenant: id } = status;
   const newest = newestOf(status);
   if (!newest) return false;
-  const rule = sizeRuleOf(env, id, newest.voters.length, source);
   return (
-    isSameSlots(desiredVoters(env, id, newest, status, rule), newest.voters) &&
+    isSameSlots(desiredVoters(env, id, newest, status, source), newest.voters) &&
     !newest.learners.some((slot) => hasLostNode(env, id, status, slot))
   );
 }
@@ -77,4 +85,29 @@ async function hasUninformedSlot(env: ControlEnv, id: TenantId): Promise<boolean
   return reports.some(
     (report) => 'born' in report && !report.isDeleted && report.voters.length === 0,
   );
+}
+
+const checked = perIsolate(() => new Set<string>());
+
+/**
+ * Called whenever a member starts. `default` is founded with 1, 3 or 5 voters, and older versions may have left it
+ * or the registry with too few. The target is a number, so that the job of an older version reaches it too.
+ */
+export async function growBuiltInGroups(env: ControlEnv, started: TenantId): Promise<void> {
+  const key = isDefaultId(started) ? started : '';
+  if ((nodeList(env)?.nodes.length ?? 0) < 2 || checked().has(key)) return;
+  checked().add(key);
+  const context = () => ({ env, deadline: startDeadline(null, steadyMs()) });
+  try {
+    const record = await readRecord(context(), tenantKey(defaultTenant));
+    for (const id of [systemTenant, record?.tenant.id ?? defaultTenant]) {
+      const group = newestOf(await groupStatus(env, id));
+      if (!group || group.isDeleted) continue;
+      const size = wantedVoters(env, id, {}, group);
+      if (size > voterCount(group)) await requestMove(context(), id, { size });
+    }
+  } catch (error) {
+    if (!(error instanceof RegistryError)) throw error;
+    checked().delete(key);
+  }
 }

@@ -16,7 +16,7 @@ import {
 } from '../../api/cluster/node-list.ts';
 import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
-import { isDefaultId, type TenantId } from '../../api/member.ts';
+import { isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
 import { type Deadline, isExpired, startDeadline } from '../../group/deadline.ts';
 import { withoutLagging } from '../../group/lag.ts';
 import { hasLeader } from '../../group/leader.ts';
@@ -30,7 +30,8 @@ import {
 import type { ControlEnv } from '../env.ts';
 import { desiredVoters, isSameSlots } from '../placement.ts';
 import { RegistryError } from '../registry.ts';
-import { readSizes, type SizeSource, type Sizes, sizeRuleOf } from './sizes.ts';
+import { representsNodes, type SizeSource } from '../wanted-voters.ts';
+import { readSizes, type Sizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
 import { forEachTenant, listedMembers, tenantsOf } from './tenants.ts';
 
@@ -146,7 +147,7 @@ async function nodesAwaitingVoter(
   env: ControlEnv,
   tenant: TenantId,
   status: GroupStatus,
-  source?: SizeSource,
+  source: SizeSource = {},
 ): Promise<number[] | null> {
   const newest = newestOf(status);
   if (!newest) return status.members.some((member) => 'error' in member) ? null : [];
@@ -156,8 +157,7 @@ async function nodesAwaitingVoter(
     const knowsIsVoter = !reported || !('born' in reported) || reported.voters.includes(slot);
     return newest.voters.includes(slot) && knowsIsVoter;
   };
-  const rule = sizeRuleOf(env, tenant, newest.voters.length, source);
-  const awaited = desiredVoters(env, tenant, newest, status, rule)
+  const awaited = desiredVoters(env, tenant, newest, status, source)
     .filter((slot) => !isVoting(slot))
     .map((slot) => nodeOf(env, tenant, slot) ?? 0);
   if (!isDefaultId(tenant) || newest.isDeleted) return awaited;
@@ -170,10 +170,12 @@ async function nodesAwaitingVoter(
   return [...awaited, ...started.map(({ number }) => number)];
 }
 
-/** A tenant with one member depends on its node by design. */
+/** A tenant with one member depends on its node by design, but the whole cluster needs these two groups. */
 function survivesAnyNode(env: ControlEnv, tenant: TenantId, status: GroupStatus): boolean {
   const newest = newestOf(status);
-  if (!newest || newest.voters.length === 1) return true;
+  if (!newest) return true;
+  if (newest.voters.length === 1)
+    return tenant !== systemTenant && !representsNodes(env, tenant, newest);
   const { voters } = newest;
   const healthy = status.members
     .filter(isInitialized)
@@ -224,9 +226,10 @@ export async function joiningNodes(routerEnv: ControlEnv): Promise<ReadonlySet<n
     else if (awaited.length === 0) open.delete(tenant);
     for (const node of awaited ?? []) nodes.add(node);
   });
-  // The cluster's original nodes have had their voters from the beginning.
-  if (!isComplete)
-    for (const { number } of list.nodes) if (number > list.ring.length) nodes.add(number);
+  // The cluster's original nodes never join, even if a group grows onto them.
+  for (const { number } of list.nodes)
+    if (number <= list.ring.length) nodes.delete(number);
+    else if (!isComplete) nodes.add(number);
   if (tenants !== null) joiningByList.set(list, { open, nodes, checkedAtMs: steadyMs() });
   return nodes;
 }

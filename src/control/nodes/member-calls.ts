@@ -10,6 +10,7 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { sleep, steadyMs } from '../../api/clock.ts';
 import {
+  firstSlotOfJoined,
   isRemoved,
   type ListedNode,
   type NodeList,
@@ -23,16 +24,16 @@ import {
   type Member,
   MemberListResponseSchema,
   MemberRemoveResponseSchema,
+  MemberSchema,
 } from '../../api/gen/cluster_pb.js';
 import type { Cluster } from '../../api/gen/member_pb.js';
-import { defaultTenant, isDefaultId } from '../../api/member.ts';
+import { isDefaultId } from '../../api/member.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { type GroupRequest, type GroupResult, type Refused, refused } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';
 import { memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { type ControlContext, RegistryError, tenantKey } from '../registry.ts';
-import { readRecord } from '../rows/records.ts';
+import { RegistryError } from '../registry.ts';
 import { changeNodes, requireNodesReady, withExpectedNode } from './change.ts';
 import { beginRemoval, finishRemoval, labelOf, requireQuorumsWithout } from './removal.ts';
 import { listedMembers, requestMemberList } from './tenants.ts';
@@ -44,11 +45,12 @@ type ClusterResult = GroupResult & { readonly reason?: string };
 const replyMarginMs = 300;
 const retryAfterMs = 500;
 
-export function sendClusterRequest(
+export async function sendClusterRequest(
   call: GroupRequest,
   request: Cluster['request'],
 ): Promise<ClusterResult> {
   if (nodeList(call.env) === null || !isDefaultId(call.tenant)) return sendToGroup(call);
+  if (request.case === 'list') return withAllNodes(call, await sendToGroup(call));
   if (request.case === 'add') return addNode(call, request.value.peerURLs);
   return request.case === 'remove' ? removeNode(call, request.value.ID) : sendToGroup(call);
 }
@@ -72,7 +74,6 @@ async function addNode(call: GroupRequest, urls: readonly string[]): Promise<Clu
   // Any obstacle to changing the nodes has to be found before the group adds the member.
   const obstacle =
     (await refusalOf(requireNodesReady(context))) ??
-    (await replacementRefusal(context)) ??
     (taken && (await checkPermission(call))) ??
     (taken && (await removalRefusal(taken, requireQuorumsWithout(context, taken))));
   if (obstacle) return obstacle;
@@ -92,21 +93,25 @@ async function addNode(call: GroupRequest, urls: readonly string[]): Promise<Clu
   return result.ok ? result : refused('PeerURLExist', false, '');
 }
 
-/** A replacement gives the new group a member on each node that has joined, and would drop any other. */
-async function replacementRefusal(context: ControlContext): Promise<ClusterResult | null> {
-  const check = async () => {
-    const record = await readRecord(context, tenantKey(defaultTenant));
-    if (record?.replacement || (record?.isResizing && record.tenant.replaced))
-      throw new Unfinished(`${defaultTenant} is being replaced; retry when that has finished`);
-  };
-  const refusal = await refusalOf(check());
-  return refusal && explained(refusal, refusal.detail);
+/**
+ * Lists a node without a member as an unstarted one, so that it can be removed. `default` may have been replaced
+ * or recovered while the node was down. The ID is the node's number, and those of members are random.
+ */
+function withAllNodes(call: GroupRequest, result: GroupResult): GroupResult {
+  if (!result.ok) return result;
+  const listing = fromBinary(MemberListResponseSchema, result.response);
+  const listed = listing.members.map((member) => nodeOfMember(call, member)?.number);
+  const others = (nodeList(call.env) as NodeList).nodes
+    .filter(({ number, leaving }) => !leaving && !listed.includes(number))
+    .map(({ number, url }) => create(MemberSchema, { ID: BigInt(number), peerURLs: [url] }));
+  listing.members.unshift(...others);
+  return { ...result, response: toBinary(MemberListResponseSchema, listing) };
 }
 
 async function removeNode(request: GroupRequest, id: bigint): Promise<ClusterResult> {
   const [env, listing] = await Promise.all([
     skipUnreachableNodes(request.env),
-    requestMemberList(request),
+    requestMemberList(request).then((result) => withAllNodes(request, result)),
   ]);
   if (!listing.ok) return refused('NoLeader', false, 'the members could not be listed');
   const call = { ...request, env };
@@ -147,9 +152,9 @@ async function nodeToRemove(call: GroupRequest, members: readonly Member[], id: 
   return 'born' in status && !status.born ? undefined : node;
 }
 
-/** etcd's check. The group makes it too, but only after the other tenants have moved. */
+/** etcd's check, without the entries of `withAllNodes`. The group makes it too, but only after the other tenants have moved. */
 function leavesEnoughStarted(members: readonly Member[], id: bigint): boolean {
-  const voters = members.filter(({ isLearner }) => !isLearner);
+  const voters = members.filter(({ ID, isLearner }) => !isLearner && ID >= firstSlotOfJoined);
   const others = voters.filter(({ ID }) => ID !== id);
   const started = others.filter(({ name }) => name !== '');
   return others.length === voters.length || 2 * started.length > others.length;

@@ -3,22 +3,13 @@
  * copies the data, and then takes the old one's vote in one change.
  */
 
-import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
 import { dateMs, steadyMs } from '../../api/clock.ts';
-import {
-  type NodeList,
-  nodeList,
-  slotOfJoined,
-  stayingNodes,
-} from '../../api/cluster/node-list.ts';
+import { nodeList } from '../../api/cluster/node-list.ts';
 import { pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
-import { urlOfSlot } from '../../api/etcd/peer-urls.ts';
-import { ClusterSchema } from '../../api/gen/member_pb.js';
 import { defaultTenant, isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
 import { reasonOf } from '../../backup/files.ts';
-import { operator } from '../../group/credentials.ts';
-import { type Deadline, startDeadline } from '../../group/deadline.ts';
+import { startDeadline } from '../../group/deadline.ts';
 import {
   type GroupStatus,
   groupStatus,
@@ -29,16 +20,17 @@ import type { ControlEnv } from '../env.ts';
 import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
 import { type JobOutcome, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { continuePass, type PassItem } from '../jobs/pass.ts';
-import { submit } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
 import type { ControlContext } from '../registry.ts';
+import { representsNodes, type SizeSource } from '../wanted-voters.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
-import { forgetSize, readSizes, type SizeSource } from './sizes.ts';
+import { forgetSize, readSizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
 import { renewTombstones } from './standing.ts';
-import { listedMembers, tenantsOf } from './tenants.ts';
+import { startMembers } from './start-members.ts';
+import { tenantsOf } from './tenants.ts';
 
 const changeWithinMs = 15_000;
 /** One attempt has to check all tenants. */
@@ -179,33 +171,20 @@ async function rebalanceTenant(
   if (newest === undefined && before.members.some(hasDeletionTombstone))
     return source?.formerSize ? forgetSize({ env, deadline }, tenant) : undefined;
   if (newest === undefined) return requireAllReachable(before);
-  if (isDefaultId(tenant) && !newest.isDeleted) await startMembers(env, tenant, deadline);
+  const started = representsNodes(env, tenant, newest, source)
+    ? await startMembers({ env, deadline }, tenant)
+    : null;
   // A leaving node stays in `etcdctl member list` until the other tenants have left it.
   if (isDefaultId(tenant) && nodeList(env)?.nodes.some(({ leaving }) => leaving)) return;
-  requireAllReachable(await balanceGroup({ env, deadline }, before, source));
+  const status = started?.hasChanged ? await groupStatus(env, tenant) : before;
+  requireAllReachable(await balanceGroup({ env, deadline }, status, source));
+  // Voters that share a node can leave only after the new one has been promoted.
+  if (started?.hasUnstarted && newestOf(status)?.learners.length)
+    throw new Unfinished(`a new member of ${defaultTenant} is still copying its data`);
 }
 
 /** A node that has just joined does not serve yet, so its members are unknown. */
 function requireAllReachable({ tenant, members }: GroupStatus): void {
   const unreachable = members.find((member) => 'error' in member);
   if (unreachable) throw new Unfinished(`member ${unreachable.place} of ${tenant} is unreachable`);
-}
-
-/**
- * `member add` has given each new node a member of the default tenant. This assigns that member its
- * slot.
- */
-async function startMembers(env: ControlEnv, tenant: TenantId, deadline: Deadline): Promise<void> {
-  const request = { env, tenant, credentials: operator, deadline };
-  const members = await listedMembers(request);
-  if (members === null) throw new Unfinished(`${defaultTenant} has no leader`);
-  for (const { number, url } of stayingNodes(nodeList(env) as NodeList)) {
-    const slotUrl = urlOfSlot(slotOfJoined(number));
-    const member = members.find(({ peerURLs }) => peerURLs.includes(url));
-    if (member?.name !== '' || member.peerURLs.includes(slotUrl)) continue;
-    const value = { ID: member.ID, peerURLs: [url, slotUrl] };
-    const request = { case: 'update', value } as const;
-    const op = { case: 'cluster', value: create(ClusterSchema, { request }) } as const;
-    await submit({ env, deadline }, tenant, { kind: 'write', op });
-  }
 }

@@ -31,9 +31,10 @@ import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { isWiped } from '../placement.ts';
 import type { ControlContext } from '../registry.ts';
+import { hasServed } from '../rows/record.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, newestNodes, withLeavingNode, withoutNode } from './change.ts';
-import { hasServed, readSizes, type Sizes } from './sizes.ts';
+import { readSizes, type Sizes } from './sizes.ts';
 import { forEachTenant } from './tenants.ts';
 
 const checksAtOnce = 32;

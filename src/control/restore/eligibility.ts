@@ -4,10 +4,17 @@
  */
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { followSuccessors } from '../../group/successor.ts';
-import { type ControlContext, readRow, tenantKey } from '../registry.ts';
+import {
+  type ControlContext,
+  prefixEnd,
+  type Row,
+  readRow,
+  scanRows,
+  tenantKey,
+} from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import { isReachedByName } from '../rows/implicit.ts';
-import { deletedKey } from '../rows/record.ts';
+import { deletedKey, purgedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import type { RestoreSource } from '../rows/restore.ts';
 import {
@@ -15,7 +22,6 @@ import {
   parseOrFailed,
   type RestoreNote,
   type RestoreOrigin,
-  type TenantRestore,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
 import { votersIn } from '../tenants/create.ts';
@@ -99,11 +105,26 @@ export async function eligibilityOf(
 /** Returns a note if the operator purged the tenant before a run had restored it, and has not asked for it back. */
 export async function purgedUnrestoredNote(
   context: ControlContext,
-  { name, id, state }: TenantRestore,
-  revives: readonly string[] = [],
+  { source, revives = [] }: { source: RestoreSource; revives?: readonly string[] | undefined },
+  { name, id }: BackupEntry,
+  row: Row | null,
 ): Promise<RestoreNote | undefined> {
-  if (state.step !== 'deleted' || revives.includes(name)) return undefined;
-  if ((await readRecord(context, deletedKey(id)))?.tenant.state === 'deleted') return undefined;
+  const { state, origin } = row ? parseOrFailed(row) : {};
+  const isPurged = async () => {
+    if (state?.step === 'deleted')
+      return (await readRecord(context, deletedKey(id)))?.tenant.state !== 'deleted';
+    // `default` never passes to another customer, and `fateOf` judges a tenant that was restored.
+    if (name === defaultTenant || (origin && origin.deployment === source.deployment)) return false;
+    if (await readRow(context, purgedKey(name, origin?.id ?? id))) return true;
+    if (!row || state?.step !== 'ended' || state.result !== 'skipped') return false;
+    // The tenant that was in its way may have had another ID.
+    const prefix = purgedKey(name, '');
+    for await (const purges of scanRows(context, prefix, prefixEnd(prefix)))
+      if (purges.some(({ modRevision }) => modRevision > row.modRevision))
+        return (await readRecord(context, tenantKey(name)))?.tenant.id !== id;
+    return false;
+  };
+  if (revives.includes(name) || !(await isPurged())) return undefined;
   return infoNote(
     `it was purged before it had been restored; to bring it back, add --revive ${name}`,
   );

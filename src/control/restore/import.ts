@@ -22,7 +22,7 @@ import {
   tenantKey,
 } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
-import { deletedKey, retiredKey, serializeRecord } from '../rows/record.ts';
+import { deletedKey, purgedKey, retiredKey, serializeRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import type { Restore } from '../rows/restore.ts';
 import {
@@ -41,7 +41,7 @@ import { openFile, secretsIn } from './source.ts';
 
 type Writes = Pick<RegistryChange, 'unchanged' | 'put'> & Partial<Pick<RegistryChange, 'drop'>>;
 
-/** Each item takes up to two of the 128 operations that a transaction may have. */
+/** Each item takes up to three of the 128 operations that a transaction may have. */
 const itemsPerCommit = 25;
 const noWrites: Writes = { unchanged: [], put: [] };
 
@@ -115,6 +115,7 @@ async function readEarlier(context: ControlContext, id: TenantId) {
   const row = await readRow(context, key);
   return {
     key,
+    row,
     guard: [key, row?.modRevision ?? 0n] as const,
     known: row && parseOrFailed(row),
   };
@@ -122,32 +123,35 @@ async function readEarlier(context: ControlContext, id: TenantId) {
 
 async function entryWrites(
   context: ControlContext,
-  { run, revives }: Restore,
+  restore: Restore,
   entry: BackupEntry,
 ): Promise<Writes> {
   const { name, id, record } = entry;
-  const { key, guard, known: existing } = await readEarlier(context, id);
+  const { run, revives } = restore;
+  const { key, row, guard, known: existing } = await readEarlier(context, id);
   const isImported = existing?.run === run && existing.state.step !== 'retiring';
   if ((isImported && !entry.isSuperseded) || isExpired(entry)) return noWrites;
-  const note = existing && (await purgedUnrestoredNote(context, existing, revives));
-  if (note)
-    return { unchanged: [guard], put: [[key, serializeTenantRestore({ ...existing, run, note })]] };
+  const note = await purgedUnrestoredNote(context, restore, entry, row);
   const { origin, displaced, state } = existing ?? {};
   const transfer = state && 'transfer' in state ? state.transfer : undefined;
-  const waiting: TenantRestore = {
+  const next: TenantRestore = {
     run,
     name,
     id,
     origin,
     displaced,
-    state: { step: 'claiming', entry, transfer },
+    note,
+    state: note ? { step: 'deleted', entry } : { step: 'claiming', entry, transfer },
   };
-  const writes = { unchanged: [guard], put: [[key, serializeTenantRestore(waiting)] as const] };
+  const put = [[key, serializeTenantRestore(next)] as const];
+  const drop = revives?.includes(name) ? [purgedKey(name, id)] : [];
+  const writes = { unchanged: [guard], put, drop };
+  if (note) return writes;
   if (entry.isSuperseded) {
     const present = await readRecord(context, tenantKey(name));
     if (!present || !isPlaceholder(present) || present.tenant.id !== id) return writes;
     const unchanged = [guard, [tenantKey(name), present.modRevision] as const];
-    return { ...writes, unchanged, drop: [tenantKey(name)] };
+    return { ...writes, unchanged, drop: [...drop, tenantKey(name)] };
   }
   if (record === undefined || isDeletedEntry(entry)) return writes;
   const keys = [tenantKey(name), deletedKey(id)];
@@ -155,7 +159,8 @@ async function entryWrites(
   if (rows.some((row) => row !== null)) return writes;
   return {
     unchanged: [guard, [tenantKey(name), 0n]],
-    put: [...writes.put, [tenantKey(name), serializeRecord(placeholderOf(context.env, record))]],
+    drop,
+    put: [...put, [tenantKey(name), serializeRecord(placeholderOf(context.env, record))]],
   };
 }
 

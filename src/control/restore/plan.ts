@@ -84,7 +84,7 @@ async function planTenant(
   try {
     const row = await readRow(context, tenantRestoreKey(id));
     const earlier = row && parseOrFailed(row);
-    const purged = earlier && (await purgedUnrestoredNote(context, earlier, revive));
+    const purged = await purgedUnrestoredNote(context, { source, revives: revive }, entry, row);
     if (purged) return itemWith('skipped', purged);
     const eligibility = await eligibilityOf(context, source, entry, earlier?.origin, revive);
     if (eligibility.kind === 'unsupported') return itemWith('failed', eligibility.note);

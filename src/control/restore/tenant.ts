@@ -45,6 +45,7 @@ import { countVoters } from '../tenants/create.ts';
 import { TenantError } from '../tenants/errors.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
+import { wantedVoters } from '../wanted-voters.ts';
 import { TenantBackups, type UsableBackup } from './choice.ts';
 import { Claim } from './claim.ts';
 import {
@@ -53,6 +54,7 @@ import {
   isReplaceable,
   isWorthReplacing,
   occupiedNotes,
+  purgedUnrestoredNote,
   settingsRevisionOf,
   staleNote,
 } from './eligibility.ts';
@@ -164,6 +166,9 @@ export class TenantRestorer {
       return this.progress.save({ state: { step: 'loading', entry, transfer } });
     const { source, revives } = this.restore;
     const eligibility = await eligibilityOf(this.context, source, entry, origin, revives);
+    // The purge may have begun after this run did.
+    if (await purgedUnrestoredNote(this.context, this.restore, entry, this.progress.stored))
+      return this.skip(entry, deletedNote);
     if (this.restore.replaces && isReplaceable(entry, eligibility))
       return this.beginReplacement(entry);
     switch (eligibility.kind) {
@@ -406,13 +411,13 @@ export class TenantRestorer {
         const written = await writeRecord(this.context, present, restoredRecord(env, saved));
         await tryStep(this.context, written, finishChange);
       }
-      if (tenant.size > 1 && (await countVoters(env, id)) < tenant.size)
-        throw new Unfinished(stillCopying);
+      const wanted = wantedVoters(env, id, { target: tenant.size }, { voters: [] });
+      if (wanted > 1 && (await countVoters(env, id)) < wanted) throw new Unfinished(stillCopying);
       // A successor is closed until it has its settings. A larger group gets them before its members.
-      if (tenant.size === 1 && tenant.replaced && present.due !== null)
+      if (wanted === 1 && tenant.replaced && present.due !== null)
         await applySettings(this.context, tenant, present.placement);
-    } else if (!entry.record && !origin?.id && !present && groupSize(env) > 1) {
-      if (!(await moveGroup(this.context, id, { size: groupSize(env) })))
+    } else if (!entry.record && !origin?.id && !present && groupSize(env, id) > 1) {
+      if (!(await moveGroup(this.context, id, { size: groupSize(env, id) })))
         throw new Unfinished(stillCopying);
     }
     const complete = origin && { ...origin, lacksMembers: undefined };

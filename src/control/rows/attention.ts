@@ -6,7 +6,6 @@ import {
   type ListEnv,
   nodeList,
   nodeOf,
-  votersMax,
 } from '../../api/cluster/node-list.ts';
 import { isScratchId } from '../../api/drill.ts';
 import { foundingSlots } from '../../api/limits.ts';
@@ -15,6 +14,7 @@ import { isDefaultId } from '../../api/member.ts';
 import { attentionReasons, type RegionRisk } from '../../api/responses/tenant.ts';
 import { type TenantUsage, votersOf, wasLimited } from '../../api/usage.ts';
 import { regionRisk } from '../../group/region-risk.ts';
+import { wantedVoters } from '../wanted-voters.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
 import { isPlaceholder } from './tenant-restore.ts';
 
@@ -91,7 +91,8 @@ export function attentionReasonsOf(
   // A drill causes problems on purpose, and reports them itself.
   if (isScratchId(tenant.id)) return [];
   const { move } = tenant;
-  const size = Math.min(tenant.size, votersMax(env));
+  const group = { voters: usage ? votersOf(usage) : [], learners: usage?.learners ?? [] };
+  const size = wantedVoters(env, tenant.id, { target: tenant.size }, group);
   const { alarms = [], quotaBytes = Number.POSITIVE_INFINITY } = usage ?? {};
   const bytes = usage?.neededBytes ?? usage?.bytes ?? 0;
   const isFull = alarms.includes('NOSPACE') || bytes >= quotaBytes;
@@ -104,7 +105,7 @@ export function attentionReasonsOf(
     'no-leader': usage?.isLeaderless === true,
     limited: usage !== undefined && wasLimited(usage, nowMs),
     unsaved: isUnsaved,
-    members: !isResizing && !move && usage !== undefined && votersOf(usage).length !== size,
+    members: !isResizing && !move && usage !== undefined && group.voters.length !== size,
     'token-expiring': (usage?.expiringTokens ?? []).length > 0,
     'region-risk': reportedRegionRisk(record, usage)?.command !== undefined,
   };

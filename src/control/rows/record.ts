@@ -212,6 +212,14 @@ export const firstRunDelayMs = 60_000;
 export const usageKey = (name: string) => `usage/${name}`;
 export const deletedKey = (id: string) => `deleted/${id}`;
 export const retiredKey = (name: string) => `retired/${name}`;
+/** Backups outlive a purge, so this row keeps a restore from reviving the tenant. */
+export const purgedKey = (name: string, id: string) => `purged/${name}/${id}`;
+
+/** Whether clients have been able to use the tenant. A successor is stored as deleted until it gets its name. */
+export function hasServed({ tenant, stateBefore }: Pick<TenantRecord, 'tenant' | 'stateBefore'>) {
+  const { state, updated_at } = tenant;
+  return (stateBefore ?? state) !== 'creating' && (state !== 'deleted' || updated_at !== undefined);
+}
 
 const copySchema: v.GenericSchema<Copy> = v.object({
   from: tenantId,

@@ -1,4 +1,6 @@
 /** Reads and writes the records of tenants, each together with its job (record.ts). */
+
+import { isScratchId } from '../../api/drill.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey, failureKey } from '../jobs/job.ts';
 import {
@@ -15,7 +17,9 @@ import {
 import {
   deletedKey,
   firstRunDelayMs,
+  hasServed,
   parseRecord,
+  purgedKey,
   serializeRecord,
   type Tenant,
   type TenantRecord,
@@ -55,11 +59,14 @@ export async function writeRecord(
   // An implicit tenant that gets a record is backed up by that record from then on.
   const adopted =
     before.modRevision === 0n && tenant.id === tenant.name ? [implicitKey(tenant.id)] : [];
+  const isPurge = tenant.state === 'purging' && before.tenant.state !== 'purging';
+  const mayHaveBackups = hasServed({ stateBefore: null, ...before }) && !isScratchId(tenant.id);
   const modRevision = await commit(context, {
     unchanged: [[from, before.modRevision], ...unchanged],
     put: [
       [to, serializeRecord(after)],
       ...(next === null ? [] : [[next, tenant.name] as const]),
+      ...(isPurge && mayHaveBackups ? [[purgedKey(tenant.name, tenant.id), ''] as const] : []),
       ...put,
     ],
     drop: [...(from === to ? [] : [from]), ...jobKeys(former), ...new Set([...adopted, ...drop])],

@@ -17,10 +17,11 @@ import {
   groupStatus,
   hasDeletionTombstone,
   isInitialized,
+  newestOf,
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { readGroupMove } from '../members/group-move.ts';
-import { fullSize, plannedSize } from '../nodes/sizes.ts';
+import { sizeToRecord } from '../nodes/sizes.ts';
 import {
   type AuditEvent,
   type ControlContext,
@@ -216,10 +217,8 @@ export async function newTenant(
   if (!adopt && nodeList(env) !== null && status?.members.some(hasDeletionTombstone))
     return newTenant(context, name, spec, isRetired, false, true);
   if (!adopt) return { ...tenant, ...historyOfNewTenant(env) };
-  const adopted = {
-    ...tenant,
-    size: await fullSize(context, tenant.id, plannedSize(move, voters)),
-  };
+  const group = (status && newestOf(status)) ?? { voters };
+  const adopted = { ...tenant, size: await sizeToRecord(context, tenant.id, move, group) };
   return checkReadSettings(env, { ...adopted, ...(status && historyOfGroup(status)) });
 }
 

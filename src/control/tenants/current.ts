@@ -7,7 +7,7 @@ import { defaultTenant, withHistory } from '../../api/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { readGroupMove } from '../members/group-move.ts';
-import { fullSize, plannedSize } from '../nodes/sizes.ts';
+import { sizeToRecord } from '../nodes/sizes.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { isReachedByName, unwrittenRecord } from '../rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../rows/record.ts';
@@ -47,12 +47,10 @@ async function recordOf(
   const voters = votersIn(status);
   const exists = voters.length > 0;
   if (!exists && !isDefault) return null;
-  const size = exists
-    ? await fullSize(context, id, plannedSize(move, voters))
-    : groupSize(context.env);
+  const newest = newestOf(status);
+  const size = newest ? await sizeToRecord(context, id, move, newest) : groupSize(context.env, id);
   const history = exists ? historyOfGroup(status) : historyOfNewTenant(context.env);
   // A group that has outlived its registry ignores settings that are not newer than its own. A closed one must stay so.
-  const newest = newestOf(status);
   const revision = (!newest?.isDeleted && newest?.settingsRevision) || 1;
   return unwrittenRecord(name, size, { revision, ...history });
 }

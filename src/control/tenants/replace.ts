@@ -113,13 +113,6 @@ export async function checkReplaceable(context: ControlContext, present: TenantR
   const { name, id, state } = present.tenant;
   await checkRestored(context, present);
   if (state === 'creating') throw new TenantError('not-ready', `${name} is being created`);
-  // The member that represents the new node is in the old group.
-  const added = nodeList(context.env)?.nodes.find((node) => node.name === '');
-  if (name === defaultTenant && added)
-    throw new TenantError(
-      'not-ready',
-      `${name} cannot be replaced while a node is being added; start or remove the node at ${added.url}`,
-    );
   if (await hasLeader(context.env, id)) return;
   if (await isHeld(context, id))
     throw new TenantError('not-ready', await unrestoredReason(context, present.tenant));
@@ -176,7 +169,10 @@ async function prepare(
 /** The settings that reopen the group are newer than the fence, so a delayed fence has no effect. */
 async function cancel(context: ControlContext, record: TenantRecord): Promise<void> {
   const tenant = { ...record.tenant, revision: record.tenant.revision + 2 };
-  const open = { ...record, tenant, due: firstDue(tenant), replacement: undefined };
+  // A node may have joined while `default` was closed.
+  const followsNodes = tenant.name === defaultTenant && nodeList(context.env) !== null;
+  const isResizing = record.isResizing || followsNodes;
+  const open = { ...record, tenant, isResizing, due: firstDue(tenant), replacement: undefined };
   await tryStep(context, await writeRecord(context, record, open), finishChange);
 }
 

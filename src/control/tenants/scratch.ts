@@ -13,6 +13,7 @@ import { callMs } from '../jobs/budget.ts';
 import { dueKey, jobIds, type Reconciler } from '../jobs/job.ts';
 import { type ControlContext, commit } from '../registry.ts';
 import type { Tenant } from '../rows/record.ts';
+import { wantedVoters } from '../wanted-voters.ts';
 import { insertRecord, newTenant } from './create.ts';
 import { replaceableRecord } from './current.ts';
 import { deleteTenant } from './delete.ts';
@@ -43,14 +44,15 @@ async function placementLike(context: ControlContext, name: string): Promise<Som
   if (record === null) throw noSuchTenant(env, name);
   const { id, size, jurisdiction, replicas, local_reads } = record.tenant;
   const status = await groupStatus(env, id);
-  const voters = newestOf(status)?.voters ?? [];
+  const { voters = [], learners = [] } = newestOf(status) ?? {};
   if (voters.length === 0)
     throw new TenantError('not-ready', `${name} has no members yet, or none of them responds`);
   const settings = { size: voters.length, jurisdiction, replicas, local_reads };
-  if (voters.length !== size)
+  const wanted = wantedVoters(env, id, { target: size }, { voters, learners });
+  if (voters.length !== wanted)
     throw new TenantError(
       'not-ready',
-      `${name} has ${voters.length} voters, but its size is ${size}`,
+      `${name} has ${voters.length} voters, but its size is ${wanted}`,
     );
   if (configOf(env).isSelfHosted) return settings;
   const regions = voters.map((slot) => {

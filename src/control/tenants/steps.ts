@@ -19,7 +19,7 @@ import {
   enableLocalReads,
   LocalReadsBlocked,
 } from '../members/settings.ts';
-import { createObjectsInRegions, wipeSlots } from '../members/slots.ts';
+import { createObjectsInRegions, wipeAllCopies } from '../members/slots.ts';
 import { Refused, requireLeader } from '../membership.ts';
 import { type ControlContext, RegistryError } from '../registry.ts';
 import { envFor, hasReadSettings, type Tenant, type TenantRecord } from '../rows/record.ts';
@@ -205,7 +205,7 @@ export async function finishPurge(context: ControlContext, initial: TenantRecord
     ...(placement?.slots ?? []),
     ...(isClosed(record) ? [] : furtherSlots(context.env)),
   ];
-  await wipeSlots(context, tenant.id, slots, tenant.replaced_by);
+  await wipeAllCopies(context, tenant, slots);
   await markPurged(context, tenant);
   const writes = await closeUsageWrites(context, tenant.id);
   await dropRecord(context, record, { ...writes, drop: [finalBackupKey(tenant.id)] });

@@ -6,7 +6,7 @@
 import { WorkerEntrypoint } from 'cloudflare:workers';
 import { equalBytes } from '../../api/auth/constant-time.ts';
 import { isDiskFull } from '../../api/cluster/disk.ts';
-import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
+import { listLocalSlots, listLocalTenants } from '../../api/cluster/local-tenants.ts';
 import {
   adoptList,
   decodeList,
@@ -26,6 +26,7 @@ import {
   nodeHeaders,
   pingStatus,
   rotationPath,
+  slotsPath,
   tenantsPath,
 } from '../../api/cluster/nodes.ts';
 import { configOf, ownEnv } from '../../api/config.ts';
@@ -49,6 +50,8 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
     if (header('member') === '') {
       const { pathname } = new URL(url);
       if (pathname === tenantsPath) return Response.json(await listLocalTenants(env));
+      if (pathname.startsWith(slotsPath))
+        return Response.json(await listLocalSlots(env, pathname.slice(slotsPath.length)));
       if (pathname.startsWith(copiesPath))
         return Response.json(await this.copyVerdict(pathname.slice(copiesPath.length) as TenantId));
       if (url.endsWith(rotationPath) && env.DATA_FILES)

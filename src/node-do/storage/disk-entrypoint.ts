@@ -2,11 +2,11 @@
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
 import { type DiskSpace, diskPaths, setDiskSpace } from '../../api/cluster/disk.ts';
+import { listLocalSlots } from '../../api/cluster/local-tenants.ts';
 import { nodeOf } from '../../api/cluster/node-list.ts';
 import type { NodesEnv } from '../../api/cluster/nodes.ts';
-import { objectNameOf, slotNotesDirectory } from '../../api/cluster/slot-notes.ts';
 import { configOf, ownEnv } from '../../api/config.ts';
-import { memberPaths, parseMemberName } from '../../api/member.ts';
+import { memberPaths } from '../../api/member.ts';
 import { stubOf } from '../../api/stubs.ts';
 
 export class DiskDoor extends WorkerEntrypoint<NodesEnv> {
@@ -19,12 +19,9 @@ export class DiskDoor extends WorkerEntrypoint<NodesEnv> {
   /** Wakes one member at a time, so that client requests are served meanwhile. */
   private async resumeMembers(): Promise<void> {
     const env = ownEnv(this.env);
-    const listing = await env.NOTES?.fetch(`http://notes/${slotNotesDirectory}/`);
-    const notes = listing?.ok ? ((await listing.json()) as { readonly name: string }[]) : [];
-    for (const { name } of notes) {
-      const slot = parseMemberName(objectNameOf(name));
-      const node = slot && nodeOf(env, slot.tenant, slot.place);
-      if (!slot || (node !== null && node !== configOf(env).node)) continue;
+    for (const slot of await listLocalSlots(env)) {
+      const node = nodeOf(env, slot.tenant, slot.place);
+      if (node !== null && node !== configOf(env).node) continue;
       // One member's failure must not keep the others asleep.
       await stubOf(env, slot.tenant, slot.place, null)
         .fetch(memberPaths.resume, { method: 'POST' })

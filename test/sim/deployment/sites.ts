@@ -27,8 +27,10 @@ import {
   isFirstUse,
   nodeHeaders,
   pingStatus,
+  slotsPath,
   tenantsPath,
 } from '../../../src/api/cluster/nodes.ts';
+import { slotNotesDirectory } from '../../../src/api/cluster/slot-notes.ts';
 import { enterIsolate, Isolate } from '../../../src/api/isolate.ts';
 import { regionOfSlot } from '../../../src/api/location-hints.ts';
 import {
@@ -39,11 +41,13 @@ import {
 } from '../../../src/api/member.ts';
 import { scheduleBackups } from '../../../src/control/backups/round.ts';
 import { watchVoters } from '../../../src/control/members/replacement.ts';
+import { growBuiltInGroups } from '../../../src/control/nodes/balance.ts';
 import { requestRebalance, storeNodeList } from '../../../src/control/nodes/change.ts';
 import { checkFounding } from '../../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { Batches } from '../../../src/group/batches.ts';
+import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Founding, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { createRouter } from '../../../src/router/app.ts';
@@ -124,6 +128,9 @@ const running = new AsyncLocalStorage<Isolate | undefined>();
 
 export const replicaOf = ({ member }: Instance) =>
   (member as unknown as { state: SlotState }).state.replica;
+
+export const holdsData = (group: Cluster, slot: number) =>
+  group.sql(slot).unreadable !== null || StateMachine.exists(group.sql(slot));
 
 export class Sites extends Deployment {
   readonly layout: Layout;
@@ -266,6 +273,7 @@ export class Sites extends Deployment {
     for (const how of ['refuse', 'drop', 'dropResponse'] as const)
       group[how] = ({ from, to }: Traffic) => this.isBlocked(how, id, end(from), end(to));
     group.hasRegions = this.layout.nodes === 0;
+    group.decodesMessages = false;
     group.hasRoom = this.layout.hasRoom;
     group.overrides = (instance) => this.controlPlaneOf(group, instance);
     return group;
@@ -325,7 +333,7 @@ export class Sites extends Deployment {
       },
       onMemberStart: () =>
         queueMicrotask(() => {
-          start(storeNodeList);
+          start(() => storeNodeList(env).then(() => growBuiltInGroups(env, id)));
           if (id === systemTenant) start(scheduleBackups);
           if (!this.hostedAt(site).has(id)) start(requestRebalance);
           this.hostedAt(site).add(id);
@@ -360,9 +368,20 @@ export class Sites extends Deployment {
     };
     const notes = async (url: string, init?: RequestInit) => {
       if (url.endsWith('/nodes.json')) this.storeList(site, init?.body as string);
+      if (url.endsWith(`/${slotNotesDirectory}/`))
+        return Response.json(
+          this.notedSlots(site).map(({ tenant, place }) => ({ name: `${tenant}.${place}` })),
+        );
       return Response.json([...this.hostedAt(site)].map((name) => ({ name })));
     };
     return { ...env, NODE: String(site), NETWORK: { fetch }, NOTES: { fetch: notes } } as RouterEnv;
+  }
+
+  /** A real node also has notes for tombstones, but only those of slots with data may be relied on. */
+  private notedSlots(site: number) {
+    return this.slotsAt(site)
+      .filter(([group, slot]) => holdsData(group, slot))
+      .map(([{ tenant }, place]) => ({ tenant, place }));
   }
 
   private storeList(site: number, text: string): void {
@@ -377,6 +396,8 @@ export class Sites extends Deployment {
     await this.sleep(2 * this.delayMs(from, to));
     if (is('refuse')) throw new Error('connection refused');
     if (is('drop') || is('dropResponse')) return new Promise(() => {});
+    const [, id] = url.split(slotsPath);
+    if (id) return Response.json(this.notedSlots(to).filter(({ tenant }) => tenant === id));
     if (url.endsWith(tenantsPath)) return Response.json([...this.hostedAt(to)]);
     return new Response(null, {
       status: pingStatus,

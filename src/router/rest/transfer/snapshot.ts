@@ -154,7 +154,7 @@ async function addMembers(
   const { replaced } = hooks;
   const revision = Math.max(loaded, replaced ? revisionAbove(replaced) : 0);
   const { env, tenant, request } = call;
-  const size = groupSize(env);
+  const size = groupSize(env, tenant);
   const headers = addRevision({ ...noStore }, tenant, revision);
   const restored = { group, revision, voters: [foundingSlots[0]], replaced };
   if (hooks.mayBeClosed) {
