@@ -63,7 +63,8 @@ export interface WriteOptions extends CallOptions {
   readonly ifRevision?: number | undefined;
   /**
    * Sends an idempotency key, so that the write can be retried safely when its outcome is unknown.
-   * `ifRevision` implies this. Pass a string to use your own key, which is remembered for 24 hours.
+   * `ifRevision` implies this. Pass a string to use your own key. A key is remembered for at least
+   * 90 seconds, and for 24 hours if it is among the tenant's latest 65,536 and no write needs its space.
    */
   readonly once?: boolean | string | undefined;
 }
@@ -159,6 +160,7 @@ export class Keys {
     let { schema, revision, timeout, signal } = options;
     const limits = this.calls.begin({ timeout, signal });
     const items: (Item | null)[] = [];
+    let [mayRestart, mayBeOverdue] = [!revision, false];
     for (let count = txnOperationsMax; items.length < keys.length; ) {
       const then = keys
         .slice(items.length, items.length + count)
@@ -166,7 +168,12 @@ export class Keys {
       try {
         const response = await this.txn({ then }, limits);
         revision ||= response.revision;
-        items.push(...then.map((_, i) => (response.results[i] as { item: Item | null }).item));
+        const page = then.map((_, i) => (response.results[i] as { item: Item | null }).item);
+        items.push(...page);
+        // Each request deletes only its own overdue keys, so the first one's revision may still have others.
+        mayBeOverdue ||= response.revision > revision && page.some((item) => item?.lease);
+        if (mayRestart && mayBeOverdue && items.length === keys.length)
+          [items.length, revision, mayRestart] = [0, response.revision, false];
       } catch (error) {
         if (!isCode(error, 'reply-too-large') || then.length === 1) throw error;
         count = Math.ceil(then.length / 4);
