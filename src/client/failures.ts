@@ -94,9 +94,12 @@ export interface AttemptFailure extends Failure {
   readonly waitMs?: number;
 }
 
+/** A full tenant is not an outage, because it still reads and deletes. */
+export const isFull = ({ code }: Pick<Failure, 'code'>) => code === 'space-quota';
+
 /** Whether a failure counts against the service. */
 export function isOutage({ status = 0, code }: Failure): boolean {
-  return (status === 0 || status === 429 || status >= 500) && code !== 'space-quota';
+  return (status === 0 || status === 429 || status >= 500) && !isFull({ code });
 }
 
 /** Whether another node might serve the request. The tenant's rate limit and quota apply at every node. */

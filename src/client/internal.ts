@@ -7,6 +7,7 @@
 export { cacheOwnerOf } from './cache-owner.ts';
 export { hasDefaults } from './cached-config.ts';
 export { invalid } from './errors.ts';
+export { isFull } from './failures.ts';
 export * from './index.ts';
 export { inPath } from './item.ts';
 export { callsTo } from './options.ts';

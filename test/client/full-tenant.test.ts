@@ -42,7 +42,7 @@ test("the README's Worker reads and ends sessions, except for a visitor over the
   await expect(visit('ann', 'POST')).rejects.toMatchObject(full);
 });
 
-test('a guard runs an uncounted operation only on request, also in a new process', async () => {
+test('a guard runs an uncounted operation only on request, and a reset works, also in a new process', async () => {
   const { db, run, fill } = await deploy();
   const rate = { limit: 1, per: '1h' } as const;
   const limits = { a: fixedWindow(rate), b: tokenBucket(rate) };
@@ -63,6 +63,8 @@ test('a guard runs an uncounted operation only on request, also in a new process
     result: { deleted: 1 },
     error: full,
   });
+  await run(limiter().reset('bob'));
+  expect(await run(limiter().peek('bob'))).toMatchObject({ allowed: true });
 });
 
 test("Better Auth's request counter blocks sign-ins, but not the end of a session", async () => {

@@ -4,7 +4,7 @@
  *   const auth = betterAuth({ database, secondaryStorage: quorateStorage(db) });
  */
 import type { Client, Duration } from '../index.ts';
-import { setRecent } from '../internal.ts';
+import { isFull, setRecent } from '../internal.ts';
 
 export interface StorageOptions {
   /** Default: `auth/`. */
@@ -42,7 +42,7 @@ export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions 
     async increment(name: string, seconds: number) {
       // Not retried: a flood of requests must not use up the idempotency keys that sign-outs need.
       const counter = await db.increment(prefix + name, { ttl: ttlOf(seconds) }).catch((error) => {
-        if (error.code !== 'space-quota' || !sessionCounter.test(name)) throw error;
+        if (!isFull(error) || !sessionCounter.test(name)) throw error;
       });
       return counter?.value ?? 1;
     },

@@ -25,7 +25,7 @@ import type {
   Operation,
   TxnResult,
 } from '../index.ts';
-import { invalid, msOf, QuorateError } from '../internal.ts';
+import { invalid, isFull, msOf, QuorateError } from '../internal.ts';
 
 export type { Guard, Guarded } from '../adapters/guard.ts';
 export type { Budget, Decision, Limit, Rate, TimedDecision } from '../adapters/limits.ts';
@@ -108,7 +108,7 @@ export function rateLimiter<Name extends string>(
     const subjects = (named.length > 0 ? named : names).map((name) => subjectOf(ids, name));
     const options = { timeout, signal };
     const clockKey = subjects.find(({ limit }) => limit.usesClock)?.keyOf('clock');
-    const nowMs = clockKey ? await serviceTime(db, clockKey, options) : 0;
+    const nowMs = clockKey ? await serviceTime(db, clockKey, options).catch(ownTimeIfFull) : 0;
     const demand = { guess: () => undefined, cost: 1, nowMs, slackMs };
     const then = subjects.flatMap(({ limit, keyOf }) => {
       const plan = limit.plan({ ...demand, keyOf });
@@ -152,11 +152,7 @@ export function rateLimiter<Name extends string>(
           null,
         );
       if (clockKey)
-        nowMs = await serviceTime(db, clockKey, callOptions()).catch((error) => {
-          // A peek stores no time, so it can use the caller's.
-          if (isPeek && error.code === 'space-quota') return Date.now();
-          throw error;
-        });
+        nowMs = await serviceTime(db, clockKey, callOptions()).catch(isPeek ? ownTimeIfFull : null);
       const peekAtMs = isPeek ? nowMs : null;
       const { budgets, ...response } = await run(db, planners, guarded, callOptions, peekAtMs);
       const decision = decisionOf(budgets, null);
@@ -167,7 +163,7 @@ export function rateLimiter<Name extends string>(
       if (!onOutage || !isUnavailable(error)) throw error;
       // A full tenant cannot count, but still reads and deletes.
       const addsNothing = guarded.length > 0 && guarded.every(({ type }) => type !== 'put');
-      if (onOutage === 'admit' && error.code === 'space-quota' && addsNothing) {
+      if (onOutage === 'admit' && isFull(error) && addsNothing) {
         const peek = await check(ids, { cost, signal }, [], true);
         if (!peek.decision.allowed) return peek;
         const then = guarded;
@@ -195,6 +191,12 @@ export function rateLimiter<Name extends string>(
     reset,
     guard: (ids, options = {}) => guardOf((operations) => check(ids, options, operations)),
   };
+}
+
+/** A full tenant cannot compare clocks. A peek or a reset stores no time, so it can use the caller's. */
+function ownTimeIfFull(error: QuorateError): number {
+  if (isFull(error)) return Date.now();
+  throw error;
 }
 
 function aged({ remaining, retryInMs, resetsInMs }: TimedBudget, ageMs: number): TimedBudget {
