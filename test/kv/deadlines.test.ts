@@ -170,7 +170,23 @@ describe('an earlier revision', () => {
   it('is restored with its deadlines', () => {
     const { m, revision } = history();
     m.apply(sweep());
-    expectOldKeys(restore(m, revision));
+    const restored = restore(m, revision);
+    restored.time = m.time;
+    restored.apply(sweep());
+    expectOldKeys(restored);
+  });
+
+  it('is restored with its refreshed keys although the clock was once fast', () => {
+    const m = new TimedMachine();
+    m.time += 86_400_000;
+    m.apply(sweep());
+    m.time = start;
+    m.put('session', 1_000, 'old');
+    const { revision } = m.machine;
+    m.put('session', 5_000, 'new');
+    const restored = restore(m, revision);
+    restored.apply(sweep());
+    expect([restored.contents(), expiriesOf(restored)]).toEqual([['session=old'], [start + 1_000]]);
   });
 
   function restore(m: TimedMachine, revision: number): TimedMachine {

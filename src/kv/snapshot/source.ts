@@ -13,6 +13,7 @@
  */
 
 import { create } from '@bufbuild/protobuf';
+import { deadlineOf } from '../../api/fixed-leases.ts';
 import {
   type SnapshotHeader,
   type SnapshotVersion,
@@ -140,13 +141,15 @@ export class SnapshotSource {
     let bytesLeft = maxBytes;
     let last = after;
     const lastRev = (this.meta as SnapshotMeta).revision;
-    const time = Number((this.header as SnapshotHeader).timeMs);
+    const { openedMs, timeMs } = this.header as SnapshotHeader;
     for (const found of this.store.versions.after(after, lastRev)) {
       const { rev, sub, key, lease } = found;
       const isAttached =
         lease !== '' && !found.isReplaced && this.store.versions.at(key, lastRev)?.rev === rev;
       const stored = toSnapshotVersion(found, isAttached);
       const lacksLease = this.lacksLease(stored);
+      // A clock may have been wrong, so even a lease that seems overdue is left for the copy to expire.
+      const time = Math.max(0, Math.min(Number(openedMs || timeMs), deadlineOf(lease) - 1));
       const fixed = lacksLease ? replacedLease(this.store, found, lastRev, time) : null;
       const version = lacksLease && !fixed ? asDeleted(stored) : stored;
       bytesLeft -= version.key.length + (version.value?.length ?? 0) + versionOverheadBytes;
