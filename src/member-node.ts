@@ -10,7 +10,7 @@ import { hintsAround } from './api/location-hints.ts';
 import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from './api/member.ts';
 import { platform } from './api/tracing/spans.ts';
 import type { CountedUse, TenantUsage } from './api/usage.ts';
-import { isClockWrong } from './control/agreed-time.ts';
+import { isSoleVotersClockWrong } from './control/agreed-time.ts';
 import { scheduleBackups, warnOfLostData } from './control/backups/round.ts';
 import type { ControlEnv } from './control/env.ts';
 import { followRegistryReplicas } from './control/members/registry-move.ts';
@@ -63,8 +63,8 @@ export class RaftNode extends Node {
     return checkFounding(this.controlEnv(), tenant, depth);
   }
 
-  protected override isClockWrong(): Promise<boolean> {
-    return isClockWrong(this.controlEnv());
+  protected override isClockWrong(isRecovered: boolean): Promise<boolean> {
+    return isSoleVotersClockWrong(this.controlEnv(), isRecovered);
   }
 
   protected override runJobs(): Promise<void> {

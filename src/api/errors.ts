@@ -213,6 +213,11 @@ export const etcdErrors = {
     code: Unavailable,
     message: "quorate: the nodes' clocks disagree; correct them and try again",
   },
+  /** Like `ClocksDisagree`, but no clock is known to differ. */
+  ClockUnconfirmed: {
+    code: Unavailable,
+    message: "quorate: too few nodes respond to confirm this node's clock; check the other nodes",
+  },
   /** A serializable read requires a newer state than this member can prove that it has. */
   TooStale: {
     code: Unavailable,

@@ -5,15 +5,18 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { dateMs, steadyMs } from '../api/clock.ts';
 import { nodeList } from '../api/cluster/node-list.ts';
+import { pingAllNodes } from '../api/cluster/nodes.ts';
 import { PingSchema, WallTimeSchema } from '../api/gen/member_pb.js';
 import { perIsolate } from '../api/isolate.ts';
-import { startDeadline } from '../group/deadline.ts';
+import { startDeadline, withTimeout } from '../group/deadline.ts';
 import type { ControlEnv } from './env.ts';
 import { type ControlContext, registryExists, sendToRegistry } from './registry.ts';
 
 /** Twice the difference that members tolerate between their clocks. */
 const toleranceMs = 2_000;
 const queryMs = 4_000;
+/** Requests wait for a sole voter's comparison, so it turns to the nodes sooner. */
+const soleVoterQueryMs = 1_000;
 const correctionKeptMs = 3_600_000;
 
 /** The last comparison's result, and this node's time then. */
@@ -41,6 +44,25 @@ export async function isClockWrong(env: ControlEnv): Promise<boolean> {
   return (await correctionOf({ env, deadline })) !== null;
 }
 
+/**
+ * While the registry is down, a majority of the nodes that respond decides, including this one. Throws if
+ * no other node reports its time, unless there is none, or an operator's recovery has given them up.
+ */
+export async function isSoleVotersClockWrong(env: ControlEnv, isRecovered: boolean) {
+  const byRegistry = await withTimeout(soleVoterQueryMs, () => isClockWrong(env)).catch(() => null);
+  if (byRegistry !== null) return byRegistry;
+  const sentAt = dateMs();
+  const { timesMs, unreachable } = await pingAllNodes(env);
+  if (timesMs.length === 0 && (isRecovered || unreachable.length === 0)) return false;
+  const known = timesMs.filter((timeMs) => timeMs > 0);
+  if (known.length === 0) throw new Error('no other node has reported its time');
+  return 2 * known.filter((timeMs) => differs(timeMs, sentAt)).length > known.length;
+}
+
+function differs(timeMs: number, sentAt: number): boolean {
+  return timeMs < sentAt - toleranceMs || timeMs > dateMs() + toleranceMs;
+}
+
 async function correctionOf(context: ControlContext): Promise<number | null> {
   const { env } = context;
   const isCluster = env.SERVING_TIME !== undefined && nodeList(env) !== null;
@@ -49,7 +71,7 @@ async function correctionOf(context: ControlContext): Promise<number | null> {
   const op = { case: 'askTime', value: create(PingSchema) } as const;
   const response = await sendToRegistry(context, { kind: 'read', op });
   const timeMs = Number(fromBinary(WallTimeSchema, response).timeMs);
-  const isWrong = timeMs < sentAt - toleranceMs || timeMs > dateMs() + toleranceMs;
+  const isWrong = differs(timeMs, sentAt);
   Object.assign(last(), { atMs: dateMs(), correctionMs: isWrong ? timeMs - dateMs() : 0 });
   return isWrong ? timeMs : null;
 }

@@ -99,6 +99,8 @@ export const memberLocalErrors: ReadonlySet<string> = new Set<EtcdErrorName>([
  * without storing the refusal (src/kv/commands/once.ts).
  */
 export const inconclusiveErrors: ReadonlySet<EtcdErrorName> = new Set([
+  'ClocksDisagree',
+  'ClockUnconfirmed',
   'Corrupt',
   'DataLost',
   'DeadlineExceeded',

@@ -40,8 +40,8 @@ export interface Clock {
   readonly clockSetAt: (() => Promise<number>) | null;
   /** Whether the other members run on other self-hosted nodes, whose clocks can outvote this one. */
   readonly hasOwnClock: boolean;
-  /** Compares the clock with the registry's, and rejects if it cannot. Null in the registry and on Cloudflare. */
-  readonly isClockWrong: (() => Promise<boolean>) | null;
+  /** Compares the clock with other nodes', and rejects if it cannot. Null in the registry and on Cloudflare. */
+  readonly isClockWrong: ((isRecovered: boolean) => Promise<boolean>) | null;
   /** Monotonic milliseconds (SteadyClock), for waits within this instance. */
   now(): number;
   /** Resolves when the clocks are up to date (replica/timers.ts). Null if nothing is holding them back. */

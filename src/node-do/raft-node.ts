@@ -338,7 +338,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
       hasRegions: !config.isSelfHosted,
       clockSetAt: isSelfHosted ? () => clockSetAt(env) : null,
       hasOwnClock: isSelfHosted && !isStandalone,
-      isClockWrong: isSelfHosted && name.tenant !== systemTenant ? () => this.isClockWrong() : null,
+      isClockWrong:
+        isSelfHosted && name.tenant !== systemTenant ? this.isClockWrong.bind(this) : null,
       registerGauges: () =>
         isSelfHosted ? registerMember(name.tenant, name.place, this.counters) : null,
       now: () => this.clock.now(),
@@ -424,7 +425,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     return true;
   }
 
-  protected async isClockWrong(): Promise<boolean> {
+  protected async isClockWrong(_isRecovered: boolean): Promise<boolean> {
     return false;
   }
 

@@ -8,6 +8,7 @@ import { snapshotAgeMaxMs } from '../../src/node-do/storage/snapshot-ids.ts';
 import { bytes, put as putCommand } from '../kv/support.ts';
 import type { Cluster, ClusterOptions } from '../sim/cluster.ts';
 import {
+  getOp,
   grant,
   hasLease,
   keepAlive,
@@ -171,4 +172,34 @@ it("a recovery does not record the survivor's time", async () => {
   await cluster.world.settle(cluster.instance(2).member.recovery.recover(groupId ?? ''));
   expect(cluster.status(2).voters).toEqual([2]);
   expect(machineAt(cluster, 2).latestTime).toBeLessThanOrEqual(cluster.world.now);
+});
+
+describe('a sole voter', () => {
+  const session = encodeCommand({ case: 'ttlPut', value: { key: bytes('s'), ttlMs: 60_000n } });
+  const inSilence = async (isRecovered: boolean) =>
+    isRecovered ? false : Promise.reject(new Error('no node responds'));
+
+  it.each([
+    ['ClockUnconfirmed', inSilence],
+    ['ClocksDisagree', async () => true],
+  ])('refuses only deadlines, with %s', async (error, isClockWrong) => {
+    const cluster = await start({ size: 1 });
+    responseOf(await send(cluster, session));
+    cluster.overrides = () => ({ isClockWrong });
+    cluster.stopAll();
+    const read = await cluster.world.settle(cluster.request(1, getOp('s')));
+    for (const { outcome } of [read, await send(cluster, session)])
+      expect(outcome.value).toMatchObject({ error });
+    await put(cluster, 1, 'a', '2');
+  });
+
+  it('trusts its clock after a recovery, although no node responds', async () => {
+    const cluster = await start();
+    cluster.overrides = () => ({ isClockWrong: inSilence });
+    cluster.stopAll();
+    cluster.refuse = ({ to }) => to !== 1;
+    const { groupId } = cluster.status(1);
+    await cluster.world.settle(cluster.instance(1).member.recovery.recover(groupId ?? ''));
+    expect((await send(cluster, session)).outcome.case).toBe('response');
+  });
 });

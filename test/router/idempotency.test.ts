@@ -262,6 +262,8 @@ describe('an unknown outcome', () => {
     // A member returns these before it looks up the key, or may decide differently next time.
     ['rejects the token as expired', () => failure('InvalidAuthToken')],
     ['finds the role revoked', () => failure('PermissionDenied')],
+    ['has a wrong clock', () => failure('ClocksDisagree')],
+    ['cannot confirm its clock', () => failure('ClockUnconfirmed')],
     ['has no space left', () => failure('NoSpace')],
     // The first attempt may be the reason that the limit was reached.
     ['has too many leases', () => failure('TooManyLeases')],

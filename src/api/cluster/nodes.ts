@@ -46,6 +46,8 @@ export const nodeHeaders = {
   /** The sender's newest NodeList, in a request and in the response to a ping. */
   nodes: 'quorate-nodes',
   clientUrl: 'quorate-node-client-url',
+  /** The node's clock, in the response to a ping. Versions up to 0.5.0 omit it. */
+  time: 'quorate-node-time',
   /** Set in the response to a ping or a refused call, while the node's disk is full. */
   diskFull: 'quorate-node-disk-full',
 } as const;
@@ -155,7 +157,7 @@ export async function probeNode(node: OtherNode): Promise<void> {
  * Pings another node, and exchanges the newest list of nodes with it. Nodes that run older code
  * send no list. Throws NotSent.
  */
-async function pingNode(node: OtherNode): Promise<'with a list' | 'without a list'> {
+async function pingNode(node: OtherNode): Promise<Headers> {
   const { env, number, name, service } = node;
   const listHeader = haveNodesChanged(env) && { [nodeHeaders.nodes]: encodeList(env) };
   const headers = { ...node.headers, ...listHeader };
@@ -170,7 +172,7 @@ async function pingNode(node: OtherNode): Promise<'with a list' | 'without a lis
     clientUrls().set(number, response.headers.get(nodeHeaders.clientUrl) ?? '');
     if (response.headers.has(nodeHeaders.diskFull)) fullNodes().add(number);
     else fullNodes().delete(number);
-    return list === null ? 'without a list' : 'with a list';
+    return response.headers;
   } catch (cause) {
     throw new NotSent(`node ${name} is unreachable (${String(cause)})`, { cause });
   }
@@ -180,6 +182,8 @@ async function pingNode(node: OtherNode): Promise<'with a list' | 'without a lis
 export async function pingAllNodes(env: NodesEnv): Promise<{
   readonly hasMajority: boolean;
   readonly allSentList: boolean;
+  /** The clock of each node that responded, or 0 if it sent none. */
+  readonly timesMs: readonly number[];
   /** The numbers of the nodes that did not respond. */
   readonly unreachable: readonly number[];
 }> {
@@ -194,7 +198,8 @@ export async function pingAllNodes(env: NodesEnv): Promise<{
   );
   return {
     hasMajority: 2 * (responses.length + 1) > nodes.length,
-    allSentList: !responses.includes('without a list'),
+    allSentList: responses.every((headers) => headers.has(nodeHeaders.nodes)),
+    timesMs: responses.map((headers) => Number(headers.get(nodeHeaders.time))),
     unreachable: others.flatMap(({ number }, at) =>
       results[at]?.status === 'rejected' ? [number] : [],
     ),

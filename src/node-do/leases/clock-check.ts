@@ -29,6 +29,8 @@ interface Reading {
 
 export class ClockCheck {
   isChecking = false;
+  /** Why requests are refused unless the verdict is 'agreed'. */
+  error: 'ClocksDisagree' | 'ClockUnconfirmed' = 'ClockUnconfirmed';
   private readonly platform: Clock & Reports;
   private readonly member: LocalMember;
   private readonly peers: Peers;
@@ -67,13 +69,13 @@ export class ClockCheck {
   }
 
   /** Waits for a current verdict, and returns why this leader cannot act on its clock, if it cannot. */
-  async refusal(deadline: number): Promise<'notLeader' | 'ClocksDisagree' | null> {
+  async refusal(deadline: number): Promise<'notLeader' | ClockCheck['error'] | null> {
     const { member } = this;
     const isKnown = () => this.consult() === 'agreed' || !this.isChecking;
     if (!isKnown()) await member.waitUntil(isKnown, deadline);
     if (this.verdict === 'agreed') return null;
     await member.waitUntil(() => !member.core.isTransferring, deadline);
-    return member.core.role === 'leader' ? 'ClocksDisagree' : 'notLeader';
+    return member.core.role === 'leader' ? this.error : 'notLeader';
   }
 
   /**
@@ -95,7 +97,9 @@ export class ClockCheck {
     const setAt = (await platform.clockSetAt?.().catch(() => null)) ?? null;
     if (setAt === null || setAt !== agreement?.setAt) {
       at = platform.wallTime();
-      this.agreement = (await this.compare()) === 'agreed' ? { at, setAt } : null;
+      const verdict = await this.compare();
+      this.agreement = verdict === 'agreed' ? { at, setAt } : null;
+      this.error = verdict === 'disputed' ? 'ClocksDisagree' : 'ClockUnconfirmed';
     } else if (at - agreement.at > compareEveryMs) {
       agreement.at = at;
       this.compareAgain().catch(() => {});
@@ -110,16 +114,17 @@ export class ClockCheck {
   private async compareAgain(): Promise<void> {
     if ((await this.compare()) !== 'disputed') return;
     this.agreement = null;
+    this.error = 'ClocksDisagree';
     this.last = { at: this.platform.wallTime(), verdict: 'disputed' };
   }
 
   /** Returns 'unchecked' if too few voters responded, and none of them disagreed. */
   private async compare(): Promise<Verdict> {
-    const { core, self } = this.member;
+    const { core, self, birth } = this.member;
     const { voters } = core.configuration;
     // A restored or cloned tenant has one voter at first.
     if (voters.length === 1 && this.platform.isClockWrong)
-      return this.platform.isClockWrong().then(
+      return this.platform.isClockWrong(birth.givenUp.length > 0).then(
         (isWrong) => (isWrong ? 'disputed' : 'agreed'),
         () => 'unchecked',
       );

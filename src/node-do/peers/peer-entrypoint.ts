@@ -5,6 +5,7 @@
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
 import { equalBytes } from '../../api/auth/constant-time.ts';
+import { dateMs } from '../../api/clock.ts';
 import { isDiskFull } from '../../api/cluster/disk.ts';
 import { listLocalSlots, listLocalTenants } from '../../api/cluster/local-tenants.ts';
 import {
@@ -59,6 +60,7 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
       const disk = isDiskFull() && { [nodeHeaders.diskFull]: 'true' };
       return this.respond(pingStatus, {
         [nodeHeaders.clientUrl]: clientUrl,
+        [nodeHeaders.time]: String(dateMs()),
         ...disk,
       });
     }

@@ -4,6 +4,7 @@
  * wait for which entry.
  */
 
+import type { EtcdErrorName } from '../../api/errors.ts';
 import { maxBatchBytes, maxVersionsPerEntry, valueBytesPerVersion } from '../../api/limits.ts';
 import { Account } from '../../api/memory/account.ts';
 import type { KeptValues } from '../../kv/commands/kept-values.ts';
@@ -49,7 +50,7 @@ export type ProposalOutcome =
       readonly results: readonly unknown[];
     } & CommandTimings)
   | { readonly type: 'notProposed' }
-  | { readonly type: 'refused'; readonly error: WriteRefusal | 'ClocksDisagree' }
+  | { readonly type: 'refused'; readonly error: EtcdErrorName }
   | { readonly type: 'unknown' };
 
 interface InFlightEntry {
@@ -265,10 +266,10 @@ export class Proposals {
   }
 
   /** Refuses the queued commands that cannot be applied without a time. */
-  refuseUndated(needsTime: (command: Uint8Array) => boolean): void {
+  refuseUndated(needsTime: (command: Uint8Array) => boolean, error: EtcdErrorName): void {
     for (const proposal of this.queue.filter(({ command }) => needsTime(command))) {
       this.withdraw(proposal);
-      proposal.settle({ type: 'refused', error: 'ClocksDisagree' });
+      proposal.settle({ type: 'refused', error });
     }
   }
 

@@ -76,7 +76,7 @@ export class Batches implements Component {
     const timeMs = this.platform.wallTime();
     const verdict = keys.clockCheck.consult();
     if (verdict === 'disputed')
-      this.proposals.refuseUndated((data) => keys.dependsOnDeadline(data));
+      this.proposals.refuseUndated((data) => keys.dependsOnDeadline(data), keys.clockCheck.error);
     if (verdict === 'unchecked' || !this.proposals.isWaiting) return false;
     const batch = this.proposals.takeBatch();
     const commands = batch.map(({ command }) => command);

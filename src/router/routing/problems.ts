@@ -139,6 +139,7 @@ const codeOf: Readonly<Record<EtcdErrorName, ProblemCode>> = {
   IdempotencyMismatch: 'idempotency-mismatch',
   TooStale: 'too-stale',
   ClocksDisagree: 'not-ready',
+  ClockUnconfirmed: 'not-ready',
   TimeUnknown: 'time-unknown',
   RootUserNotExist: 'bad-request',
   RootRoleNotExist: 'bad-request',
