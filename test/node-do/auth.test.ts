@@ -180,6 +180,40 @@ describe('a request to a member', () => {
     expect(await outcomeOf(cluster, getOp('b'), u)).toBe('ok');
   });
 
+  it.each([
+    ['root', ['ok', 'InvalidAuthToken', 'InvalidAuthToken']],
+    ['u', ['PermissionDenied', 'ok', 'PermissionDenied']],
+  ] as const)('with a login is checked after an AuthDisable from %s', async (sender, expected) => {
+    const { cluster, ...users } = await startWithAuth();
+    const replies = [
+      cluster.request(1, command(disable), users[sender]),
+      ...['a', 'b'].map((key) =>
+        cluster.request(1, putOp(key, '2'), { ...users.u, needsAuth: true }),
+      ),
+    ];
+    expect((await cluster.world.settle(Promise.all(replies))).map(errorIn)).toEqual(expected);
+  });
+
+  it.each(['stays', 'restarts', 'is replaced'])(
+    'with a login waits for an AuthDisable that has timed out, if the leader %s',
+    async (fate) => {
+      const { cluster, root, u } = await startWithAuth();
+      await cluster.world.pass(1_000);
+      cluster.dropResponse = ({ from }) => from === 1;
+      expect(await outcomeOf(cluster, command(disable), { ...root, timeoutMs: 100 })).toBe(
+        'OutcomeUnknown',
+      );
+      const { term, revision } = cluster.status(1);
+      if (fate !== 'stays') cluster.stop(1, 'crash');
+      cluster.dropResponse = () => false;
+      const slot = fate === 'is replaced' ? 2 : 1;
+      cluster.refuse = ({ to }) => slot === 2 && to === 1;
+      const login = { ...u, needsAuth: true, ...(slot === 2 && { suspectTerm: BigInt(term) }) };
+      expect(await outcomeOf(cluster, putOp('b', '2'), login, slot)).toBe('InvalidAuthToken');
+      expect(cluster.status(slot)).toMatchObject({ revision, authEnabled: false });
+    },
+  );
+
   it('from the operator or a user is not refused by a leader that has not yet applied that auth is enabled', async () => {
     for (const isOperator of [true, false]) {
       const cluster = await startCluster();

@@ -284,6 +284,11 @@ export function writesKeyTwice(data: Uint8Array): boolean {
   return op?.case === 'txn' && mayWriteKeyTwice(op.value);
 }
 
+export function disablesAuth(data: Uint8Array): boolean {
+  const op = data[0] === authTag ? tryDecode(CommandSchema, data)?.op : undefined;
+  return op?.case === 'auth' && op.value.change.case === 'disable';
+}
+
 function grantsLease(machine: StateMachine, command: Command): boolean {
   const op = command.op.case === 'once' ? command.op.value.command?.op : command.op;
   if (op?.case !== 'increment') return op?.case === 'leaseGrant';

@@ -32,7 +32,13 @@ import { ReplayRules } from './replay-rules.ts';
 import { failure, type Replies } from './replies.ts';
 import { type RequestTimings, recordCommandTimings, waitForQuorum } from './timings.ts';
 import { CounterWindows, incrementsIn, onceTag } from './windows.ts';
-import { type GateRefusal, type RevertNeeds, WriteGate, writesKeyTwice } from './write-gate.ts';
+import {
+  disablesAuth,
+  type GateRefusal,
+  type RevertNeeds,
+  WriteGate,
+  writesKeyTwice,
+} from './write-gate.ts';
 
 /** The client on whose behalf a command is proposed. */
 export interface Proposer {
@@ -51,6 +57,8 @@ export class WriteService {
   private readonly replies: Replies;
   private readonly gate: WriteGate;
   private readonly replayRules: ReplayRules;
+  /** The last index at which this term may have an AuthDisable. It is infinite while one is being proposed. */
+  private disabling: { term: number; index: number };
 
   constructor(
     platform: Platform,
@@ -66,6 +74,7 @@ export class WriteService {
     this.windows = new CounterWindows(platform, member, leases);
     this.gate = new WriteGate(platform, member, reclaimer);
     this.replayRules = new ReplayRules(platform, member);
+    this.disabling = { term: member.core.term, index: member.core.lastIndex };
   }
 
   async write(
@@ -186,7 +195,11 @@ export class WriteService {
     // The entry's time sets deadlines and decides which have passed, so the clock must not be behind.
     const refreshing = rules >= deadlineRulesVersion && this.platform.refreshClock();
     if (refreshing) await refreshing;
-    const outcome = await this.member.propose(envelope, deadline, versions, sender);
+    const send = () => this.member.propose(envelope, deadline, versions, sender);
+    const [isLogin, isDisable] = [needsAuth(proposer.credentials), disablesAuth(command)];
+    const outcome = await (isLogin || isDisable
+      ? this.afterDisabling(send, isLogin, isDisable, deadline)
+      : send());
     // A command that was refused because its entry's rules were too old has had no effect.
     const needed = isNotCapable(outcome) ? rulesNeededBy(envelope) : rules;
     const denied = needed > rules ? this.denial(proposer.credentials, command) : null;
@@ -195,6 +208,39 @@ export class WriteService {
       return this.propose(proposer, command, deadline, versions);
     const isLate = outcome.type === 'refused' && outcome.error === 'Timeout';
     if (isLate || outcome.type === 'unknown') this.member.counters.totals.failedProposals += 1;
+    return outcome;
+  }
+
+  /**
+   * No roles are checked after an AuthDisable, so a logged-in user's command must not follow one into the log.
+   * Any entry of an earlier leader or instance may be one.
+   */
+  private async afterDisabling(
+    send: () => Promise<ProposeOutcome>,
+    isLogin: boolean,
+    isDisable: boolean,
+    deadline: number,
+  ): Promise<ProposeOutcome> {
+    const { member } = this;
+    const { core, machine } = member;
+    const leads = () => core.role === 'leader' && !member.isStopped;
+    const isPending = () =>
+      core.term === this.disabling.term && machine.appliedIndex < this.disabling.index;
+    const isSettled = () => !leads() || (core.isUpToDateLeader && !isPending());
+    // A leader that has just woken may not apply its log until it has work.
+    if (!isSettled()) await member.readPoint(deadline);
+    while (!isSettled()) {
+      if (this.platform.now() >= deadline) return { type: 'refused', error: 'Timeout' };
+      await member.waitUntil(isSettled, deadline);
+    }
+    if (!leads()) return { type: 'notProposed' };
+    if (isLogin && !machine.auth.enabled) return { type: 'refused', error: 'InvalidAuthToken' };
+    if (!isDisable) return send();
+    const disabling = { term: core.term, index: Number.POSITIVE_INFINITY };
+    this.disabling = disabling;
+    const outcome = await send();
+    disabling.index = outcome.type === 'unknown' ? core.commitIndex + core.uncommittedEntries : 0;
+    member.runEmptyTurn();
     return outcome;
   }
 
