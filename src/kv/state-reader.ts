@@ -29,6 +29,7 @@ import { logicalHash } from './hashes/logical.ts';
 import { readChanges } from './reads/change-log.ts';
 import { type ChangePage, changePage, type WatchChange } from './reads/change-page.ts';
 import { encodeEvent, previousOf } from './reads/events.ts';
+import { ExactSize } from './reads/exact-size.ts';
 import { rangeAt, unboundedVisits } from './reads/range.ts';
 import { firstAfter, revisionAt, revisionError, timeOf } from './reads/revision-times.ts';
 import type { Alarms } from './state/alarms.ts';
@@ -53,6 +54,7 @@ export type TxnResult = Outcome<TxnResponse>;
 
 export class StateReader {
   readonly responses: StoredResponses;
+  readonly exactSize: ExactSize;
   protected readonly store: Store;
   private readonly liveSize = new LiveSize();
   private migrated: { auditChanges: number; result: ReturnType<typeof hasMigration> } | undefined;
@@ -60,6 +62,7 @@ export class StateReader {
   protected constructor(store: Store) {
     this.store = store;
     this.responses = new StoredResponses(store);
+    this.exactSize = new ExactSize(store);
   }
 
   /** Version of the rules of the last entry applied; 0 before the first. */

@@ -261,6 +261,12 @@ export class RaftCore {
     abandonSnapshot(this.state);
   }
 
+  /** Closes the open snapshot because its space is needed, unless a responsive follower may need it. */
+  abandonUnansweredSnapshot(now: Millis): void {
+    this.advance(now);
+    closeSnapshotIfUnused(this.state, this.state.now - this.state.settings.repairAfterMs);
+  }
+
   /**
    * Closes the open snapshot because the log after it has grown too long. The followers that were
    * receiving it wait before they get another one.

@@ -88,14 +88,16 @@ function retryChunkLater(state: State, progress: Progress): void {
  * Closes the open snapshot when nobody needs it, because it holds back the deletion of old
  * versions. A deposed leader keeps it while there is no other leader: it may lead next and continue
  * the transfer. A large snapshot that restarted each time might never be complete.
+ * Only the followers that have replied since `since` count.
  */
-export function closeSnapshotIfUnused(state: State): void {
+export function closeSnapshotIfUnused(state: State, since = Number.NEGATIVE_INFINITY): void {
   const { snapshot, role } = state;
   if (!snapshot || state.readOnly) return;
   const needed =
     role.type === 'leader'
       ? [...role.progress.values()].some(
-          (progress) => progress.state !== 'replicate' && state.now >= progress.pausedUntil,
+          ({ state: phase, pausedUntil, repliedAt }) =>
+            phase !== 'replicate' && state.now >= pausedUntil && repliedAt >= since,
         )
       : state.leader === null;
   const idle = state.now - state.snapshotTouchedAt >= state.settings.snapshotIdleMs;

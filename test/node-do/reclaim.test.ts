@@ -109,6 +109,17 @@ describe('a full tenant', () => {
     expect(await revertTo(revision)).toBe('response');
     await send(cluster, putOf('k', 1));
     expect([await revertTo(revision), alarms(cluster)]).toEqual(['NoSpace', 0]);
+    // The second revert cannot fit, so it compacts nothing.
+    expect(cluster.status(1).compactRevision).toBe(revision - 1);
+  });
+
+  it('keeps the revision to revert to if the revert almost fits', async () => {
+    const cluster = await startCluster(alone);
+    await send(cluster, putOf('k', 255_000));
+    const { revision } = cluster.status(1);
+    await send(cluster, putOf('k', 1));
+    const value = { key: bytes('k'), revision: BigInt(revision) };
+    expect(await send(cluster, encodeCommand({ case: 'revert', value }))).toBe('NoSpace');
     expect(cluster.status(1).compactRevision).toBe(revision);
   });
 
@@ -122,7 +133,7 @@ describe('stored responses', () => {
   it('hold their space for 90 seconds without an alarm, and are then evicted on every member', async () => {
     const cluster = await startCluster({ settings });
     const { count, error } = await sendAll(cluster, (n) => idempotent(cluster, n));
-    expect([error, alarms(cluster)]).toEqual(['TooManyRequests', 0]);
+    expect([error, alarms(cluster)]).toEqual(['NoSpace', 0]);
     expect(cluster.instance(1).member.status(false, true).history?.neededBytes).toBeLessThan(5_000);
     const { revision } = cluster.status(1);
     expect(await send(cluster, idempotent(cluster, 0))).toBe('response');
@@ -164,6 +175,123 @@ describe('stored responses', () => {
     ]);
     await cluster.world.pass(2 * backupIdleMs);
     expect(await send(cluster, putOf('k', 50_000))).toBe('response');
+  });
+});
+
+describe('rule 20: the order of reclaiming', () => {
+  const kept = (cluster: Cluster) => ({
+    responses: cluster.sql(1).first('SELECT count(*) FROM kv_once')?.[0] as number,
+    compactRevision: cluster.status(1).compactRevision,
+  });
+
+  /** Stores responses, and compacts the history of their writes. */
+  async function startWithResponses(count: number, history = 'fit') {
+    const cluster = await startCluster(alone);
+    await choose(cluster, history);
+    await sendAll(cluster, (n) => idempotent(cluster, n), count);
+    await send(cluster, compact(cluster.status(1).revision));
+    return cluster;
+  }
+
+  it.each([
+    ['old history goes before larger responses', 60, 6, 'compactRevision'],
+    ['recent history goes before smaller responses', 5, 3, 'compactRevision'],
+    ['responses go before smaller recent history', 60, 3, 'responses'],
+  ] as const)('%s', async (_, responses, minutes, changed) => {
+    const cluster = await startWithResponses(responses);
+    await sendAll(cluster, () => putOf('k', 20_000), 4);
+    await cluster.world.pass(minutes * minuteMs);
+    const before = kept(cluster);
+    const free = quotaBytes - (cluster.status(1, true).metrics?.stateBytes ?? 0);
+    expect(await send(cluster, putOf('upload', free + 15_000))).toBe('response');
+    expect(kept(cluster)).toEqual({ ...before, [changed]: expect.any(Number) });
+    expect(kept(cluster)).not.toEqual(before);
+  });
+
+  it.each(['fit', '1h', 'all'])(
+    'nothing goes for a write that cannot fit under %s',
+    async (history) => {
+      const cluster = await startWithResponses(10, history);
+      await send(cluster, putOf('live', 300_000));
+      await sendAll(cluster, () => putOf('k', 5_000), 3);
+      await cluster.world.pass(6 * minuteMs);
+      await send(cluster, putOf('k', 1));
+      const before = kept(cluster);
+      expect(await send(cluster, putOf('upload', 230_000))).toBe('NoSpace');
+      expect(kept(cluster)).toEqual(before);
+    },
+  );
+
+  it.each(['fit', 'all'])(
+    'nothing goes while recent responses hold the room under %s',
+    async (history) => {
+      const cluster = await startWithResponses(60, history);
+      await sendAll(cluster, () => putOf('k', 100), 3);
+      const before = kept(cluster);
+      expect([await send(cluster, putOf('upload', 410_000)), alarms(cluster)]).toEqual([
+        'NoSpace',
+        0,
+      ]);
+      expect(kept(cluster)).toEqual(before);
+      await cluster.world.pass(onceRepeatedMs);
+      expect(await send(cluster, putOf('upload', 410_000))).toBe('response');
+    },
+  );
+
+  it('a write that can fit does not share the refusal of a larger one', async () => {
+    const cluster = await startCluster({ settings });
+    await sendAll(cluster, () => putOf('k', 130_000), 3);
+    const replies = [450_000, 150_000].map((length) =>
+      cluster.request(1, { case: 'command', value: putOf('upload', length) }, { operator: true }),
+    );
+    const outcomes = await cluster.world.settle(Promise.all(replies));
+    expect(outcomes.map(({ outcome }) => outcome.case)).toEqual(['failure', 'response']);
+  });
+
+  it('an outdated estimate of the live data refuses no write', async () => {
+    const cluster = await startCluster(alone);
+    await send(cluster, putOf('first', 300_000));
+    expect(await send(cluster, putOf('second', 300_000))).toBe('NoSpace');
+    Object.assign(machineAt(cluster, 1), {
+      liveBytes: () => 300_000,
+      storedLiveBytes: () => 330_000,
+    });
+    await send(cluster, del({ key: bytes('first') }));
+    expect(await send(cluster, putOf('second', 300_000))).toBe('response');
+  });
+});
+
+describe("a follower's snapshot", () => {
+  async function startTransfer() {
+    const storage = { keptEntries: 4, entriesPerCheck: 4, chunkBytesMax: 1_000 };
+    const latencyMs = (from: number, to: number) => (from === 3 || to === 3 ? 300 : 1);
+    const cluster = await startCluster({ settings, latencyMs, tuning: { storage } });
+    cluster.drop = ({ to }) => to === 3;
+    await send(cluster, putOf('k', 1));
+    await cluster.world.pass(20_000);
+    await sendAll(cluster, () => putOf('k', 3_000), 80);
+    cluster.drop = () => false;
+    for (let n = 0; n < 300 && !machineAt(cluster, 1).hasOpenSnapshot; n += 1)
+      await cluster.world.pass(500);
+    expect(machineAt(cluster, 1).hasOpenSnapshot).toBe(true);
+    return cluster;
+  }
+
+  it('makes a write wait while the follower responds', async () => {
+    const cluster = await startTransfer();
+    expect(await send(cluster, putOf('k', 300_000))).toBe('TooManyRequests');
+    expect([machineAt(cluster, 1).hasOpenSnapshot, alarms(cluster)]).toEqual([true, 0]);
+  });
+
+  it.each([false, true])('is closed once it has died (leader restarts: %s)', async (restarts) => {
+    const cluster = await startTransfer();
+    cluster.drop = ({ to }) => to === 3;
+    await cluster.world.pass(12_000);
+    if (restarts) cluster.stop(1);
+    expect(await send(cluster, putOf('k', 300_000))).toBe('response');
+    cluster.drop = () => false;
+    await cluster.world.pass(5 * minuteMs);
+    expect(hashAt(cluster, 3)).toBe(hashAt(cluster, 1));
   });
 });
 

@@ -50,8 +50,11 @@ const selectOldest = perSet(
   ({ once }) => `SELECT time FROM ${once} WHERE seq >= ? ORDER BY seq LIMIT ?`,
 );
 const selectFirstRow = perSet(({ once }) => `SELECT seq, time FROM ${once} ORDER BY seq LIMIT 1`);
-// The hashes and the index take about 80 bytes.
-const selectBytes = perSet(({ once }) => `SELECT total(length(result) + 80) FROM ${once}`);
+// The hashes and the index take at least 72 bytes.
+const selectBytes = perSet(
+  ({ once }) => `SELECT total(length(result) + 72),
+  total(iif(seq >= ? AND abs(time - ?) < ${onceRepeatedMs}, length(result) + 72, 0)) FROM ${once}`,
+);
 const findRecord = perSet(({ once }) => `SELECT 1 FROM ${once} WHERE seq = ?`);
 const insertRecord = perSet(({ once }) => `INSERT INTO ${once} VALUES (?, ?, ?, ?, ?)`);
 const selectPage = perSet(
@@ -216,7 +219,7 @@ function isOlder(storedAt: number, ageMs: number, time: number): boolean {
 /** The space that the records take, for the leader's quota check. */
 export class StoredResponses {
   private readonly store: Store;
-  private measured = { range: '', bytes: 0 };
+  private measured = { state: '', recent: 0, older: 0 };
 
   constructor(store: Store) {
     this.store = store;
@@ -231,15 +234,14 @@ export class StoredResponses {
     return seq < progress.onceFirst || isOlder(storedAt, ageMs, time);
   }
 
-  /** The most space that the records take, or 0 unless all of them may still be needed for retries. */
-  recentBytes(time: number): number {
-    if (this.hasOlderThan(onceRepeatedMs, time)) return 0;
+  /** The bytes of the records that must stay for retries, and of the older ones. */
+  bytes(time: number): { readonly recent: number; readonly older: number } {
     const { sql, progress } = this.store;
-    const range = `${progress.onceFirst}-${progress.onceLast}`;
-    // A page may be half empty.
-    if (range !== this.measured.range)
-      this.measured = { range, bytes: 2 * (sql.first(selectBytes)?.[0] as number) };
-    return this.measured.bytes;
+    const state = `${progress.onceFirst}-${progress.onceLast} ${Math.floor(time / 1_000)}`;
+    if (state === this.measured.state || progress.onceLast === 0) return this.measured;
+    const [all, recent] = sql.first(selectBytes, progress.onceFirst, time) as [number, number];
+    this.measured = { state, recent, older: all - recent };
+    return this.measured;
   }
 }
 

@@ -35,13 +35,16 @@ const snapshotWaitMs = 1_000;
 const noRevision = Number.POSITIVE_INFINITY;
 const allKeys = needsOfRead({ key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) });
 
-/** 'overloaded' means that the space is held only briefly, and 'full' that nothing can be freed. */
-type Room = ReadOutcome | 'full';
+/**
+ * 'overloaded' means that space is about to be freed, 'held' that recent stored responses take it,
+ * and 'full' that too little can be freed.
+ */
+type Room = ReadOutcome | 'held' | 'full';
 
 interface Need {
   lacksRoom(): boolean;
-  /** Whether a write would fail. */
-  readonly isUrgent: boolean;
+  /** The size of the write that would fail, or null in the background. */
+  readonly bytes: number | null;
   /** A revision that must stay readable. */
   readonly keptRevision: number;
 }
@@ -84,23 +87,19 @@ export class Reclaimer implements Component {
   /** Called when more than `fitShare` of the quota is used. */
   start(): void {
     if (!this.isBackgroundDue || !fitsHistory(this.member, this.platform)) return;
-    const need = { lacksRoom: () => this.isCrowded, isUrgent: false, keptRevision: noRevision };
+    const need = { lacksRoom: () => this.isCrowded, bytes: null, keptRevision: noRevision };
     this.inBackground((deadline) => this.reclaimWhile(need, deadline));
   }
 
   /** Resolves to 'ready' once a write of this size fits, and no alarm blocks it. */
   async makeRoom(bytes: number, deadline: number, keptRevision = noRevision): Promise<Room> {
-    const { member, platform } = this;
-    const isRaised = () => member.machine.alarms.isRaised(AlarmType.NOSPACE);
+    const isRaised = () => this.member.machine.alarms.isRaised(AlarmType.NOSPACE);
     this.wantedBytes = bytes;
     if (bytes >= this.quotaBytes || (isRaised() && !this.mayClearAlarm)) return 'full';
-    const need = { lacksRoom: () => !this.fits(bytes), isUrgent: true, keptRevision };
+    const need = { lacksRoom: () => !this.fits(bytes), bytes, keptRevision };
     const room = await this.reclaimWhile(need, deadline);
     this.share = recentShare.first;
-    if (room === 'ready' && isRaised()) return this.clearAlarm(deadline);
-    if (room !== 'full' || !clearsAlarm(member, platform)) return room;
-    const heldBytes = member.machine.responses.recentBytes(platform.wallTime());
-    return heldBytes > 0 && this.fits(bytes - heldBytes) ? 'overloaded' : 'full';
+    return room === 'ready' && isRaised() ? this.clearAlarm(deadline) : room;
   }
 
   private inBackground(work: (deadline: number) => Promise<unknown>): void {
@@ -116,7 +115,7 @@ export class Reclaimer implements Component {
   }
 
   private async reclaimWhile(need: Need, deadline: number): Promise<Room> {
-    const { lacksRoom, isUrgent, keptRevision } = need;
+    const { lacksRoom, bytes, keptRevision } = need;
     const { member, platform } = this;
     const { machine } = member;
     while (!member.isStopped && lacksRoom()) {
@@ -127,10 +126,12 @@ export class Reclaimer implements Component {
       if (isHeld()) {
         // Only a turn closes a snapshot that its client has abandoned.
         member.runEmptyTurn();
-        if (machine.hasOpenSnapshot && !clearsAlarm(member, platform)) return 'full';
         const until = machine.hasOpenSnapshot ? platform.now() + snapshotWaitMs : deadline;
         if (await member.waitUntil(() => !isHeld(), Math.min(until, deadline))) continue;
-        return 'overloaded';
+        // By now, even a leader that has just woken has heard from the followers that are running.
+        await member.withCore((core, now) => core.abandonUnansweredSnapshot(now));
+        if (!machine.hasOpenSnapshot) continue;
+        return clearsAlarm(member, platform) ? 'overloaded' : 'full';
       }
       this.step ??= {
         need,
@@ -140,24 +141,21 @@ export class Reclaimer implements Component {
       };
       const { step } = this;
       const result = await step.result;
-      const isAlike = step.need.isUrgent === isUrgent && step.need.keptRevision === keptRevision;
-      if (result === 'ready' || !isAlike) continue;
-      // The step may have been made for a larger write.
-      if (result !== 'full' || lacksRoom()) return result;
+      // A step that has failed in the background, or for a larger write, proves nothing about this one.
+      const isAlike = (step.need.bytes ?? Infinity) <= (bytes ?? Infinity);
+      if (result === 'ready' || !isAlike || step.need.keptRevision !== keptRevision) continue;
+      if (lacksRoom()) return result;
     }
     return member.isStopped ? 'notLeader' : 'ready';
   }
 
   /** Reclaims the next part, in the order of the least harm. Resolves to 'ready' if that may have helped. */
   private async runStep(need: Need, deadline: number): Promise<Room> {
-    const { lacksRoom, isUrgent, keptRevision } = need;
+    const { lacksRoom, bytes, keptRevision } = need;
     const { member, platform } = this;
     const { machine } = member;
-    const nextCompaction = (includesRecent: boolean) => {
-      const revision = Math.min(this.nextCompaction(includesRecent), keptRevision);
-      return revision > Math.max(1, machine.compactRevision) ? revision : 0;
-    };
-    if (isUrgent || nextCompaction(false) > 0 || this.hasResponsesOlderThan(onceKeptMs)) {
+    const isUrgent = bytes !== null;
+    if (isUrgent || this.nextCompaction(false) > 0 || this.hasResponsesOlderThan(onceKeptMs)) {
       // A new leader may not have applied the latest settings yet.
       const point = await member.readPoint(deadline);
       if (point !== 'ready') return point;
@@ -166,32 +164,77 @@ export class Reclaimer implements Component {
     if (refused === 'notLeader') return refused;
     if (!this.mayReclaim || machine.hasUnusedRows || !lacksRoom()) return 'ready';
     // Without an agreed clock, only a write that would fail reclaims anything, and only history under `fit`.
-    if (refused && !isUrgent) return 'full';
     if (refused) {
-      const revision = nextCompaction(true);
-      return revision > 0 ? this.compact(revision, deadline) : 'overloaded';
+      const room = isUrgent ? await this.sacrifice(bytes, keptRevision, false, deadline) : 'full';
+      return room === 'full' ? 'overloaded' : room;
     }
     if (isUrgent && this.expiry.blocks(allKeys, platform.wallTime())) {
       const failed = await this.expiry.expireFor(allKeys, deadline);
       return failed === 'notLeader' ? failed : failed ? 'overloaded' : 'ready';
     }
-    const mayEvict = async (ageMs: number) =>
-      this.hasResponsesOlderThan(ageMs) && this.adoptRules(deadline);
-    if (await mayEvict(onceKeptMs)) return this.evict(onceKeptMs, deadline);
+    if (await this.mayEvict(onceKeptMs, deadline)) return this.evict(onceKeptMs, deadline);
     const ended = await this.endLeases(false, deadline);
     if (ended) return ended;
-    const old = nextCompaction(false);
-    if (old > 0) return this.compact(old, deadline);
+    // Beyond a retention, history is due whether or not the write can fit.
+    const isDue = !isUrgent || !fitsHistory(member, platform);
+    const due = isDue ? this.nextCompaction(false, keptRevision) : 0;
+    if (due > 0) return this.compact(due, deadline);
     if (!isUrgent) return 'full';
-    if (await mayEvict(onceRepeatedMs)) return this.evict(onceRepeatedMs, deadline);
-    const revision = nextCompaction(true);
-    this.share = Math.min(recentShare.max, 2 * this.share);
-    if (revision > 0) return this.compact(revision, deadline);
+    const room = await this.sacrifice(bytes, keptRevision, true, deadline);
+    if (room !== 'full' && room !== 'held') return room;
     const endedLast = await this.endLeases(true, deadline);
     if (endedLast) return endedLast;
     // The pages of the log count in part, because its size is an estimate.
+    const { stateBytes } = member;
     member.trimLog();
-    return lacksRoom() ? 'full' : 'ready';
+    return member.stateBytes < stateBytes ? 'ready' : room;
+  }
+
+  /** Gives up history or stored responses that someone may still need, unless the write cannot fit anyway. */
+  private async sacrifice(
+    bytes: number,
+    keptRevision: number,
+    isClockAgreed: boolean,
+    deadline: number,
+  ): Promise<Room> {
+    const { member, platform } = this;
+    const { exactSize, responses, revision, compactRevision } = member.machine;
+    const next = this.nextCompaction(true, keptRevision);
+    const oldest = Math.max(1, compactRevision);
+    const last = next > 0 ? Math.min(revision, keptRevision) : oldest;
+    const history = exactSize.history(oldest, last);
+    const stored = isClockAgreed ? responses.bytes(platform.wallTime()) : { recent: 0, older: 0 };
+    // A page may be half empty.
+    const mayFitWithout = (freed: number) => this.fits(bytes - 2 * (history.estimate + freed));
+    const isEvictionUseful = stored.older > 0 && mayFitWithout(stored.older);
+    if ((next > 0 || isEvictionUseful) && !this.fits(bytes - history.atLeast - stored.older)) {
+      const live = exactSize.countLive();
+      if (live === null) return this.finishCount(deadline);
+      const spare = this.quotaBytes - live - exactSize.history(last, revision).atLeast - bytes;
+      if (spare < stored.recent) return spare < 0 ? 'full' : 'held';
+    }
+    const isHistoryFirst = next > 0 && (next <= this.lastOld || history.estimate >= stored.older);
+    if (!isHistoryFirst && !isEvictionUseful)
+      return mayFitWithout(stored.older + stored.recent) ? 'held' : 'full';
+    if (!isHistoryFirst && (await this.mayEvict(onceRepeatedMs, deadline)))
+      return this.evict(onceRepeatedMs, deadline);
+    // The settings may have changed during that wait.
+    const to = this.nextCompaction(false, keptRevision) || this.nextCompaction(true, keptRevision);
+    if (to === next) this.share = Math.min(recentShare.max, 2 * this.share);
+    return to > 0 ? this.compact(to, deadline) : 'full';
+  }
+
+  /** A count that reaches the deadline resumes with the next write. */
+  private async finishCount(deadline: number): Promise<Room> {
+    const { member, platform } = this;
+    const mayContinue = () => !member.isStopped && platform.now() < deadline;
+    do await platform.yieldTurn();
+    while (mayContinue() && member.machine.exactSize.countLive() === null);
+    return 'ready';
+  }
+
+  private async mayEvict(ageMs: number, deadline: number): Promise<boolean> {
+    return this.hasResponsesOlderThan(ageMs) && this.adoptRules(deadline);
   }
 
   /** Resolves to null if no lease can be ended. */
@@ -214,22 +257,27 @@ export class Reclaimer implements Component {
   }
 
   /** Returns the revision to compact to, or 0 if the policy allows no compaction. */
-  private nextCompaction(includesRecent: boolean): number {
+  private nextCompaction(includesRecent: boolean, keptRevision = noRevision): number {
     const { member, platform } = this;
     const { machine } = member;
     const oldest = Math.max(1, machine.compactRevision);
+    if (keptRevision <= oldest) return 0;
     if (!fitsHistory(member, platform)) {
       const due = this.retention.due(true);
-      return due > oldest ? due : 0;
+      return due > oldest ? Math.min(due, keptRevision) : 0;
     }
     const all = machine.revision - oldest;
     if (all <= 0 || (!includesRecent && all < recent.revisions + stepRevisionsMin)) return 0;
-    const lastOld = machine.lastRevisionUntil(platform.wallTime() - recent.ms);
-    const step = oldest + Math.ceil(all * this.share);
+    const { lastOld } = this;
+    const step = Math.min(oldest + Math.ceil(all * this.share), keptRevision);
     // The last few old revisions may free enough.
     if (includesRecent) return lastOld > oldest ? Math.min(step, lastOld) : step;
-    const count = Math.min(all - recent.revisions, lastOld - oldest);
+    const count = Math.min(all - recent.revisions, lastOld - oldest, keptRevision - oldest);
     return count < stepRevisionsMin ? 0 : oldest + Math.max(stepRevisionsMin, count >> 2);
+  }
+
+  private get lastOld(): number {
+    return this.member.machine.lastRevisionUntil(this.platform.wallTime() - recent.ms);
   }
 
   private hasResponsesOlderThan(ageMs: number): boolean {

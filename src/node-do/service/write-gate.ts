@@ -133,6 +133,7 @@ export class WriteGate {
     if (!isRaised() && this.hasRoomFor(bytes)) return null;
     const room = await this.reclaimer.makeRoom(bytes, deadline);
     if (room === 'full') return isRaised() ? null : this.raise(deadline);
+    if (room === 'held') return 'NoSpace';
     return room === 'ready' ? null : room;
   }
 
@@ -169,7 +170,7 @@ export class WriteGate {
   ): Promise<GateRefusal | null> {
     if (!this.hasRoomFor(bytes)) {
       const room = await this.reclaimer.makeRoom(bytes, deadline, revision);
-      if (room !== 'ready') return room === 'full' ? 'NoSpace' : room;
+      if (room !== 'ready') return room === 'full' || room === 'held' ? 'NoSpace' : room;
     }
     if (needsNewRules) await this.member.mayWriteRules(reclaimRulesVersion, deadline);
     return null;

@@ -85,9 +85,17 @@ export const historyMutants: readonly Mutant[] = [
   {
     rule: 20,
     bug: 'recent history is compacted although no write needs its space',
-    within: 'nextCompaction',
+    within: 'Reclaimer.lastOld',
     find: ' - recent.ms',
     replace: '',
     foundBy: 'recent history stays as long as it fits',
+  },
+  {
+    rule: 20,
+    bug: 'history is compacted for a write that cannot fit',
+    within: 'Reclaimer.sacrifice',
+    find: 'spare < stored.recent',
+    replace: 'false',
+    foundBy: 'nothing goes for a write that cannot fit',
   },
 ];

@@ -16,9 +16,15 @@ const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
   },
   {
     bug: 'space that is held briefly counts as full',
-    within: 'Reclaimer.makeRoom',
-    find: 'heldBytes > 0',
-    replace: 'false',
+    within: 'Reclaimer.sacrifice',
+    find: "? 'held' : 'full'",
+    replace: "? 'full' : 'full'",
+  },
+  {
+    bug: 'a tenant that sign-ins have filled looks like an outage',
+    within: 'WriteGate.makeRoom',
+    find: "'NoSpace'",
+    replace: "'overloaded'",
   },
   {
     bug: 'deleted keys keep their leases',

@@ -1,5 +1,6 @@
 /** The bursts and faults of a year. Each round runs all of them, in a random order. */
 import { expect } from 'vitest';
+import { quorateStorage } from '../../../src/client/entries/better-auth.ts';
 import { rateLimiter, tokenBucket } from '../../../src/client/entries/rate-limit.ts';
 import { type Application, day, hour, minute, root, second } from './application.ts';
 import { quotaBytes, slots } from './nodes.ts';
@@ -53,6 +54,39 @@ const flood: Episode = async (app) => {
   }
   await app.audit();
   await app.nodes.sleep(3 * hour);
+};
+
+/** Sign-ins fill the tenant and keep coming. Reads, sign-outs and resets must work at the first attempt. */
+const signInFlood: Episode = async (app) => {
+  const prefix = `${root}crowd/`;
+  const sessions = quorateStorage(app.db, { prefix });
+  const limits = { crowd: tokenBucket({ limit: 100, per: '1m' }) };
+  const limiter = rateLimiter(app.db, { limits, onOutage: 'admit' });
+  const value = app.text(3_000);
+  let count = 0;
+  const isRefused = () =>
+    sessions.set(`${count++}`, value, hour / second).then(
+      () => false,
+      (error) => {
+        expect(error).toMatchObject({ code: 'space-quota' });
+        return true;
+      },
+    );
+  await app.nodes.sleep(2 * minute);
+  for (let user = 0; user < 12; user += 2) {
+    // Concurrent sign-ins overfill the tenant, so that not even a counter fits.
+    while ((await Promise.all(Array.from({ length: 4 }, isRefused))).includes(false))
+      expect(count * value.length, 'bytes of sign-ins').toBeLessThan(3 * quotaBytes);
+    const guard = limiter.guard(`${user}`);
+    expect(await sessions.get(`${user}`)).toBe(value);
+    expect(await sessions.increment(`${user}|/get-session`, 60)).toBe(1);
+    expect((await guard.get(prefix + user)).result?.text()).toBe(value);
+    expect((await guard.delete(prefix + user)).result?.deleted).toBe(1);
+    expect(await sessions.getAndDelete(`${user + 1}`)).toBe(value);
+    await limiter.reset(`${user}`);
+    await app.nodes.sleep(30 * second);
+  }
+  await app.remove(prefix);
 };
 
 /** A list reads its second page after many small writes to a nearly full tenant. */
@@ -156,6 +190,7 @@ export const episodes: Readonly<Record<string, Episode>> = {
   conditionalWrites,
   largeValues,
   flood,
+  signInFlood,
   slowReader,
   restarts,
   wrongClock,
