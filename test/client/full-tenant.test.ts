@@ -5,16 +5,17 @@ import { applications, asOperator, Site } from '../../bench/app/applications.ts'
 import { quorateStorage } from '../../src/client/entries/better-auth.ts';
 import { fixedWindow, rateLimiter, tokenBucket } from '../../src/client/entries/rate-limit.ts';
 import { connect } from '../../src/client/index.ts';
+import { releasedClient } from '../support/released-client.ts';
 
 /** Returns the README's application, and a client of its tenant. */
-async function deploy() {
+async function deploy(client = { connect }) {
   const { readme, operations } = applications;
   const site = await Site.deploy(readme);
   onTestFinished(() => site.close());
   const api = site.newIsolate('weur', operations.bundle);
   const fetch = (url: string, init?: object) =>
     api(url.replace('https://quorate', '/quorate'), init);
-  const db = connect({ fetch }, { token: asOperator.authorization.split(' ')[1] });
+  const db = client.connect({ fetch }, { token: asOperator.authorization.split(' ')[1] });
   const run = <T>(work: Promise<T>) => site.world.settle(work);
   async function fill() {
     for (let n = 0; n < 25; n++)
@@ -75,4 +76,21 @@ test("Better Auth's request counter blocks sign-ins, but not the end of a sessio
     expect(await count(path)).toBe(1);
   for (const path of ['/sign-in/email', '/x|/sign-out'])
     await expect(count(path)).rejects.toMatchObject(full);
+});
+
+test('a client of 0.5.0 reads and deletes while recent responses fill the tenant', async () => {
+  const client = releasedClient();
+  const { site, db, run } = await deploy(client);
+  await run(db.put('s', 'x'.repeat(15_000)));
+  const then = [
+    { type: 'get', key: 's' },
+    { type: 'delete', key: 'none' },
+  ] as const;
+  for (let n = 0; n < 75; n++) await run(db.txn({ then }, { once: true }));
+  await site.operate('PATCH', '/admin/tenants/default', { quota_bytes: 1 << 20 });
+  await expect(run(db.put('more', ''))).rejects.toMatchObject(full);
+  const limits = { a: client.fixedWindow({ limit: 5, per: '1h' }) };
+  const guard = client.rateLimiter(db, { limits, onOutage: 'admit' }).guard('ann');
+  expect(await run(guard.get('s'))).toMatchObject({ result: { key: 's' }, error: full });
+  expect(await run(guard.delete('s'))).toMatchObject({ result: { deleted: 1 } });
 });
