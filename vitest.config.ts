@@ -1,9 +1,9 @@
 /**
- * `npm test` skips the tests tagged `long`, and `npm run test:long` runs them. CI runs both kinds at once
- * with LONG_TESTS=true. See docs/contribute/testing.md.
+ * `npm test` skips the tests tagged `long` or `nightly`, and `npm run test:long` runs them. With
+ * LONG_TESTS=true, all run at once. .ci/run filters out `nightly`. See docs/contribute/testing.md.
  *
  * unit     pure code and simulations, in Node
- * bridge   the gRPC bridge in Node; each file has a process, which ends its connections and timers
+ * bridge   the gRPC bridge in Node
  * workerd  the member in the real runtime, through the Workers Vitest plugin
  * e2e      the built Worker on plain workerd, as a black box
  * memory   the test of the memory ceiling, which needs the CPU to itself, and so runs last
@@ -32,17 +32,20 @@ const isLong = process.env.LONG_TESTS === 'true';
 const longFiles = findFiles('test/**/*.test.ts', { cwd: import.meta.dirname }).filter(
   (file) =>
     !process.argv.includes(file) &&
-    readFileSync(join(import.meta.dirname, file), 'utf8').startsWith('// @module-tag long\n'),
+    /^\/\/ @module-tag (long|nightly)\n/.test(
+      readFileSync(join(import.meta.dirname, file), 'utf8'),
+    ),
 );
 const exclude = isLong ? [] : longFiles;
 
 /** Many tests wait more than they compute, above all the long ones, so there are more workers than cores. */
-const maxWorkers = Math.max(availableParallelism(), isLong ? 6 : 4);
+const maxWorkers = Math.max(availableParallelism(), isLong ? 5 : 3);
 
 /** These timeouts only stop a test that hangs. No test should come near them. */
 const common = {
   exclude,
   maxWorkers,
+  sequence: { groupOrder: 2 },
   testTimeout: 300_000,
   hookTimeout: 120_000,
   expect: { poll: { timeout: waits.prompt } },
@@ -69,6 +72,7 @@ export default defineConfig({
         skip: !isLong,
         description: 'only with `npm run test:long`',
       },
+      { name: 'nightly', skip: !isLong, description: 'like `long`, but left out of .ci/run' },
       {
         name: 'scaled',
         description: 'a tenth with `npm test`, all with `npm run test:long`',
@@ -91,7 +95,7 @@ export default defineConfig({
           exclude: [...exclude, ...unitFiles.exclude],
         },
       },
-      { test: { ...pure, name: 'bridge', include: projectFiles.bridge } },
+      { test: { ...pure, name: 'bridge', isolate: false, include: projectFiles.bridge } },
       {
         plugins: [
           cloudflareTest({
@@ -113,6 +117,10 @@ export default defineConfig({
           ...common,
           name: 'workerd',
           include: projectFiles.workerd,
+          setupFiles: ['test/support/fresh-runtime.ts'],
+          // Each worker would load the whole Worker again. Only another group can have another number.
+          maxWorkers: 1,
+          sequence: { groupOrder: 1 },
           isolate: false,
         },
       },
@@ -134,7 +142,7 @@ export default defineConfig({
           ...common,
           name: 'memory',
           include: runsServers ? [memoryTest] : [],
-          sequence: { groupOrder: 1 },
+          sequence: { groupOrder: 3 },
         },
       },
     ],

@@ -38,7 +38,7 @@ const tasks = {
     ],
   },
   'test:long': {
-    steps: [['vitest', 'run', '--tags-filter=long || scaled']],
+    steps: [['vitest', 'run', '--tags-filter=long || nightly || scaled']],
     env: { LONG_TESTS: 'true' },
   },
   'bench:app': {

@@ -2,8 +2,9 @@
  * Simulates whole clusters from seeds (see README.md beside this file). Options of `npm run sim
  * --`:
  *
- * - `--seeds 1000`: seeds that depend on the commit, and are printed
+ * - `--seeds 1000`: the same seeds in each run, which start at TEST_SEED
  * - `--seeds 1000 --random`: new seeds in each run
+ * - `--minutes 10`: as many seeds as fit into that time
  * - `--seeds 1000 --first 1`: seeds 1 to 1000
  * - `--seeds 100 --twice`: repeat in reverse order, and check that the results match
  * - `--seeds 1000 --harsh`: make rare events more frequent (simulator/odds.ts)
@@ -19,7 +20,7 @@ import { regressions } from './regressions.ts';
 import { describeDecision } from './simulator/describe.ts';
 import { firstHarshSeed } from './simulator/odds.ts';
 import { makePlan, type Plan } from './simulator/plan.ts';
-import { Report } from './simulator/report.ts';
+import { Report, replayCommand } from './simulator/report.ts';
 import { inMacrotask, type Outcome, runPlan } from './simulator/run.ts';
 import { shrink } from './simulator/shrink.ts';
 import type { Result, Share } from './simulator/worker.ts';
@@ -28,6 +29,7 @@ import { simulatedSource } from './source.ts';
 const { values: options } = parseArgs({
   options: {
     seeds: { type: 'string' },
+    minutes: { type: 'string' },
     first: { type: 'string' },
     seed: { type: 'string' },
     workers: { type: 'string', default: '2' },
@@ -52,9 +54,12 @@ const seedsPerWorker = 2_000;
  */
 const completeSeeds = options.harsh ? 500 : 1_000;
 
+const untilSeconds = 60 * Number(options.minutes ?? Infinity);
+if (!(untilSeconds > 0)) throw new Error('--minutes must be a positive number');
+
 if (options.seed !== undefined) await runOneSeed(Number(options.seed));
 else if (options.regressions) await runRegressions();
-else await runSeeds(Number(options.seeds ?? 1_000));
+else await runSeeds(Number(options.seeds ?? (options.minutes ? 1_000_000 : 1_000)));
 
 async function runOneSeed(seed: number): Promise<void> {
   const plan = makePlan(seed);
@@ -87,7 +92,7 @@ async function runRegressions(): Promise<void> {
   const report = new Report();
   await inWorkers(
     regressions.map(({ seed }) => seed),
-    (result) => report.add(result),
+    report,
   );
   console.log(`${report.seeds} seeds that failed once: ${report.failures.length} fail`);
   await printVerdict(report);
@@ -105,10 +110,7 @@ async function runSeeds(count: number): Promise<void> {
     console.log(`${seeds} seeds, ${failures.length} failed, ${rate()} a second`);
   }, progressEveryMs);
   const seeds = Array.from({ length: count }, (_, at) => first + at);
-  await inWorkers(seeds, (result) => {
-    report.add(result);
-    if (result.violation) console.log(`seed ${result.seed}: ${result.violation}`);
-  });
+  await inWorkers(seeds, report);
   clearInterval(progress);
   console.log(report.table());
   console.log(`${report.seeds} seeds, ${report.failures.length} failed, ${rate()} a second`);
@@ -122,13 +124,22 @@ async function runSeeds(count: number): Promise<void> {
 }
 
 /** Distributes the seeds over the workers round-robin. */
-function inWorkers(seeds: readonly number[], onResult: (result: Result) => void) {
+function inWorkers(seeds: readonly number[], report: Report) {
+  const onResult = (result: Result) => {
+    const { seed, violation } = result;
+    report.add(result);
+    if (violation) console.log(`seed ${seed}: ${violation}\n  replay: ${replayCommand(seed)}`);
+  };
   const step = Number(options.workers);
   return Promise.all(
     Array.from({ length: step }, async (_, worker) => {
       const own = seeds.filter((_, at) => at % step === worker);
-      while (own.length > 0) {
-        const share = { seeds: own.splice(0, seedsPerWorker), isTwice: options.twice };
+      while (own.length > 0 && process.uptime() < untilSeconds) {
+        const share = {
+          seeds: own.splice(0, seedsPerWorker),
+          isTwice: options.twice,
+          untilSeconds,
+        };
         await inWorker(share, onResult);
       }
     }),

@@ -1,5 +1,5 @@
 /**
- * Seeds that once failed, with the bug that each found. CI runs them because their plans are
+ * Seeds that once failed, with the bug that each found. .ci/nightly runs them because their plans are
  * demanding.
  *
  * The same plan runs differently on later source code, so a passing seed does not prove that its

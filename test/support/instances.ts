@@ -1,8 +1,4 @@
-/**
- * Stops the instances of one tenant's members in the Workers Vitest plugin. Test files share a
- * runtime, so `evictAllDurableObjects` and `abortAllDurableObjects` would also stop the members of
- * other files.
- */
+/** Stops the instances of one tenant's members in the Workers Vitest plugin. */
 import { env, evictDurableObject, runInDurableObject } from 'cloudflare:test';
 import { memberName } from '../../src/api/member.ts';
 import type { RaftNode } from '../../src/node-do/raft-node.ts';

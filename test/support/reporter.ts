@@ -8,6 +8,7 @@
  *   it('survives a crash', { meta: { uncaught: ['crash'] } }, async () => { … });
  *
  *   TEST_DURATIONS=FILE  appends the seconds and the path of each test file to FILE
+ *   TEST_COMMAND=SCRIPT  names the script that replays a failure, if the tests need its setup
  *   TEST_SKIPS=fail      fails the run if a test was skipped, for example because a program is missing
  */
 import { appendFileSync } from 'node:fs';
@@ -22,7 +23,7 @@ declare module 'vitest' {
 
 const dotsPerLine = 100;
 /** These variables decide which cases a run has. */
-const replayVariables = ['TEST_SEED', 'LONG_TESTS', 'TEST_PERCENT'];
+const replayVariables = ['TEST_SEED', 'LONG_TESTS', 'TEST_PERCENT', 'YEAR_ROUNDS', 'YEAR_SEED'];
 
 export class QuietReporter extends DefaultReporter {
   private readonly print = process.stdout.write.bind(process.stdout);
@@ -73,7 +74,9 @@ export class QuietReporter extends DefaultReporter {
     );
     const failed = files.filter((file) => !file.ok()).map((file) => file.relativeModuleId);
     const paths = failed.length > 0 ? ['--', ...new Set(failed)] : [];
-    this.error(`To replay: ${[...variables, this.command, ...paths].join(' ')}`);
+    this.error(
+      `To replay: ${[...variables, process.env.TEST_COMMAND ?? this.command, ...paths].join(' ')}`,
+    );
   }
 
   /** Returns the function that restores the stream. */

@@ -4,7 +4,7 @@
  */
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
-const projects = ['e2e', 'workerd', 'bridge', 'unit'];
+const projects = ['e2e', 'bridge', 'unit'];
 
 /** The end-to-end files that take longest. Without timings from an earlier run, Vitest sorts by size. */
 const longest =

@@ -134,6 +134,9 @@ for (const mutant of selected) {
   const problem = await checkMutant(mutant);
   if (problem !== null) missed += 1;
   console.log(problem === null ? `  found by "${mutant.foundBy}"` : `  NOT FOUND: ${problem}`);
+  // A dot matches each character that the shell or the pattern would misread.
+  if (problem !== null)
+    console.log(`  replay: npm run mutants -- --bug='${mutant.bug.replace(/[^\w ]/g, '.')}'`);
 }
 await vitest.close();
 if (!values.list) console.log(`\n${selected.length - missed} of ${selected.length} bugs found`);

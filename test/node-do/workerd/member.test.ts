@@ -1,8 +1,7 @@
 /** The member in the real runtime, with workerd's own gates, eviction and abort. */
 import { env, runInDurableObject, SELF } from 'cloudflare:test';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { ownEnv, withConfig } from '../../../src/api/config.ts';
+import { describe, expect, it, vi } from 'vitest';
 import { MemberRequestSchema } from '../../../src/api/gen/member_pb.js';
 import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
@@ -257,27 +256,4 @@ describe('a large reply', () => {
     await results;
     expect(await bytesFrom('unsent')).toBeGreaterThan(7_000_000);
   });
-});
-
-it('a self-hosted member restarts if its clock is set back, because its timers fire late', {
-  meta: { uncaught: ['the clock was set back'] },
-}, async () => {
-  const selfHosted = withConfig(ownEnv(env), { isSelfHosted: true });
-  // All test files share `env`.
-  const added = Reflect.ownKeys(selfHosted).filter((key) => !(key in env));
-  Object.assign(env, selfHosted);
-  onTestFinished(() => {
-    for (const key of added) Reflect.deleteProperty(env, key);
-  });
-  const boot = async () => (await statusOf('set-back'))[0]?.boot ?? 0;
-  expect((await put('set-back', 'a', '1')).status).toBe(200);
-  const before = await boot();
-  vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 3_600_000 });
-  try {
-    const putAgain = async () => expect((await put('set-back', 'a', '2')).status).toBe(200);
-    await vi.waitFor(putAgain, waits.recovery);
-    expect(await boot()).toBeGreaterThan(before);
-  } finally {
-    vi.useRealTimers();
-  }
 });

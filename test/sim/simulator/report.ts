@@ -126,6 +126,6 @@ export class Report {
   }
 }
 
-function replayCommand(seed: number): string {
+export function replayCommand(seed: number): string {
   return `npm run sim -- --seed ${seed} --shrink`;
 }

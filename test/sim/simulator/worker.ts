@@ -8,6 +8,8 @@ import { inMacrotask, type Outcome, runSeed } from './run.ts';
 export interface Share {
   readonly seeds: readonly number[];
   readonly isTwice: boolean;
+  /** No seed starts once `process.uptime()` has passed this. The other clocks are simulated. */
+  readonly untilSeconds: number;
 }
 
 export type Result = Pick<Outcome, 'seed' | 'violation' | 'counts'>;
@@ -18,10 +20,10 @@ export type Result = Pick<Outcome, 'seed' | 'violation' | 'counts'>;
  */
 Error.stackTraceLimit = 0;
 
-const { seeds, isTwice } = workerData as Share;
+const { seeds, isTwice, untilSeconds } = workerData as Share;
 
 if (isTwice) await runTwice();
-else for (const seed of seeds) postResult(await run(seed));
+else for (const seed of seeds) if (process.uptime() < untilSeconds) postResult(await run(seed));
 
 function run(seed: number): Promise<Outcome> {
   return inMacrotask(() => runSeed(seed));
