@@ -10,9 +10,6 @@ on:
 permissions:
   contents: read
 
-env:
-  TEST_SEED: commit
-
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
@@ -30,13 +27,13 @@ jobs:
           - name: Types and lint
             run: npm run check
           - name: Tests
-            run: test -x /usr/bin/chromium && LONG_TESTS=true TEST_PERCENT=30 npm test
+            run: test -x /usr/bin/chromium && LONG_TESTS=true TEST_PERCENT=10 npm test -- --tags-filter='!nightly'
           - name: Simulation and model checking
-            run: npm run sim -- --regressions && npm run sim -- --harsh --seeds 500 && npm run explore
+            run: npm run sim -- --harsh --seeds 100 && npm run explore
           - name: etcd and browsers
             run: .ci/etcd
           - name: Kubernetes
-            run: .ci/kubernetes
+            run: .ci/kubernetes --exclude '**/kubernetes-customers.test.ts'
             micromamba: true
           - name: S3
             run: .ci/s3

@@ -1,7 +1,9 @@
-/** Every test file runs in .ci/run or in the nightly workflow. */
-import { readFileSync } from 'node:fs';
+/** Every test file runs in .ci/run or in .ci/nightly. */
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { findFiles } from '../../support/find-files.ts';
 import { projectFiles, unitFiles } from '../../support/projects.ts';
 
@@ -28,11 +30,60 @@ it('every test file belongs to a Vitest project', () => {
 });
 
 it('.ci/run runs every project of `npm test`, with its long tests', () => {
-  expect(commandsOf('.ci/run')).toMatch(/^stage env LONG_TESTS=true (\w+=\w+ )*npm test$/m);
+  expect(commandsOf('.ci/run')).toMatch(
+    /^stage env LONG_TESTS=true (\w+=\w+ )*npm test -- --tags-filter='!nightly'$/m,
+  );
 });
 
-it('the nightly workflow runs every test with real programs that .ci/run does not', () => {
-  expect(commandsOf('.github/workflows/nightly.yml')).toMatch(/run: (\w+=\w+ )*\.ci\/programs$/m);
+it('.ci/run has fixed seeds', () => {
+  expect(commandsOf('.ci/run').match(/TEST_SEED\S*|--random|--minutes|RANDOM/g)).toEqual([
+    'TEST_SEED=1',
+  ]);
+});
+
+it('the nightly workflow runs every part of .ci/nightly', () => {
+  const [, parts] = /^parts=\((.+)\)$/m.exec(commandsOf('.ci/nightly')) ?? [];
+  const workflow = commandsOf('.github/workflows/nightly.yml');
+  expect(workflow).toContain(`part: [${parts?.replaceAll(' ', ', ')}]`);
+  expect(workflow).toMatch(/run: \.ci\/nightly .*matrix\.part/);
+});
+
+/** Runs .ci/nightly with stand-ins for the commands that it calls. Each runs the shell code `then`. */
+function runNightly(then: string) {
+  const cwd = mkdtempSync(join(tmpdir(), 'quorate-nightly-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  cpSync(join(root, '.ci'), join(cwd, '.ci'), { recursive: true });
+  for (const name of ['npm', '.ci/browser', '.ci/programs']) {
+    const script = `#!/bin/sh\necho $LONG_TESTS ${name} "$@" >>calls\n${then}`;
+    writeFileSync(join(cwd, name), script, { mode: 0o755 });
+  }
+  const env = { PATH: `${cwd}:${process.env.PATH}`, TEST_SEED: '7' };
+  const { status, stdout } = spawnSync('.ci/nightly', { cwd, env, encoding: 'utf8' });
+  return { status, stdout, calls: readFileSync(join(cwd, 'calls'), 'utf8').split('\n') };
+}
+
+it('.ci/nightly runs all tests without a filter', { tags: 'linux' }, () => {
+  const { status, calls } = runNightly('');
+  expect(status).toBe(0);
+  expect(calls).toEqual(expect.arrayContaining(['true npm test', '.ci/programs']));
+});
+
+it('.ci/nightly continues after failures, and ends with their replay commands', {
+  tags: 'linux',
+}, () => {
+  const { status, stdout } = runNightly(`case "$*" in
+    test) exit 1 ;;
+    *'--first 7 '*--nodes) printf '  replay: seed %s\\n' 8 9; exit 1 ;;
+  esac`);
+  expect(status).toBe(1);
+  expect(stdout.split('== to replay the failures\n')[1]?.match(/^[^#].*/gm)).toEqual([
+    'env TEST_SEED=7 LONG_TESTS=true npm test',
+    'seed 8',
+    'seed 9',
+  ]);
+});
+
+it('.ci/programs runs every test with real programs that .ci/run does not', () => {
   const [, exclusions] =
     /^TEST_SKIPS=fail npm run test:etcd --((?: --exclude '\S+')*) "\$@"$/m.exec(
       commandsOf('.ci/programs'),

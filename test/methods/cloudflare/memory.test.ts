@@ -83,7 +83,7 @@ async function heldByRequests(deployment: Deployment): Promise<number> {
 }
 
 it('stays below 96 MiB with 201 busy members, large puts and large lists', {
-  tags: 'long',
+  tags: 'nightly',
   timeout: 600_000,
 }, async () => {
   const vars = { OPEN_TENANTS: 'true', MEMBERS: '3' };

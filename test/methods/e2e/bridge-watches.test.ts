@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * A small run of `npm run watches -- --bridge`: the watches of one gRPC connection lose no event and repeat none while
  * it is written through, members are aborted and evicted, and the bridge is restarted.

@@ -71,7 +71,9 @@ async function failureOf(...request: Parameters<typeof fetch>): Promise<string |
   }
 }
 
-it('three nodes under load change to a new CA without losing a write or their quorum', async () => {
+it('three nodes under load change to a new CA without losing a write or their quorum', {
+  tags: 'nightly',
+}, async () => {
   const secret = mountSecret('--peer-');
   const peers = new Map<string, string>();
   for (const name of 'abc') peers.set(name, `https://127.0.0.1:${await freePort()}`);

@@ -32,7 +32,7 @@ describe('the requests recorded from etcd', () => {
   describe('get the same responses while members crash', { tags: 'long' }, () =>
     testPasses(passesOf('faults')),
   );
-  describe('get the same responses from followers', { tags: 'long' }, () =>
+  describe('get the same responses from followers', { tags: 'nightly' }, () =>
     testPasses(passesOf('followers')),
   );
 });

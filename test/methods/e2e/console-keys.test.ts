@@ -157,7 +157,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     ]);
   });
 
-  it('reverts a large folder atomically', async () => {
+  it('reverts a large folder atomically', { tags: 'nightly' }, async () => {
     const db = clientOf('past-large');
     const keys = Array.from({ length: 300 }, (_, at) => `many/${at}`);
     const putAll = async (value: string) => {
@@ -197,7 +197,9 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     expect(new Set(items.map((item) => item.revision)).size).toBe(1);
   });
 
-  it('reads the history through a revision that changed more keys than a page has', async () => {
+  it('reads the history through a revision that changed more keys than a page has', {
+    tags: 'nightly',
+  }, async () => {
     const db = clientOf('past-long');
     const revisions: number[] = [];
     for (let first = 0; first < 6_200; first += 100) {
@@ -338,7 +340,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     expect(leased?.revision).toBe(a?.revision);
   });
 
-  it('shows many keys and a value of 1 MB without a pause', async () => {
+  it('shows many keys and a value of 1 MB without a pause', { tags: 'nightly' }, async () => {
     const db = clientOf('large');
     const put = (key: string, value: string) => ({ type: 'put', key, value }) as const;
     for (let first = 0; first < scaled(100_000); first += 100) {

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * A release's rows are converted to packed rows while clients write and read, and while the service
  * is repeatedly killed with `kill -9`.

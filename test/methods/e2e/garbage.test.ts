@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Malformed requests get a 4xx response, never a 5xx, and harm neither the service nor its data.
  *

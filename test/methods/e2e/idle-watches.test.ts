@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * The cost of watches and leases: 1,000 watchers and 1,000 one-hour leases cost nothing while there
  * are no requests, a keep-alive writes one row at the leader, and they add no cost to a put of an

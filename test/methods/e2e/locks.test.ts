@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * A small run of `npm run locks`: clients of every kind contend for one lock while members are
  * aborted and evicted. The lock has one holder at a time, and the value that it protects never

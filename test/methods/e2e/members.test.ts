@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Under load and through etcd's own calls, a group grows from one member to five, has each member
  * replaced, and shrinks to one again. The clients' history must be linearizable, and after each

@@ -233,7 +233,7 @@ it('a lost node is removed, and a new node replaces it in all tenants', {
 });
 
 it('a fourth node takes over from one that is removed while it serves', {
-  tags: 'long',
+  tags: 'nightly',
 }, async () => {
   await withGrowableCluster(async ([first, second, third], add) => {
     await fill(first, 'old');
@@ -286,7 +286,7 @@ it('tenants are created while a node is down, and get a member on it when it ret
 });
 
 it('removing a node is refused while a tenant would lose its quorum', {
-  tags: 'long',
+  tags: 'nightly',
 }, async () => {
   await withGrowableCluster(async ([first, second, third], add) => {
     await fill(first, 'kept');
@@ -306,7 +306,7 @@ it('removing a node is refused while a tenant would lose its quorum', {
 it.each([1, 3] as const)(
   'a standalone service with %i members grows to three nodes while it serves, and its first node can then leave',
   {
-    tags: 'long',
+    tags: 'nightly',
   },
   async (members) => {
     const before = (dataDir: string) =>
@@ -349,7 +349,7 @@ it.each([1, 3] as const)(
 );
 
 it('tenants with one member get three when a standalone service becomes three nodes', {
-  tags: 'long',
+  tags: 'nightly',
 }, async () => {
   const before = (dataDir: string) =>
     withServer({ dataDir, members: 1 }, (server) => fill(server, 'old'));
@@ -364,7 +364,7 @@ it('tenants with one member get three when a standalone service becomes three no
 });
 
 it('a replaced default tenant has a member on every node, and is found after its first node has left', {
-  tags: 'long',
+  tags: 'nightly',
 }, async () => {
   const admin = (at: Server, method: string, path: string, body?: object) =>
     fetch(`${at.url}/admin/tenants/default${path}`, {

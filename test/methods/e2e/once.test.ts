@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Members are aborted while clients write with idempotency keys and retry requests that got no
  * response. Each write takes effect once: its key ends at version 1, and the response has that

@@ -498,7 +498,10 @@ describe('the package quorate-client', () => {
   });
 });
 
-it('npm installs it from its repository, and it serves', { timeout: installMs }, async () => {
+it('npm installs it from its repository, and it serves', {
+  tags: 'nightly',
+  timeout: installMs,
+}, async () => {
   const empty = join(tempDir, 'cloned');
   mkdirSync(empty);
   await npm(24, empty, 'install', `git+${pathToFileURL(root)}`);

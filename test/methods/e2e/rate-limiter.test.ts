@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Each kind of rate limit holds against 64 callers while the leader is replaced and crashes. */
 import { afterAll, expect, it, vi } from 'vitest';
 import {

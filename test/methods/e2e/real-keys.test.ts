@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Loads 10,000 real paths of this machine, with the hashes of their contents, in transactions. Then
  * reads them back in pages at one revision while writers change the same keys, and compares them

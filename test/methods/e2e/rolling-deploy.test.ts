@@ -212,8 +212,14 @@ it('members and clients of 0.5.0 and of this version work together during an upg
 it('snapshots are sent both ways between 0.5.0 and this version, which can be rolled back', () =>
   exchangeSnapshots('0.5.0'));
 
-it('members of 0.1.0 and of this version serve as one group during a deployment', () =>
-  deploy('0.1.0', upgrade));
+it(
+  'members of 0.1.0 and of this version serve as one group during a deployment',
+  { tags: 'nightly' },
+  () => deploy('0.1.0', upgrade),
+);
 
-it('snapshots are sent both ways between 0.1.0 and this version, which can be rolled back', () =>
-  exchangeSnapshots('0.1.0'));
+it(
+  'snapshots are sent both ways between 0.1.0 and this version, which can be rolled back',
+  { tags: 'nightly' },
+  () => exchangeSnapshots('0.1.0'),
+);

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * A small run of `npm run watches`: watchers of every kind receive the whole history, each revision
  * once and complete, while members are aborted and evicted.
