@@ -4,10 +4,12 @@
  * the two.
  */
 
-import type { CopyVerdict } from './api/cluster/nodes.ts';
+import { nodeList } from './api/cluster/node-list.ts';
+import { type CopyVerdict, rebuildPaths } from './api/cluster/nodes.ts';
 import { ownEnv } from './api/config.ts';
 import type { TenantId } from './api/member.ts';
 import { copyVerdictOf } from './control/nodes/copies.ts';
+import { beginRebuild, finishRebuild, rebuildState } from './control/rebuild/cluster.ts';
 import { PeerDoor as Door } from './node-do/peers/peer-entrypoint.ts';
 import { admitNode } from './router/admin/admit-node.ts';
 import type { RouterEnv } from './router/env.ts';
@@ -15,6 +17,13 @@ import type { RouterEnv } from './router/env.ts';
 export class PeerDoor extends Door<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {
     return admitNode(request, ownEnv(this.env));
+  }
+
+  protected override async rebuild(path: string): Promise<object> {
+    const env = ownEnv(this.env);
+    if (path === rebuildPaths.state) return rebuildState(env);
+    const refusal = await (path === rebuildPaths.begin ? beginRebuild : finishRebuild)(env);
+    return { refusal, list: nodeList(env) };
   }
 
   protected override copyVerdict(tenant: TenantId): Promise<CopyVerdict> {

@@ -89,11 +89,20 @@ export interface RecoverRequest {
   readonly group: string;
   /** The slot of a member of the new group, or null if this member starts the new group. */
   readonly successor: number | null;
+  /** The caller has verified that a majority of the voters is gone, so the member need not wait for them. */
+  readonly isQuorumLost?: boolean;
   /** The credentials of the client, as in MemberRequest. */
   readonly token: string;
   readonly operator: boolean;
   readonly user: string;
 }
+
+/** The group that a tenant's tombstones name if a rebuilt cluster has no copy of it. */
+export const lostGroup = {
+  id: 'lost',
+  advice:
+    'no copy of the tenant survived the rebuild of the cluster. To restore it from a backup, see "Rebuild a cluster" in the guide to managing nodes',
+};
 
 declare const isId: unique symbol;
 

@@ -17,6 +17,7 @@ export interface ClusterFlags extends TlsPolicyFlags {
   readonly initialCluster?: string;
   readonly initialClusterToken?: string;
   readonly initialClusterState?: string;
+  readonly forceNewCluster?: boolean | string;
   readonly advertiseClientUrls?: string;
   readonly peerCertFile?: string;
   readonly peerKeyFile?: string;
@@ -52,6 +53,10 @@ export function defineClusterFlags(command: Command): Command {
     .option(
       '--initial-cluster-state <state>',
       'new (the default), or existing to join after `etcdctl member add`',
+    )
+    .option(
+      '--force-new-cluster [on]',
+      'rebuild the cluster after losing a majority of its nodes; acts once',
     )
     .option(
       '--advertise-client-urls <url>',

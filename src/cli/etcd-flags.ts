@@ -128,15 +128,17 @@ export function effectiveFlags(
       ],
     };
   }
+  // Released versions ignore this variable, so one that was left behind must not act after an upgrade.
+  const options = command.options.filter(({ long }) => long !== '--force-new-cluster');
   if (!(flags.initialCluster ?? env.ETCD_INITIAL_CLUSTER)) {
-    const unread = command.options
+    const unread = options
       .filter((option) => flags[option.attributeName()] === undefined)
       .map(({ long }) => variableOf(long))
       .filter((name) => env[name]);
     const heading = 'Ignoring variables that only a cluster node reads; pass them as flags instead';
     return { flags, warnings: [...listing(heading, unread), ...riskyVariables(env)] };
   }
-  const named = command.options.flatMap((option) => {
+  const named = options.flatMap((option) => {
     const value = env[variableOf(option.long)];
     return value ? [[option.attributeName(), value]] : [];
   });

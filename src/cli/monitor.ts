@@ -17,8 +17,10 @@ import {
   listOf,
   numberOf,
   removedError,
+  saveRemoval,
   withSavedNodeList,
 } from '../serving/cluster-file.ts';
+import { isListOf } from '../serving/joining.ts';
 import { peersOf, post, tlsFault } from '../serving/peer-http.ts';
 
 function log(line: string): void {
@@ -47,10 +49,11 @@ export async function monitorNodes(
     await sleep(probeEveryMs, undefined, { ref: false });
     let wasRemoved = isRemoved(listOf(withSavedNodeList(dataDirectory, cluster)), own);
     const probes = peersOf(dataDirectory, cluster).map(async ({ name, url, headers }) => {
-      // This node may have been cut off during its removal. A list of another cluster proves nothing.
+      // This node may have been cut off during its removal.
       const onList = (list: NodeList) => {
-        const isOurs = list.nodes.some((node) => node.name === name && node.url === url);
-        wasRemoved ||= isOurs && isRemoved(list, own);
+        if (!isListOf({ name, url }, list) || !isRemoved(list, own)) return;
+        wasRemoved = true;
+        saveRemoval(dataDirectory, list);
       };
       return [name, ...(await probe(url, headers, loadedTls(), onList))] as const;
     });

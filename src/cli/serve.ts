@@ -6,6 +6,7 @@
  * costs CPU time. workerd serves an HTTP-only URL directly.
  */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { Bridge } from '../bridge/bridge.ts';
 import { CannotListen } from '../bridge/listener/address.ts';
@@ -14,6 +15,7 @@ import { type CertificateFlags, isOn, readCertificates } from '../serving/certif
 import { type Cluster, readCluster } from '../serving/cluster-file.ts';
 import { hasBeenUsed, lockData } from '../serving/data-lock.ts';
 import { trimEnvironment } from '../serving/environment.ts';
+import { rebuildCluster, useForceFlag } from '../serving/force-new-cluster.ts';
 import { refuseForeignData } from '../serving/foreign-data.ts';
 import { joinCluster } from '../serving/founding.ts';
 import { arePortsFree, refuseUsedPorts, type WantedPort } from '../serving/free-port.ts';
@@ -68,6 +70,8 @@ interface Flags extends ClusterFlags, CertificateFlags {
 }
 
 const example = 'http://127.0.0.1:2379';
+/** A longer rebuild continues after the node has reported that it is ready. */
+const rebuildWaitMs = 30_000;
 const anyPort: Address = { host: '127.0.0.1', port: 0 };
 
 export function defineServe(command: Command, { worker, keepsHttpOnlyUrl }: Defaults): void {
@@ -152,6 +156,12 @@ async function serve(
   const env: NodeJS.ProcessEnv = { ...process.env, ...named, ...settingsIn({ ...flags }) };
   const settings = settingsFromEnvironment(env);
   refuseForeignData(settings.dataDirectory);
+  const isForced = isOn(flags.forceNewCluster, '--force-new-cluster');
+  if (isForced && flags.initialCluster === undefined)
+    throw new Error(
+      '--force-new-cluster requires the node’s usual flags, including --initial-cluster',
+    );
+  const mayRebuild = isForced && useForceFlag(settings.dataDirectory);
   const defaultAddress: Address = settings;
   const clients =
     clientUrl === undefined
@@ -254,6 +264,19 @@ async function serve(
     await stop();
     throw error;
   });
+  const peerTls = () => service.loaded().peer;
+  if (joinedTo) {
+    const rebuilt = rebuildCluster(settings.dataDirectory, joinedTo, peerTls, mayRebuild).catch(
+      (error: Error) =>
+        console.error(`The rebuild has stopped; restart the node: ${error.message}`),
+    );
+    await Promise.race([
+      rebuilt,
+      stopRequested,
+      service.ended,
+      sleep(rebuildWaitMs, null, { ref: false }),
+    ]);
+  }
   if (bridge === null) console.log(`Quorate is listening on ${service.url}`);
   else {
     console.log(`Quorate is listening on ${bridge.urls.join()} for gRPC and HTTP`);
@@ -266,7 +289,6 @@ async function serve(
     );
   const { NOTIFY_SOCKET: manager } = process.env;
   if (manager) await notifyReady(manager).catch((error: Error) => console.error(error.message));
-  const peerTls = () => service.loaded().peer;
   const removed = joinedTo ? [monitorNodes(settings.dataDirectory, joinedTo, peerTls)] : [];
   if (joinedTo)
     void keepDeletingUnusedCopies(settings.dataDirectory, joinedTo, peerTls, console.log);

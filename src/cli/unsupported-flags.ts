@@ -93,7 +93,7 @@ const risks: readonly Risk[] = [
   ],
   [
     /^force-new-cluster$/,
-    'the node would wait for its old cluster. See the operations guide for how to recover from a lost quorum.',
+    'the node would wait for its old cluster. To rebuild the cluster, pass --force-new-cluster as a flag.',
   ],
   [/^discovery(-.+)?$/, 'the nodes would not find each other. List them in --initial-cluster.'],
   [/^proxy$/, 'this process would store data. Run `quorate bridge` as a proxy instead.', /^off$/],

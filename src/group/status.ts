@@ -124,7 +124,7 @@ export async function findInRegions(env: GroupEnv, tenant: TenantId): Promise<bo
  * Queries these slots, then the members that they name, and so on. The group may have moved since
  * the hint or the variable was set, and a former member names the members that succeeded it.
  */
-async function queryTransitively(
+export async function queryTransitively(
   env: GroupEnv,
   tenant: TenantId,
   first: readonly number[],

@@ -193,7 +193,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
         const { group, successor } = recovery;
         try {
           const groupId = await (successor === null
-            ? this.member.recovery.recover(group)
+            ? this.member.recovery.recover(group, recovery.isQuorumLost)
             : this.member.recovery.yieldTo(successor, group));
           return groupId === null ? new Response(null, { status: 412 }) : new Response(groupId);
         } catch (error) {

@@ -8,12 +8,15 @@ import {
   closeSync,
   existsSync,
   fsyncSync,
+  mkdirSync,
   openSync,
   readFileSync,
   renameSync,
+  writeFileSync,
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import type { NodeList } from '../api/cluster/node-list.ts';
 
 export interface Node {
   readonly name: string;
@@ -44,6 +47,7 @@ export interface Cluster {
    */
   readonly version?: number;
   readonly next?: number;
+  readonly rebuiltBy?: number | undefined;
   readonly ring?: readonly { readonly node: number; readonly since: number }[];
   /**
    * The names of the nodes that have not confirmed the secret yet. On any other node than the
@@ -91,14 +95,21 @@ function unusableFileError(file: string, state: string): Error {
 export function withSavedNodeList(dataDirectory: string, cluster: Cluster): Cluster {
   try {
     const text = readFileSync(join(notesIn(dataDirectory), 'nodes.json'), 'utf8');
-    const saved = JSON.parse(text) as ReturnType<typeof listOf>;
-    if (saved.version <= listOf(cluster).version) return cluster;
-    return { ...cluster, number: numberOf(cluster), ...saved };
+    return withList(cluster, JSON.parse(text) as NodeList);
   } catch {
     // No list was saved, or the machine crashed while saving it. The other nodes will send it
     // again.
     return cluster;
   }
+}
+
+/** Ignores the list unless it is newer. */
+export function withList(
+  cluster: Cluster,
+  { version, next, ring, nodes, rebuiltBy }: NodeList,
+): Cluster {
+  if (!(version > listOf(cluster).version)) return cluster;
+  return { ...cluster, number: numberOf(cluster), version, next, ring, nodes, rebuiltBy };
 }
 
 export function numberOf(cluster: Cluster): number {
@@ -112,14 +123,22 @@ export function assertNotRemoved(cluster: Cluster): void {
   if (!listOf(cluster).nodes.some(({ number }) => number === own)) throw removedError(cluster);
 }
 
+/** Stores a list that lacks this node, because the node that has sent it may be down at the next start. */
+export function saveRemoval(dataDirectory: string, list: NodeList): void {
+  mkdirSync(notesIn(dataDirectory), { recursive: true });
+  writeFileSync(join(notesIn(dataDirectory), 'nodes.json'), JSON.stringify(list), { flush: true });
+  syncDirectory(notesIn(dataDirectory));
+}
+
 export function removedError({ self }: Cluster): Error {
   const detail = 'to rejoin, run etcdctl member add and start it with an empty data directory';
   return new Error(`${self} was removed from the cluster; ${detail}`);
 }
 
 /** Returns the cluster as the Worker's NodeList. */
-export function listOf({ nodes, version = 1, next = nodes.length + 1, ring }: Cluster) {
+export function listOf({ nodes, version = 1, next = nodes.length + 1, ring, rebuiltBy }: Cluster) {
   return {
+    ...(rebuiltBy && { rebuiltBy }),
     version,
     next,
     ring: ring ?? nodes.map((_, index) => ({ node: index + 1, since: 1 })),

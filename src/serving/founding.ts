@@ -152,7 +152,9 @@ async function rejoin(
   const isOwn = stored.self === options.name && number !== undefined;
   const cluster = { ...copied, self: options.name, ...(isOwn && { number }) };
   await refuseDuplicateNode(cluster, options, dataDirectory);
-  return cluster.waitsFor.length === 0 ? withLatestNodeList(cluster, options) : cluster;
+  return cluster.waitsFor.length === 0
+    ? withLatestNodeList(cluster, options, dataDirectory)
+    : cluster;
 }
 
 async function obtainIdentity(

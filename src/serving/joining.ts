@@ -3,7 +3,10 @@
  * nodes (src/router/admin/admit-node.ts), stores it, and then reports that it is ready.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { decodeList, isRemoved, type NodeList } from '../api/cluster/node-list.ts';
+import { nodeHeaders } from '../api/cluster/nodes.ts';
 import {
+  assertNotRemoved,
   type Cluster,
   hasData,
   listOf,
@@ -11,9 +14,11 @@ import {
   numberOf,
   removedError,
   saveCluster,
+  saveRemoval,
+  withList,
 } from './cluster-file.ts';
 import type { NodeOptions } from './node-options.ts';
-import { postJson, sendWithProof } from './peer-http.ts';
+import { nodesOf, post, postJson, sendWithProof } from './peer-http.ts';
 import { createDirectory } from './private-directory.ts';
 
 const joiningPath = '/joining';
@@ -58,9 +63,13 @@ export async function joinExisting(
  * Returns the cluster with the newest node list that another node supplies promptly. Throws if this
  * node was removed while it was down.
  */
-export async function withLatestNodeList(cluster: Cluster, { tls }: NodeOptions): Promise<Cluster> {
+export async function withLatestNodeList(
+  cluster: Cluster,
+  { tls }: NodeOptions,
+  dataDirectory: string,
+): Promise<Cluster> {
   const { self, token, secret } = cluster;
-  const { nodes, version } = listOf(cluster);
+  const { nodes } = listOf(cluster);
   const own = nodes.find(({ number }) => number === numberOf(cluster));
   const body = { name: self, url: own?.url ?? '', token, secret, isReady: false };
   const others = nodes.filter((node) => node !== own && node.name !== '');
@@ -68,17 +77,35 @@ export async function withLatestNodeList(cluster: Cluster, { tls }: NodeOptions)
     postJson({ url: node.url }, joiningPath, body, tls, refreshTimeoutMs).catch(() => null),
   );
   let newest = cluster;
+  // A ping needs no registry, which may be busy or not yet recovered.
+  const pings = nodesOf(cluster)
+    .filter(({ url }) => url !== own?.url)
+    .map(async (node) => {
+      const response = await post(
+        node.url,
+        {},
+        tls,
+        AbortSignal.timeout(refreshTimeoutMs),
+        node.headers,
+      );
+      const list = decodeList(String(response.resume().headers[nodeHeaders.nodes]));
+      if (isListOf(node, list)) newest = withList(newest, list);
+    });
+  await Promise.allSettled(pings);
+  if (isRemoved(listOf(newest), numberOf(cluster))) saveRemoval(dataDirectory, listOf(newest));
+  assertNotRemoved(newest);
   for (const response of await Promise.all(requests)) {
     if (response?.status === 409) throw removedError(cluster);
     const joined = response?.status === 200 ? (response.body as JoinResponse) : null;
     if (joined && joined.number !== numberOf(cluster)) throw removedError(cluster);
-    if (joined && joined.version > version) {
-      const { next, ring } = joined;
-      const list = { version: joined.version, next, ring, nodes: joined.nodes };
-      newest = { ...cluster, number: joined.number, ...list };
-    }
+    if (joined) newest = withList(newest, joined as NodeList);
   }
   return newest;
+}
+
+/** Another cluster with the same secret may respond at a node's URL, and its list proves nothing. */
+export function isListOf({ name, url }: Node, { nodes }: NodeList): boolean {
+  return nodes.some((node) => node.name === name && node.url === url);
 }
 
 async function requestToJoin(

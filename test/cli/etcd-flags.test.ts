@@ -142,13 +142,23 @@ peer-transport-security:
 
   it.each([
     ['peer-transport-security:\n  allowed-cn: [a]', /allowed-cn\. It is not safe to drop/],
-    ['force-new-cluster: true', /not safe to drop/],
+    ['discovery-srv: example.com', /not safe to drop/],
     ['initial-cluster-state: existing', /requires initial-cluster/],
     ['name: a\nname: b', /etcd\.yml: .*unique at line 2/],
     ['ETCD_NAME=a', /must consist of "key: value" lines/],
     ['client-transport-security: true', /client-transport-security must consist/],
   ])('with %j is refused', (content, message) => {
     expect(() => readFile(content)).toThrow(message);
+  });
+
+  it('can force a new cluster, which a leftover variable cannot', () => {
+    expect(readFile('force-new-cluster: yes').flags.forceNewCluster).toBe('true');
+    const { flags, warnings } = read([], {
+      ETCD_INITIAL_CLUSTER: 'a=http://a:1',
+      ETCD_FORCE_NEW_CLUSTER: 'true',
+    });
+    expect(flags.forceNewCluster).toBeUndefined();
+    expect(warnings.join()).toContain('pass --force-new-cluster as a flag');
   });
 
   it('must exist', () => {

@@ -1,12 +1,12 @@
 /** A simulated deployment that loses a majority, and its operator. */
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { onTestFinished, test, vi } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Cluster } from '../sim/cluster.ts';
-import { stopNode } from '../sim/deployment/faults.ts';
-import { membersOf } from '../sim/deployment/members.ts';
-import { Run, type Setup } from '../sim/deployment/run.ts';
+import type { Setup } from '../sim/deployment/run.ts';
+import type { Block } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
+import { Operator as BaseOperator } from './operator.ts';
 import { open } from './recovery.ts';
 
 /** A stopped member has kept its data. */
@@ -15,17 +15,11 @@ export function stateOf(group: Cluster, slot: number): 'running' | 'stopped' | '
   return StateMachine.exists(group.sql(slot)) ? 'stopped' : 'empty';
 }
 
-export class Operator extends Run {
+export class Operator extends BaseOperator {
   /** The servers' log. */
   output = '';
 
-  async ok(method: string, path: string, body?: unknown) {
-    const { status, text, json } = await this.send(method, path, body);
-    expect(status >= 200 && status < 300, text).toBe(true);
-    return json;
-  }
-
-  async create(name: string, spec: object = {}) {
+  override async create(name: string, spec: object = {}) {
     await this.ok('PUT', `/admin/tenants/${name}`, spec);
     await this.put(name, 1);
   }
@@ -42,24 +36,22 @@ export class Operator extends Run {
     return status === 200 ? Number(json.value) : status;
   }
 
-  stop(...nodes: number[]) {
-    for (const node of nodes) stopNode(this, node);
-  }
-
   start(...nodes: number[]) {
     // Alarms and the test itself may have woken their members.
     this.stop(...nodes);
     for (const node of nodes) this.fleet.down.delete(node);
   }
 
-  survivorOf(id: string) {
-    const { fleet } = this;
-    return membersOf(fleet.group(id)).find(({ place }) => !fleet.down.has(fleet.siteOf(id, place)));
-  }
-
-  recover(id: string, place = this.survivorOf(id)?.place as number) {
+  override recover(id: string, place = this.survivorOf(id)?.place as number) {
     const group = this.fleet.group(id).status(place).groupId;
     return this.ok('POST', `/t/${id}/v1/recover`, { place, group });
+  }
+
+  /** Refuses these calls, and returns a function that allows them again. */
+  block(affects: Block['affects']) {
+    const added = { how: 'refuse', affects } as const;
+    this.fleet.blocks.add(added);
+    return () => this.fleet.blocks.delete(added);
   }
 
   states(id: string, slots = [1, 2, 3]) {

@@ -2,7 +2,6 @@
 /** Members that return after a recovery has given up their group (consensus rule 23). */
 import { expect, test } from 'vitest';
 import { type GroupStatus, newestOf } from '../../src/group/status.ts';
-import type { Block } from '../sim/deployment/sites.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { type Operator, scenario } from './lost-majority.ts';
 
@@ -16,21 +15,15 @@ async function recoverWithoutOthers(run: Operator) {
   return groupId;
 }
 
-function block(run: Operator, affects: Block['affects']) {
-  const added = { how: 'refuse', affects } as const;
-  run.fleet.blocks.add(added);
-  return () => run.fleet.blocks.delete(added);
-}
-
 /** Sends the request to one member, as a router does that knows it as the leader. */
 async function readThrough(run: Operator, slot: number) {
-  const heal = block(run, (id, from, to) => id === 'default' && !from.slot && to.slot !== slot);
+  const heal = run.block((id, from, to) => id === 'default' && !from.slot && to.slot !== slot);
   return run.read('default', slot).finally(heal);
 }
 
 scenario('a restarted node checks before its first response', { nodes: 3 }, async (run) => {
   await recoverWithoutOthers(run);
-  block(run, (_, from) => from.slot === 1);
+  run.block((_, from) => from.slot === 1);
   run.start(2, 3);
   expect(await readThrough(run, 2)).toBe(503);
   expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
@@ -39,7 +32,7 @@ scenario('a restarted node checks before its first response', { nodes: 3 }, asyn
 
 scenario('members stop once a partition heals, but not before', { nodes: 3 }, async (run) => {
   await recoverWithoutOthers(run);
-  const heal = block(run, (_, from, to) => (from.site === 1) !== (to.site === 1));
+  const heal = run.block((_, from, to) => (from.site === 1) !== (to.site === 1));
   run.start(2, 3);
   for (const site of [2, 3]) await readThrough(run, site);
   expect(await run.read('default', 2)).toBe(1);
@@ -84,7 +77,7 @@ async function recoverOnCloudflare(run: Operator) {
   await run.create('acme');
   await run.ok('PUT', '/t/acme/v1/members', { voters: [1, 7, 8] });
   await run.fleet.sleep(hour);
-  const heal = block(run, (_, from, to) => from.slot > 5 || to.slot > 5);
+  const heal = run.block((_, from, to) => from.slot > 5 || to.slot > 5);
   await run.recover('acme', 1);
   await run.put('acme', 2);
   heal();
@@ -100,7 +93,7 @@ scenario('a purge erases stopped members on Cloudflare', { nodes: 0 }, async (ru
 
 scenario('a stopped member takes over if the new group is lost', { nodes: 0 }, async (run) => {
   await recoverOnCloudflare(run);
-  const heal = block(run, (id, from, to) => id === 'acme' && [from.slot, to.slot].includes(1));
+  const heal = run.block((id, from, to) => id === 'acme' && [from.slot, to.slot].includes(1));
   await run.recover('acme', 7);
   heal();
   await run.fleet.sleep(hour);

@@ -30,7 +30,7 @@ export async function respondTo(
       if (refused) return new Response(refused, { status: 403 });
       const groupId = await (url === memberPaths.yield
         ? member.recovery.yieldTo(request.successor, request.group)
-        : member.recovery.recover(request.group));
+        : member.recovery.recover(request.group, request.isQuorumLost));
       return new Response(groupId, { status: groupId === null ? 412 : 200 });
     }
     case memberPaths.wipe:

@@ -38,6 +38,8 @@ export interface NodeList {
   readonly next: number;
   readonly ring: readonly RingPosition[];
   readonly nodes: readonly ListedNode[];
+  /** The node that is rebuilding the cluster, until it has finished (control/rebuild/cluster.ts). */
+  readonly rebuiltBy?: number | undefined;
 }
 
 export interface ListEnv extends ServerVariables {

@@ -69,6 +69,13 @@ export type CopyVerdict = 'complete' | 'purged' | 'unknown';
 /** Returns the state of the node's certificate renewal (serving/rotation.ts), as JSON. */
 export const rotationPath = '/rotation';
 
+/** The steps of control/rebuild/cluster.ts. Each returns JSON. */
+export const rebuildPaths = {
+  state: '/rebuild/state',
+  begin: '/rebuild/begin',
+  finish: '/rebuild/finish',
+};
+
 /** The status with which a PeerDoor rejects a call. No member has received the call. */
 export const misdirectedStatus = 421;
 /** The status of a successful ping. */
@@ -227,11 +234,13 @@ export async function publishList(env: NodesEnv, list: NodeList): Promise<void> 
 
 /**
  * Whether a majority of the nodes accepts this one as a node of the cluster, and now has its list.
- * A node that does not know that it was removed must not create tenants.
+ * A node that does not know that it was removed must not create tenants. Neither must any node
+ * during a rebuild, when a tenant whose copies are lost still looks unused.
  */
 export async function isAcceptedByMajority(env: NodesEnv): Promise<boolean> {
   const { hasMajority } = await pingAllNodes(env);
-  return hasMajority && !isRemoved(nodeList(env) as NodeList, configOf(env).node);
+  const list = nodeList(env) as NodeList;
+  return hasMajority && !list.rebuiltBy && !isRemoved(list, configOf(env).node);
 }
 
 /** Whether this node and those that respond to it are a majority. Resolves as soon as they are. */

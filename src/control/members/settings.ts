@@ -3,7 +3,7 @@
  * record's revision and ignores older ones, so each step can be repeated, even after a newer one.
  */
 
-import { create, fromBinary } from '@bufbuild/protobuf';
+import { create, equals, fromBinary } from '@bufbuild/protobuf';
 import { sleep } from '../../api/clock.ts';
 import { SetLocalReadsSchema } from '../../api/gen/member_pb.js';
 import {
@@ -48,16 +48,25 @@ export function settingsOf(context: ControlContext, tenant: Tenant, placement?: 
 }
 
 /**
- * Returns the revision of the group's settings, which is higher if it has ignored these. If this throws
- * Unfinished, the group may or may not have the settings.
+ * Returns the revision of the group's settings, and whether it is open and has kept other settings. If this
+ * throws Unfinished, the group may or may not have the settings.
  */
-export function applySettings(
+export async function applySettings(
   context: ControlContext,
   tenant: Tenant,
   placement?: Placement,
-): Promise<number> {
+) {
   const value = settingsOf(context, tenant, placement);
-  return send({ ...context, env: envFor(context.env, tenant) }, tenant.id, value);
+  const current = await send({ ...context, env: envFor(context.env, tenant) }, tenant.id, value);
+  const { state, quotaBytes, requestsPerSecond, history } = current;
+  const isSame = equals(TenantSettingsSchema, value, {
+    ...value,
+    state,
+    quotaBytes,
+    requestsPerSecond,
+    history,
+  });
+  return { revision: Number(current.revision), isOverruled: !isSame && state !== State.DELETED };
 }
 
 /** The group has refused local reads, for a reason that the operator has to resolve. */
@@ -118,7 +127,7 @@ export function applyLeaderRegion(
   id: TenantId,
   revision: number,
   leaderRegion: string,
-): Promise<number> {
+): Promise<unknown> {
   const value = create(TenantSettingsSchema, {
     revision: BigInt(revision),
     tenantId: id,
@@ -129,7 +138,7 @@ export function applyLeaderRegion(
   return send(context, id, value);
 }
 
-async function send(context: ControlContext, id: TenantId, value: TenantSettings): Promise<number> {
+async function send(context: ControlContext, id: TenantId, value: TenantSettings) {
   const request = prepareTenantChange({ case: 'applySettings', value });
   const response = await submit(context, id, { ...request, repeatable: true } as PreparedRequest);
   const { result } = fromBinary(TenantChangedSchema, response);
@@ -137,5 +146,5 @@ async function send(context: ControlContext, id: TenantId, value: TenantSettings
   // A group that has ignored its deletion must not count as closed.
   if (value.state === State.DELETED && current.state !== State.DELETED)
     throw new Unfinished(`${id} has newer settings than its record`);
-  return Number(current.revision);
+  return current;
 }

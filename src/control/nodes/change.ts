@@ -37,6 +37,7 @@ const nodesKey = 'nodes';
 const listSchema: v.GenericSchema<NodeList> = v.object({
   version: v.number(),
   next: v.number(),
+  rebuiltBy: v.optional(v.number()),
   ring: v.array(v.object({ node: v.number(), since: v.number() })),
   nodes: v.array(
     v.object({

@@ -137,7 +137,7 @@ export class Claim {
     const origin = { id, is_first: false };
     const tenant = id === entry.id ? saved.tenant : { ...saved.tenant, id, origin };
     // The group keeps any settings that are newer than the backup.
-    const revision = await applySettings(this.context, tenant);
+    const { revision } = await applySettings(this.context, tenant);
     const settled = { ...saved, tenant: { ...tenant, revision }, due: null, isResizing: false };
     await takeName(this.context, null, settled);
   }

@@ -23,8 +23,12 @@ interface Recovery {
 }
 
 /** Returns null if the group has to stay closed. */
-export async function prepareRecovery(env: ControlEnv, id: TenantId): Promise<Recovery | null> {
-  const status = await groupStatus(env, id, { [withMetrics]: '1' });
+export async function prepareRecovery(
+  env: ControlEnv,
+  id: TenantId,
+  known?: GroupStatus,
+): Promise<Recovery | null> {
+  const status = known ?? (await groupStatus(env, id, { [withMetrics]: '1' }));
   const name = newestOf(status)?.metrics?.name || id;
   if (id === systemTenant) return { id, name, isConfirmed: true, status };
   const context = { env, deadline: startDeadline(null, steadyMs()) };

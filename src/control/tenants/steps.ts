@@ -69,7 +69,7 @@ export async function finishCreation(
   const record = await copyKeys(context, founded);
   await requireLeader(regionalContext, tenant.id);
   // An adopted group may have settings from a registry that was lost, and would ignore lower revisions.
-  const revision = await applySettings(context, tenant);
+  const { revision } = await applySettings(context, tenant);
   const active: Tenant = { ...tenant, revision, state: 'active' };
   if (!record.isResizing && !hasReadSettings(tenant)) return settle(context, record, active);
   // The tenant serves while its replicas join, and so does a copy, which begins with one member.
@@ -89,7 +89,12 @@ export async function finishChange(context: ControlContext, record: TenantRecord
     return isMoving(moved) || moved.due === null ? moved.tenant : finishSettings(context, moved);
   }
   const { tenant, placement } = record;
-  await applySettings(context, tenant, placement);
+  const { revision, isOverruled } = await applySettings(context, tenant, placement);
+  // A recovered registry may lack changes that the group has. If this record is merely outdated, the write fails.
+  if (isOverruled && !record.replacement) {
+    const ahead = { ...record, tenant: { ...tenant, revision: revision + 1 } };
+    return finishChange(context, await writeRecord(context, record, ahead));
+  }
   await disableLocalReads(context, tenant);
   if (record.isResizing) await resizeOnNodes(context, record);
   return finishSettings(context, record);

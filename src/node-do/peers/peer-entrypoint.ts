@@ -26,6 +26,7 @@ import {
   NotSent,
   nodeHeaders,
   pingStatus,
+  rebuildPaths,
   rotationPath,
   slotsPath,
   tenantsPath,
@@ -44,7 +45,8 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
     const secret = encoder.encode(clusterSecret);
     if (secret.length === 0 || !equalBytes(encoder.encode(header('secret')), secret))
       return this.admit(request);
-    if (header('nodes') !== '') adoptList(env, decodeList(header('nodes')));
+    if (header('nodes') !== '' && !this.hasLeft(header('from')))
+      adoptList(env, decodeList(header('nodes')));
     const isForThisNode = header('cluster') === clusterId && header('node') === String(node);
     if (!isForThisNode || this.hasLeft(header('from'))) return this.respond(misdirectedStatus);
     const { url } = request;
@@ -55,6 +57,8 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
         return Response.json(await listLocalSlots(env, pathname.slice(slotsPath.length)));
       if (pathname.startsWith(copiesPath))
         return Response.json(await this.copyVerdict(pathname.slice(copiesPath.length) as TenantId));
+      if (Object.values(rebuildPaths).includes(pathname))
+        return Response.json(await this.rebuild(pathname));
       if (url.endsWith(rotationPath) && env.DATA_FILES)
         return env.DATA_FILES.fetch(`http://files${rotationPath}`);
       const disk = isDiskFull() && { [nodeHeaders.diskFull]: 'true' };
@@ -98,6 +102,11 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
    */
   protected async admit(_request: Request): Promise<Response> {
     return new Response(null, { status: 403 });
+  }
+
+  /** Only the control plane can rebuild a cluster. */
+  protected async rebuild(_path: string): Promise<object> {
+    return { refusal: 'this Worker has no control plane' };
   }
 
   /** Only the router can query a whole group. */

@@ -12,11 +12,12 @@ import {
   Tombstone_Kind,
   TombstoneSchema,
 } from '../../api/gen/peer_pb.js';
+import { lostGroup } from '../../api/member.ts';
 import { isMember, sameMembers } from '../../raft/configuration.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { fromWireConfiguration } from '../codec.ts';
 import { memberId } from '../ids.ts';
-import { redirect } from '../service/replies.ts';
+import { failure, redirect } from '../service/replies.ts';
 
 /**
  * Returns where the group is, if any slot knows. A member's response takes precedence over a
@@ -113,7 +114,9 @@ export function foundersOf(
 }
 
 /** Redirects the router to the members of the group that the tombstone names. */
-export function redirectToGroup({ members }: Tombstone): MemberReply {
+export function redirectToGroup({ groupId, members, kind }: Tombstone): MemberReply {
+  if (groupId === lostGroup.id && kind !== Tombstone_Kind.DELETED)
+    return failure('NoLeader', false, lostGroup.advice);
   const slots = [...(members?.voters ?? []), ...(members?.learners ?? [])].map(
     ({ place: slot }) => slot,
   );

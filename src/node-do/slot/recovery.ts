@@ -56,14 +56,15 @@ export class Recovery {
    * Returns the new group's ID. Returns null if this member does not belong to the group to be
    * abandoned, or if the tenant has a working group.
    */
-  async recover(givenUp: string): Promise<string | null> {
+  async recover(givenUp: string, isQuorumLost = false): Promise<string | null> {
     const member = recoverable(this.state);
     if (member?.birth.groupId !== givenUp) return null;
     return this.whileLeaving(async () => {
       if (await this.isReplaced(member)) return null;
       // This comes last, so that a quorum that has come back is noticed.
       const deadline = this.platform.now() + quorumWaitMs;
-      if (await (this.state.damaged?.hasSoundMajority() ?? member.hasQuorum(deadline))) return null;
+      const hasQuorum = () => this.state.damaged?.hasSoundMajority() ?? member.hasQuorum(deadline);
+      if (!isQuorumLost && (await hasQuorum())) return null;
       // Meanwhile this member may have been removed, or recovered by another request.
       return recoverable(this.state) === member ? recoverAlone(this.state, member) : null;
     });

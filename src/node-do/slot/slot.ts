@@ -23,7 +23,7 @@ import {
   type Retirement,
 } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
-import type { MemberStatus, RecoverRequest } from '../../api/member.ts';
+import { lostGroup, type MemberStatus, type RecoverRequest } from '../../api/member.ts';
 import { joinReplies, splitRequests } from '../../api/wire/member-messages.ts';
 import { groupAdmin } from '../../kv/access/needs.ts';
 import { credentialsOf } from '../callers.ts';
@@ -387,7 +387,9 @@ export class Slot {
       this.state.identity,
       this.state.replica,
     );
-    return { ...status, ...metrics, ...history, ...(this.state.hasLostMember && { isLost: true }) };
+    const hasNoCopy = this.state.identity?.tombstone?.groupId === lostGroup.id && !status.isDeleted;
+    const isLost = this.state.hasLostMember || hasNoCopy;
+    return { ...status, ...metrics, ...history, ...(isLost && { isLost }) };
   }
 
   /**

@@ -140,7 +140,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   only_tenant: "With a tenant's token, the ID of the only tenant that was checked",
   redundant: 'Whether any single node can be stopped safely now',
   reason: 'The cause, as a code that programs can rely on',
-  remaining: 'The members that may still belong to the old group, and serve its data',
+  remaining: 'The members that may still have the data of the old group',
   region_risk: 'Present on Cloudflare if the tenant would not survive the loss of a region',
   region: 'The region of the member, or `null` if unknown',
   cluster_id: 'The ID of the etcd cluster, in decimal',

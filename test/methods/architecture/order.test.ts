@@ -37,7 +37,7 @@ const orders: Readonly<Record<string, Order>> = {
   ],
   control: [
     ['runner.ts'],
-    ['restore'],
+    ['restore', 'rebuild'],
     ['tenants', 'alerts'],
     ['usage'],
     ['backups'],

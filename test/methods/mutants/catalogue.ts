@@ -7,6 +7,7 @@ import { historyMutants } from './history.ts';
 import type { Mutant } from './mutant.ts';
 import { nameMutants } from './names.ts';
 import { readLeaseMutants } from './read-leases.ts';
+import { recoveryMutants } from './recovery.ts';
 import { replayMutants } from './replay.ts';
 import { yearMutants } from './year.ts';
 
@@ -357,6 +358,7 @@ export const mutants: readonly Mutant[] = [
   ...readLeaseMutants,
   ...deadlineMutants,
   ...nameMutants,
+  ...recoveryMutants,
   {
     rule: 18,
     bug: 'a damaged member resumes after a restart',

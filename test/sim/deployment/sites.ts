@@ -27,6 +27,7 @@ import {
   isFirstUse,
   nodeHeaders,
   pingStatus,
+  rebuildPaths,
   slotsPath,
   tenantsPath,
 } from '../../../src/api/cluster/nodes.ts';
@@ -43,6 +44,7 @@ import { scheduleBackups } from '../../../src/control/backups/round.ts';
 import { watchVoters } from '../../../src/control/members/replacement.ts';
 import { growBuiltInGroups } from '../../../src/control/nodes/balance.ts';
 import { requestRebalance, storeNodeList } from '../../../src/control/nodes/change.ts';
+import { rebuildState } from '../../../src/control/rebuild/cluster.ts';
 import { checkFounding } from '../../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
@@ -398,6 +400,8 @@ export class Sites extends Deployment {
     if (is('drop') || is('dropResponse')) return new Promise(() => {});
     const [, id] = url.split(slotsPath);
     if (id) return Response.json(this.notedSlots(to).filter(({ tenant }) => tenant === id));
+    if (url.endsWith(rebuildPaths.state))
+      return Response.json(await this.inRouter(to, rebuildState));
     if (url.endsWith(tenantsPath)) return Response.json([...this.hostedAt(to)]);
     return new Response(null, {
       status: pingStatus,

@@ -1,0 +1,181 @@
+// @module-tag long
+/** `--force-new-cluster`, in a simulated cluster. */
+import { expect } from 'vitest';
+import { nodeList } from '../../src/api/cluster/node-list.ts';
+import { beginRebuild, finishRebuild } from '../../src/control/rebuild/cluster.ts';
+import { hour, minute } from '../sim/disaster.ts';
+import { type Operator, scenario } from './lost-majority.ts';
+
+const begin = ({ fleet }: Operator, node: number) => fleet.inRouter(node, beginRebuild);
+const finish = ({ fleet }: Operator, node: number) => fleet.inRouter(node, finishRebuild);
+
+async function rebuild(run: Operator, node: number) {
+  expect(await begin(run, node)).toBeNull();
+  await finish(run, node);
+}
+
+scenario(
+  'one survivor becomes a redundant cluster, whose idle tenants are silent',
+  { nodes: 3, vars: { BACKUP_EVERY: '' } },
+  async (run) => {
+    await run.create('acme');
+    await run.put('implicit', 1);
+    run.stop(1, 2);
+    await rebuild(run, 3);
+    const names = ['default', 'acme', 'implicit'];
+    for (const name of names) expect(run.output).toContain(`Tenant ${name}: recovered`);
+    expect(run.output).toContain('Recent writes, revocations');
+    expect(run.survivorOf('acme')?.revision).toBeGreaterThan(1_000_000);
+    await run.add(2);
+    await run.expectSettled();
+    await run.fleet.sleep(2 * hour);
+    const called = new Set<string>();
+    run.block((id) => !called.add(id));
+    await run.fleet.sleep(48 * hour);
+    expect(names.filter((name) => called.has(name))).toEqual([]);
+    await run.create('next');
+    run.stop(3);
+    for (const name of [...names, 'next']) expect(await run.read(name)).toBe(1);
+  },
+);
+
+scenario('a rebuild does not begin if a majority responds', { nodes: 3 }, async (run) => {
+  run.stop(2, 3);
+  void run.fleet.sleep(5_000).then(() => run.start(2));
+  expect(await begin(run, 1)).toBe('a majority of the nodes responds');
+  expect(run.fleet.sites).toEqual([1, 2, 3]);
+});
+
+scenario('a rebuild does not begin without the registry', { nodes: 3 }, async (run) => {
+  run.stop(2, 3);
+  run.fleet.group('_system').wipe(run.survivorOf('_system')?.place as number);
+  expect(await begin(run, 1)).toContain('sound copy of the registry');
+  expect(run.fleet.sites).toEqual([1, 2, 3]);
+});
+
+scenario('only one of two survivors rebuilds', { nodes: 5 }, async (run) => {
+  run.stop(1, 2, 3);
+  const refusal = 'another node is rebuilding the cluster';
+  expect(await Promise.all([begin(run, 5), begin(run, 4)])).toEqual([refusal, null]);
+  expect(await begin(run, 5)).toBe(refusal);
+  await finish(run, 4);
+  expect(await begin(run, 5)).toBe('a majority of the nodes responds');
+});
+
+scenario(
+  'a survivor takes over from a node that fails during its rebuild',
+  { nodes: 5 },
+  async (run) => {
+    run.stop(1, 2, 3);
+    await begin(run, 4);
+    run.stop(4);
+    await rebuild(run, 5);
+    expect(await run.read('default')).toBe(1);
+  },
+);
+
+scenario('a rebuild uses the newest copy, and leaves a quorum alone', { nodes: 5 }, async (run) => {
+  await run.create('a2', { size: 3 });
+  await run.create('acme', { size: 5 });
+  expect(run.voterNodes('a2')).toEqual([3, 4, 5]);
+  const group = run.survivorOf('a2')?.groupId;
+  run.stop(4);
+  await run.put('acme', 2);
+  run.stop(1, 2, 3, 5);
+  const heal = run.block((id, from, to) => id === 'acme' && [from.site, to.site].includes(5));
+  run.block(
+    (id, from, to) =>
+      id === 'acme' && from.slot > 0 && to.site === 4 && !run.output.includes('Rebuilt'),
+  );
+  run.start(4, 5);
+  void run.fleet.sleep(minute).then(heal);
+  await rebuild(run, 4);
+  expect(await run.read('acme')).toBe(2);
+  expect(run.survivorOf('a2')?.groupId).toBe(group);
+  await run.add();
+  await run.expectSettled();
+  run.stop(4);
+  expect([await run.read('acme'), await run.read('a2')]).toEqual([2, 1]);
+});
+
+scenario('a tenant without a copy never starts empty', { nodes: 5 }, async (run) => {
+  await run.create('a2', { size: 3 });
+  run.stop(3, 4, 5);
+  await begin(run, 1);
+  // This tenant holds up the rebuild once the registry is back.
+  const heal = run.block((id, from) => id === 'a2' && from.site === 1 && !from.slot);
+  const finished = finish(run, 1);
+  await run.fleet.sleep(10_000);
+  expect(await run.read('a2', 2)).toBe(503);
+  heal();
+  await finished;
+  expect(run.output).toMatch(/Tenant a2: unavailable.*unavailable tenants: 1/s);
+  await run.add();
+  for (const site of run.fleet.routers) {
+    const { status, text } = await run.send('PUT', '/t/a2/v1/kv/k', 2, { site });
+    expect([status, text]).toEqual([503, expect.stringContaining('restore it from a backup')]);
+  }
+  expect(await run.remove(1)).toContain('purge the tenant');
+  await run.ok('DELETE', '/admin/tenants/a2?purge=1');
+  await run.create('a2');
+  await run.expectSettled();
+});
+
+scenario('a rebuild reopens no deleted tenant', { nodes: 3 }, async (run) => {
+  for (const name of ['closed', 'missed']) await run.create(name);
+  const heal = run.block(
+    (id, from, to) =>
+      id === 'missed' && [from, to].some(({ site, slot }) => slot > 0 && site === 1),
+  );
+  for (const name of ['closed', 'missed']) await run.ok('DELETE', `/admin/tenants/${name}`);
+  await run.fleet.sleep(10_000);
+  run.stop(2, 3);
+  heal();
+  await rebuild(run, 1);
+  expect(run.output).toContain('Deleted tenant missed (ID missed): unavailable');
+  for (const name of ['closed', 'missed']) expect(await run.read(name)).toBeGreaterThan(400);
+  for (const name of ['closed', 'missed'])
+    await run.ok('POST', `/admin/tenants/${name}/undelete`, { id: name });
+  await run.recover('missed');
+  for (const name of ['closed', 'missed']) expect(await run.read(name)).toBe(1);
+});
+
+scenario('a rebuild finishes although its node keeps crashing', { nodes: 5 }, async (run) => {
+  await run.create('acme', { size: 5 });
+  await run.create('a2', { size: 3 });
+  run.stop(3, 4, 5);
+  await begin(run, 1);
+  let crashes = 0;
+  for (; nodeList(run.fleet.vars)?.rebuiltBy; crashes += 1) {
+    run.fleet.crashRouterLater(1, 2 * crashes);
+    await finish(run, 1);
+    run.start(1);
+  }
+  expect(crashes).toBeGreaterThan(10);
+  await run.add();
+  await run.fleet.sleep(5 * minute);
+  expect(await run.read('a2')).toBe(503);
+  run.stop(1);
+  for (const name of ['default', 'acme']) expect(await run.read(name)).toBe(1);
+});
+
+scenario(
+  'a change takes effect although the registry has lost earlier ones',
+  { nodes: 3 },
+  async (run) => {
+    await run.create('acme');
+    const heal = run.block(
+      (id, from, to) =>
+        id === '_system' && [from, to].some(({ site, slot }) => slot > 0 && site === 1),
+    );
+    await run.send('GET', '/admin/tenants');
+    for (const quota_bytes of [50e6, 60e6])
+      await run.ok('PATCH', '/admin/tenants/acme', { quota_bytes });
+    await run.fleet.sleep(2_000);
+    run.stop(2, 3);
+    heal();
+    await rebuild(run, 1);
+    await run.ok('PATCH', '/admin/tenants/acme', { state: 'suspended' });
+    expect(await run.read('acme')).toBe(403);
+  },
+);
