@@ -2,15 +2,16 @@
 import { expect, test } from 'vitest';
 import { combinations } from './episodes.ts';
 import { faults } from './faults.ts';
+import { losses } from './losses.ts';
 import { operations } from './operations.ts';
 import { regressions } from './regressions.ts';
-import { simulate } from './simulate.ts';
+import { replayOf, simulate } from './simulate.ts';
 
 const seeds = Array.from({ length: 18 }, (_, at) => at + 1);
 
-function check(seed: number): Promise<ReadonlySet<string>> {
-  return simulate(seed).catch((error: Error) => {
-    error.message += `\nreplay: npm run sim:deployment -- --seed ${seed} --trace`;
+function check(seed: number, changesNodes = false): Promise<ReadonlySet<string>> {
+  return simulate(seed, undefined, changesNodes).catch((error: Error) => {
+    error.message += `\n${replayOf(seed, changesNodes)}`;
     throw error;
   });
 }
@@ -44,6 +45,10 @@ test.for([
   [104, 'removal of the only node of an implicit tenant'],
 ] as const)('seed %i: %s', { timeout: 300_000 }, async ([seed, title]) => {
   expect(await check(seed)).toContain(title);
+});
+
+test.for(Object.keys(losses))('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
+  expect(await check(Object.keys(losses).indexOf(title) + 1, true)).toContain(title);
 });
 
 test('a seed always has the same trace', async () => {

@@ -153,6 +153,10 @@ async function nodeOutage(run: Run): Promise<void> {
   run.log(`node ${node} stops`);
   stopNode(run, node);
   await aWhile(run);
+  startNode(run, node);
+}
+
+export function startNode(run: Run, node: number): void {
   // Alarms and the simulation itself may have woken its members.
   stopNode(run, node);
   run.fleet.down.delete(node);

@@ -77,6 +77,8 @@ export class Ledger {
   readonly accesses: Access[] = [];
   readonly actions: Action[] = [];
   readonly tokens: Token[] = [];
+  /** The requests that state a tenant's size or its voters. */
+  readonly sizes: (Exchange & { readonly name: string; readonly size: number })[] = [];
   readonly names = new Map<string, NameState[]>();
   private readonly fleet: Sites;
   private readonly log: (line: string) => void;
@@ -119,6 +121,12 @@ export class Ledger {
     return this.accesses.filter(({ outcome, route }) => outcome === 'ok' && route.last === id);
   }
 
+  /** A recovery warns that it may lose what had not reached the survivor, whose revision this is. */
+  allowLossAfter(id: string, revision: number): void {
+    for (const access of this.servedBy(id))
+      if (access.revision > revision) Object.assign(access, { outcome: 'unknown' });
+  }
+
   private implicitHolder(name: string): string | null {
     return name === defaultTenant || this.fleet.vars.OPEN_TENANTS === 'true' ? name : null;
   }
@@ -127,7 +135,9 @@ export class Ledger {
     for (const instance of this.fleet.group(systemTenant).running) {
       const machine = replicaOf(instance)?.machine;
       while (machine && machine.revision > this.registryRevision) {
-        this.registryRevision += 1;
+        // A recovery skips at least a million revisions, and compacts the history.
+        const hasJumped = machine.revision - this.registryRevision > 500_000;
+        this.registryRevision = hasJumped ? machine.revision : this.registryRevision + 1;
         for (const name of this.names.keys()) this.readName(machine, name);
       }
     }

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { Violation } from './run.ts';
-import { simulate } from './simulate.ts';
+import { replayOf, simulate } from './simulate.ts';
 
 const usage = `Usage: npm run sim:deployment -- [options]
 
@@ -10,6 +10,7 @@ const usage = `Usage: npm run sim:deployment -- [options]
   --minutes N   Start no more seeds after N minutes
   --first SEED  Start at this seed (default: a random one)
   --seed SEED   Run only this seed
+  --nodes       Let every seed lose, recover, add or remove nodes
   --trace       Print every request, fault and change of the registry`;
 
 function exitWithUsage(problem: string): never {
@@ -21,7 +22,15 @@ function readOptions() {
   const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const;
   try {
     return parseArgs({
-      options: { seeds: text, minutes: text, first: text, seed: text, trace: flag, help: flag },
+      options: {
+        seeds: text,
+        minutes: text,
+        first: text,
+        seed: text,
+        nodes: flag,
+        trace: flag,
+        help: flag,
+      },
     }).values;
   } catch (error) {
     exitWithUsage((error as Error).message);
@@ -31,6 +40,8 @@ function readOptions() {
 function numberOf(name: 'seeds' | 'minutes' | 'first' | 'seed'): number | undefined {
   const text = options[name];
   if (text === undefined) return undefined;
+  if (name === 'minutes')
+    return Number(text) > 0 ? Number(text) : exitWithUsage('--minutes must be a positive number');
   return /^[1-9]\d*$/.test(text)
     ? Number(text)
     : exitWithUsage(`--${name} must be a positive integer`);
@@ -51,11 +62,11 @@ let [count, failures] = [0, 0];
 for (; count < seedsMax && minutes() < minutesMax; count += 1) {
   const seed = first + count;
   try {
-    await simulate(seed, options.trace ? console.log : undefined);
+    await simulate(seed, options.trace ? console.log : undefined, options.nodes);
   } catch (error) {
     failures += 1;
     console.log(`seed ${seed}:`, error instanceof Violation ? error.message : error);
-    console.log(`  replay: npm run sim:deployment -- --seed ${seed} --trace`);
+    console.log(`  ${replayOf(seed, options.nodes)}`);
   }
 }
 console.log(`${count} seeds in ${minutes().toFixed(1)} minutes, ${failures} failed`);

@@ -6,14 +6,17 @@ import type { Cluster } from '../cluster.ts';
 import type { Run } from './run.ts';
 import { replicaOf } from './sites.ts';
 
-/** The running members, with the most advanced one first. */
+/** The running members, with the most advanced one first. Those of a group that a recovery gave up do not count. */
 export function membersOf(group: Cluster) {
-  return group.slots
+  const all = group.slots
     .filter((slot) => !group.sql(slot).unreadable && StateMachine.exists(group.sql(slot)))
     .flatMap((slot) => {
       const replica = replicaOf(group.instance(slot));
       return replica ? { ...group.status(slot), replica } : [];
-    })
+    });
+  const givenUp = all.flatMap(({ replica }) => replica.birth.givenUp);
+  return all
+    .filter(({ replica }) => !givenUp.includes(replica.birth.groupId))
     .sort((a, b) => b.commitIndex - a.commitIndex || b.lastIndex - a.lastIndex);
 }
 

@@ -127,19 +127,21 @@ async function purgeIfLost(run: Run, message: string): Promise<void> {
 }
 
 async function memberIdAt(run: Run, url: string): Promise<string | undefined> {
-  const { json, outcome } = await run.send('POST', '/v3/cluster/member/list', {
-    linearizable: true,
-  });
+  const site = run.anyRouter();
+  const isStale = run.fleet.staleLists.has(site);
+  const body = { linearizable: true };
+  const { json, outcome, text } = await run.send('POST', '/v3/cluster/member/list', body, { site });
   if (outcome !== 'ok') return undefined;
   const member = json.members.find(({ peerURLs }: { peerURLs: string[] }) =>
     peerURLs.includes(url),
   );
-  // Only a node that has a member of `default` can be removed, and adding its URL gives it one.
-  if (!member) await run.send('POST', '/v3/cluster/member/add', { peerURLs: [url] });
+  const node = listedAt(run, url);
+  if (!member && node && !node.leaving && !isStale)
+    throw new Violation(`${url} is not listed, so it cannot be removed: ${text}`);
   return member?.ID;
 }
 
-export async function addNode(run: Run): Promise<void> {
+export async function addNode(run: Run, beforeStart?: () => Promise<unknown>): Promise<void> {
   const { next } = nodeList(run.fleet.vars) as NodeList;
   const url = peerUrlOf(next);
   await repeatUntil(
@@ -148,6 +150,7 @@ export async function addNode(run: Run): Promise<void> {
     () => listedAt(run, url) !== undefined,
     () => run.send('POST', '/v3/cluster/member/add', { peerURLs: [url] }),
   );
+  await beforeStart?.();
   const body = JSON.stringify({
     name: `n${next}`,
     url,

@@ -3,6 +3,7 @@ import { defaultTenant } from '../../../src/api/member.ts';
 import { ownerOf } from '../../../src/backup/saved.ts';
 import type { Action } from './ledger.ts';
 import { replaceNode } from './nodes.ts';
+import { checkPurge } from './placement.ts';
 import type { Choice, Run } from './run.ts';
 import { regions } from './sites.ts';
 
@@ -103,6 +104,7 @@ export async function act(
     backup: body?.backup,
   };
   run.ledger.actions.push(action);
+  checkPurge(run, action);
   run.events.add(`${method} ${path.replace(/^(\/\w+){3}/, 'tenant')} ${action.status}`);
   return action;
 }

@@ -1,5 +1,3 @@
-/** Checks that a deployment recovers by itself once the faults have ended. */
-import { votersMax } from '../../../src/api/cluster/node-list.ts';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
@@ -10,6 +8,13 @@ import { during, groupOf, members } from './faults.ts';
 import type { Exchange } from './ledger.ts';
 import { hasSoundMajority, leaderOf, membersOf } from './members.ts';
 import { patch } from './operations.ts';
+import {
+  checkBuiltInGroups,
+  checkOnRunningNodes,
+  copiesOf,
+  requestedSizes,
+  voterNodes,
+} from './placement.ts';
 import { type Run, Violation } from './run.ts';
 import { sourceOf } from './safety.ts';
 
@@ -37,13 +42,14 @@ export async function checkRecovery(run: Run): Promise<void> {
   await checkJobs(run, settledAtMs);
   checkBackups(run);
   for (const name of names) checkMembers(run, name);
+  if (run.hasNodes) await checkBuiltInGroups(run);
   if (run.events.has('cluster scaled')) checkPlacement(run);
-  for (const [id, group] of fleet.groups) {
+  for (const id of fleet.groups.keys()) {
     const isInUse =
       id === systemTenant ||
       holders.includes(id) ||
       (isDefaultId(id) && !names.includes('default'));
-    const slots = isInUse ? [] : membersOf(group).map(({ place }) => place);
+    const slots = isInUse ? [] : copiesOf(run, id);
     if (slots.length > 0)
       throw new Violation(`a tenant without a name was not purged: ${id}/${slots}`);
   }
@@ -88,7 +94,7 @@ async function persist(send: () => Promise<Exchange>): Promise<Exchange> {
   }
 }
 
-async function checkServes(run: Run, name: string): Promise<void> {
+export async function checkServes(run: Run, name: string): Promise<void> {
   const { holder, record } = run.ledger.current(name);
   const expectServed = async (send: () => Promise<Exchange>) => {
     const { outcome, json, text } = await persist(send);
@@ -162,19 +168,10 @@ function namesDamagedMember({ fleet }: Run, error = ''): boolean {
   );
 }
 
-/** Every voter is on a node of its own, and the registry has as many as it began with, or as there are nodes. */
+/** Every voter is on a node of its own. */
 function checkPlacement(run: Run): void {
-  const { fleet } = run;
-  for (const [id, group] of fleet.groups) {
-    const nodes = membersOf(group)[0]?.voters.map((slot) => fleet.siteOf(id, slot)) ?? [];
-    const size =
-      id === systemTenant ? Math.min(fleet.layout.nodes, fleet.sites.length) : nodes.length;
-    if (
-      fleet.sites.filter((site) => nodes.includes(site)).length !== size &&
-      !needsOperator(run, id)
-    )
-      throw new Violation(`the voters of ${id} are on nodes ${nodes}, out of ${fleet.sites}`);
-  }
+  for (const id of run.fleet.groups.keys())
+    if (!needsOperator(run, id)) checkOnRunningNodes(run, id, voterNodes(run, id).length);
 }
 
 function checkMembers(run: Run, name: string): void {
@@ -182,13 +179,12 @@ function checkMembers(run: Run, name: string): void {
   if (holder === null || record === null || needsOperator(run, holder)) return;
   const { voters = [], learners = [], localReads } = membersOf(run.fleet.group(holder))[0] ?? {};
   const { size, replicas = [], local_reads = false } = record.tenant;
-  const { vars } = run.fleet;
-  // With MEMBERS=1, `default` begins with one member, and gains one for each node that is added.
-  const beganAlone = vars.MEMBERS === '1';
-  const wanted =
-    run.hasNodes && isDefaultId(holder) && !beganAlone
-      ? run.fleet.sites.length
-      : Math.min(size, votersMax(vars));
+  const { sites, hasLostNodes } = run.fleet;
+  const isOnEveryNode = run.hasNodes && isDefaultId(holder);
+  if (!isOnEveryNode && !requestedSizes(run, name, holder).includes(size))
+    throw new Violation(`${holder} has the size ${size}, which is not the requested one`);
+  const limit = hasLostNodes ? sites.length : Infinity;
+  const wanted = isOnEveryNode ? sites.length : Math.min(size, limit);
   if (
     voters.length === wanted &&
     learners.length === replicas.length &&

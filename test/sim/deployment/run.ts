@@ -1,6 +1,7 @@
 /** The state that the clients, the operators and the faults of one seed share. */
 import { defaultTenant } from '../../../src/api/member.ts';
 import { Random } from '../../support/random.ts';
+import type { Bucket } from '../disaster.ts';
 import { type Exchange, Ledger } from './ledger.ts';
 import { type Layout, Route, Sites } from './sites.ts';
 
@@ -29,6 +30,9 @@ interface SendOptions {
   readonly token?: string | undefined;
 }
 
+/** Lower seeds are shorter, so that CI can run more of them. */
+export const firstLongSeed = 1_000;
+
 export class Run {
   readonly random: Random;
   readonly fleet: Sites;
@@ -41,6 +45,9 @@ export class Run {
   /** The IDs of the tenants in which a fault has changed a value. */
   readonly falsified = new Set<string>();
   isChangingNodes = false;
+  readonly isLong: boolean;
+  /** The backups of another deployment, until an operator restores them. */
+  lostBackups: Bucket | null = null;
   private readonly tasks: Promise<unknown>[] = [];
   private readonly trace: (line: string) => void;
   private readonly startMs: number;
@@ -48,6 +55,7 @@ export class Run {
 
   constructor(seed: number, setup: Setup, trace: (line: string) => void) {
     this.random = new Random(seed);
+    this.isLong = seed >= firstLongSeed;
     this.trace = trace;
     this.names = setup.names ?? ['acme', this.chance(0.25) ? defaultTenant : 'shop'];
     this.fleet = new Sites(seed, drawLayout(this.random, setup));
@@ -113,7 +121,21 @@ export class Run {
   ): Promise<Exchange> {
     const headers = { authorization: `Bearer ${token}`, accept: 'application/json' };
     const init = { method, headers, ...(body !== undefined && { body: JSON.stringify(body) }) };
-    return (await this.exchange(`https://quorate${path}`, init, site)).exchange;
+    const { exchange } = await this.exchange(`https://quorate${path}`, init, site);
+    const { voters, size = voters?.length } = (body ?? {}) as { voters?: number[]; size?: number };
+    const [, name] = /^\/(?:t|admin\/tenants)\/([^/]+)/.exec(path) ?? [];
+    if (name && size) this.ledger.sizes.push({ ...exchange, name, size });
+    return exchange;
+  }
+
+  /** Sends a request that has to succeed, with the few retries that an operator would make. */
+  async insist(method: string, path: string, body?: unknown): Promise<Exchange> {
+    for (let attempts = 1; ; attempts += 1) {
+      const exchange = await this.send(method, path, body);
+      if (exchange.outcome === 'ok') return exchange;
+      if (attempts === 4) throw new Violation(`a request keeps failing: ${exchange.text}`);
+      await this.fleet.sleep(10_000);
+    }
   }
 
   async exchange(url: string, init: RequestInit, site = this.anyRouter()) {

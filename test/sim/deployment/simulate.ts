@@ -1,31 +1,56 @@
 /** Runs one seed of the deployment simulation (../README.md). */
+
+import { defaultTenant } from '../../../src/api/member.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { Random } from '../../support/random.ts';
 import { restoreClock } from '../../support/real-clock.ts';
-import { throughEveryRouter } from './clients.ts';
+import { hour, minute } from '../disaster.ts';
+import { access, throughEveryRouter } from './clients.ts';
 import { openingsOf, runEpisode } from './episodes.ts';
-import { checkDamageReport } from './faults.ts';
+import { checkDamageReport, startNode, stopNode } from './faults.ts';
+import { firstLossOf, loseDeployment, losses, runLoss } from './losses.ts';
 import { scaleCluster, sequenceOf } from './nodes.ts';
 import { hasRecord, hasRegions, operations } from './operations.ts';
+import { checkBuiltInGroups } from './placement.ts';
 import { checkRecovery } from './recovery.ts';
-import { Run, Violation } from './run.ts';
+import { firstLongSeed, Run, type Setup, Violation } from './run.ts';
 import { checkSafety } from './safety.ts';
 import { scenarioOf } from './scenarios.ts';
 import { recordBatchedRoutes } from './sites.ts';
 
-/** Lower seeds are shorter, so that CI can run more of them. */
-const firstLongSeed = 1_000;
 const callsPer10SecondsMax = 4_000;
+
+export const replayOf = (seed: number, changesNodes = false) =>
+  `replay: npm run sim:deployment -- --seed ${seed} --trace${changesNodes ? ' --nodes' : ''}`;
+
+function setupOf(seed: number): Setup {
+  const needsRegions =
+    seed < firstLongSeed && openingsOf(seed).some(([, { when }]) => when === hasRegions);
+  return {
+    nodes: sequenceOf(seed)?.[0] ?? (needsRegions ? 0 : undefined),
+    ...scenarioOf(seed)?.[1],
+  };
+}
+
+/** A short seed begins with three nodes, so that it has to grow. */
+function clusterOf(seed: number): Setup {
+  const random = new Random(seed + 1);
+  const [nodes, MEMBERS] =
+    seed < firstLongSeed ? [3, '1'] : [random.pick([3, 3, 4, 5]), random.pick(['', '', '1', '3'])];
+  return { nodes, names: ['acme', defaultTenant], vars: { MEMBERS, REPLACE_AFTER: '1m' } };
+}
 
 /** Returns the kinds of event that occurred. Throws if a check fails. */
 export async function simulate(
   seed: number,
   trace: (line: string) => void = () => {},
+  changesNodes = false,
 ): Promise<ReadonlySet<string>> {
-  const needsRegions =
-    seed < firstLongSeed && openingsOf(seed).some(([, { when }]) => when === hasRegions);
-  const nodes = sequenceOf(seed)?.[0] ?? (needsRegions ? 0 : undefined);
-  const run = new Run(seed, { nodes, ...scenarioOf(seed)?.[1] }, trace);
+  const restores = changesNodes && firstLossOf(seed)[1] === losses['restore of a lost deployment'];
+  const lost = restores ? await loseDeployment() : null;
+  const run = new Run(seed, changesNodes ? clusterOf(seed) : setupOf(seed), trace);
   const { fleet } = run;
+  if (lost) [run.lostBackups, fleet.world.now] = [lost.bucket, lost.world.now + hour];
   const { log, warn, error } = console;
   const toTrace = (...parts: unknown[]) => void run.log(`log: ${parts.join(' ')}`);
   Object.assign(console, { log: toTrace, warn: toTrace, error: toTrace });
@@ -35,7 +60,7 @@ export async function simulate(
   const stopRecording = recordBatchedRoutes();
   limitCalls(run);
   try {
-    await fleet.world.settle(operate(run, seed));
+    await fleet.world.settle((changesNodes ? operateNodes : operate)(run, seed));
     checkSafety(run.ledger);
     await fleet.world.settle(checkRecovery(run));
     checkSafety(run.ledger);
@@ -66,7 +91,7 @@ function limitCalls(run: Run): void {
 }
 
 async function operate(run: Run, seed: number): Promise<void> {
-  const isLong = seed >= firstLongSeed;
+  const { isLong } = run;
   // This creates `default` and the registry, as the start of a cluster does.
   if (run.hasNodes) await run.send('GET', '/v1/kv/a').then(() => run.fleet.sleep(10_000));
   const [title, scenario] = scenarioOf(seed) ?? [];
@@ -95,4 +120,28 @@ async function operate(run: Run, seed: number): Promise<void> {
     }),
   );
   await run.finishBackground();
+}
+
+/** A long seed continues with ordinary episodes, while the cluster changes its size or a node stays down. */
+async function operateNodes(run: Run, seed: number): Promise<void> {
+  const { fleet, random } = run;
+  await access(run, defaultTenant, 'PUT').then(() => fleet.sleep(minute));
+  await checkBuiltInGroups(run);
+  await operations.create.run(run, 'acme');
+  await runLoss(run, Object.fromEntries([firstLossOf(seed)]));
+  if (!run.isLong) return;
+  if (run.chance(0.6)) await runLoss(run, losses);
+  checkSafety(run.ledger);
+  await operations['back up'].run(run);
+  const down = run.chance(0.4) ? run.anyRouter() : undefined;
+  run.isChangingNodes = true;
+  if (down) stopNode(run, down);
+  else run.inBackground(scaleCluster(run, [fleet.sites.length - 1, random.integer(3, 5)]));
+  await Promise.all(
+    run.names.map(async (name) => {
+      for (let count = 0; count < 3; count += 1) await runEpisode(run, name);
+    }),
+  );
+  await run.finishBackground();
+  if (down) await fleet.sleep(3 * hour).then(() => startNode(run, down));
 }

@@ -91,12 +91,15 @@ export class Route {
   last = '';
   /** The group that was sent a snapshot. */
   restored = '';
+  /** The group whose slots were wiped. */
+  wiped = '';
 
   add(id: string, url: string): void {
     if (id === systemTenant) return;
     this.called.add(id);
     if (url.startsWith(memberPaths.client)) this.last = id;
     if (url.startsWith(memberPaths.restore)) this.restored = id;
+    if (url.startsWith(memberPaths.wipe)) this.wiped = id;
   }
 }
 
@@ -145,7 +148,7 @@ export class Sites extends Deployment {
   /** The newest list of nodes that any node has stored, as JSON. */
   private storedList = '';
   /** The lists of the routers that have missed changes. */
-  private readonly staleLists = new Map<number, string>();
+  readonly staleLists = new Map<number, string>();
   private readonly processes = new Map<number, Process>();
   private readonly routes = new WeakMap<InvocationMeter, Route>();
   /** The IDs of the tenants that have had a member at each site. */
@@ -197,6 +200,11 @@ export class Sites extends Deployment {
   get sites(): number[] {
     const list = nodeList(this.vars);
     return list ? joinedNodes(list).map(({ number }) => number) : regions.map((_, at) => at + 1);
+  }
+
+  /** Whether a node has ever been removed. */
+  get hasLostNodes(): boolean {
+    return this.list !== null && this.list.next - 1 > this.list.nodes.length;
   }
 
   /** The sites that have a running router. */

@@ -1,0 +1,291 @@
+/**
+ * The histories of `--nodes`, in which nodes stay down and an operator has to act. Each checks the cluster while its
+ * nodes are still down, and ends with all listed nodes running.
+ */
+import { slotOfJoined } from '../../../src/api/cluster/node-list.ts';
+import { foundingSlots } from '../../../src/api/limits.ts';
+import { defaultTenant, type TenantId } from '../../../src/api/member.ts';
+import { desiredVoters } from '../../../src/control/placement.ts';
+import { informedSlotsMin } from '../../../src/node-do/peers/slot-client.ts';
+import type { RouterEnv } from '../../../src/router/env.ts';
+import { Bucket, Deployment, hour, minute } from '../disaster.ts';
+import { access, keys, throughEveryRouter, withTraffic } from './clients.ts';
+import { during, faults, groupOf, members, startNode, stopNode } from './faults.ts';
+import { membersOf } from './members.ts';
+import { addNode, retireNode } from './nodes.ts';
+import { act, pathOf } from './operations.ts';
+import {
+  checkBuiltInGroups,
+  checkOnRunningNodes,
+  copiesOf,
+  defaultIdOf,
+  voterNodes,
+} from './placement.ts';
+import { checkServes } from './recovery.ts';
+import { type Choice, type Run, Violation } from './run.ts';
+
+export const losses = {
+  'repair while two nodes are down': { weight: 3, run: repair },
+  'resize while a node is down': { weight: 3, run: resizeAroundNode },
+  'recovery of a tenant': { weight: 3, run: recoverTenant },
+  'purge after a recovery': { weight: 2, run: purgeRecovered },
+  'recovery of default': { weight: 1, run: recoverDefault },
+  'node added while default is replaced': { weight: 2, run: addWhileReplacing },
+  'restore of a lost deployment': {
+    weight: 1,
+    when: (run) => run.lostBackups !== null,
+    run: restoreAll,
+  },
+} satisfies Record<string, Choice>;
+
+/** Consecutive seeds begin with each history in turn. */
+export function firstLossOf(seed: number): [string, Choice] {
+  const all = Object.entries(losses);
+  return all[(seed - 1) % all.length] as [string, Choice];
+}
+
+export async function runLoss(run: Run, table: Readonly<Record<string, Choice>>): Promise<void> {
+  await run.draw(table, 'acme');
+  await run.finishBackground();
+  await run.fleet.sleep(2 * hour);
+  await checkBuiltInGroups(run);
+  for (const name of run.names) await checkServes(run, name);
+  const { json } = await run.insist('GET', '/v1/nodes');
+  if (!json.redundant) throw new Violation(`the cluster is not redundant again: ${json.risk}`);
+}
+
+async function growTo(run: Run, count: number): Promise<void> {
+  while (run.fleet.sites.length < count) await addNode(run).then(() => run.fleet.sleep(minute));
+  await run.fleet.sleep(5 * minute);
+}
+
+/** Returns the ID of the name's tenant, once it has this size and some data. */
+async function prepare(run: Run, name: string, size: number): Promise<string> {
+  if (!run.ledger.current(name).record) await act(run, name, 'take', 'PUT', pathOf(name), { size });
+  const { json } = await run.insist('PATCH', pathOf(name), { size });
+  await write(run, name);
+  await run.fleet.sleep(5 * minute);
+  return json.id;
+}
+
+async function write(run: Run, name: string): Promise<void> {
+  for (const key of keys) await access(run, name, 'PUT', { key });
+}
+
+function stop(run: Run, nodes: readonly number[]): void {
+  run.log(`nodes ${nodes} stop, and stay down`);
+  for (const node of nodes) stopNode(run, node);
+}
+
+/** The nodes return much later, or the operator replaces them. */
+async function endOutage(run: Run, name: string, returns = run.chance(0.5)): Promise<void> {
+  const { fleet, random } = run;
+  const down = fleet.sites.filter((node) => fleet.down.has(node));
+  if (returns) await fleet.sleep(random.pick([minute, 3 * hour, 50 * hour]));
+  for (const node of down) await (returns ? startNode(run, node) : retireNode(run, node));
+  await throughEveryRouter(run, name);
+  await growTo(run, 3);
+}
+
+/** Starts a fault that ends by itself and destroys nothing, but not in a short seed. */
+function disturb(run: Run, name: string, withinMs: number): void {
+  const { 'unreadable table': _, ...passing } = faults;
+  const pause = run.fleet.sleep(run.random.integer(0, withinMs));
+  if (run.isLong && run.chance(0.6)) run.inBackground(pause.then(() => run.draw(passing, name)));
+}
+
+/** The node that the group would get next if all were up, which is the worst one to lose. */
+function nextNodeOf(run: Run, id: string, presumedLost: readonly number[]): number {
+  const { fleet } = run;
+  const { voters = [] } = membersOf(fleet.group(id))[0] ?? {};
+  const [env, status] = [fleet.vars as RouterEnv, { members: [] }];
+  const slots = desiredVoters(
+    env,
+    id as TenantId,
+    { voters },
+    status,
+    { target: 3 },
+    { presumedLost },
+  );
+  return fleet.siteOf(id, slots.find((slot) => !voters.includes(slot)) as number);
+}
+
+/** A group changes its members only while enough founding slots can store where it goes. */
+function canMove({ fleet }: Run, id: string): boolean {
+  const reachable = foundingSlots.filter((slot) => !fleet.down.has(fleet.siteOf(id, slot)));
+  return reachable.length >= informedSlotsMin;
+}
+
+async function repair(run: Run, name: string): Promise<void> {
+  const { fleet, random } = run;
+  await growTo(run, 5);
+  const id = await prepare(run, name, 3);
+  const lost = random.pick(membersOf(fleet.group(id))).place;
+  stop(run, [fleet.siteOf(id, lost), nextNodeOf(run, id, [lost])]);
+  disturb(run, name, 2 * minute);
+  await withTraffic(
+    run,
+    name,
+    write(run, name).then(() => fleet.sleep(2 * hour)),
+  );
+  await run.insist('GET', '/admin/tenants');
+  for (const each of run.names)
+    if (each === name || each === defaultTenant) await checkServes(run, each);
+  if (canMove(run, id)) checkOnRunningNodes(run, id, 3);
+  await endOutage(run, name);
+}
+
+async function resizeAroundNode(run: Run, name: string): Promise<void> {
+  const { fleet, random } = run;
+  await growTo(run, 5);
+  const [before = 0, size = 0] = random.pick([
+    [5, 3],
+    [5, 1],
+    [3, 1],
+    [1, 3],
+  ]);
+  const id = await prepare(run, name, before);
+  const lowest = Math.min(...membersOf(fleet.group(id)).map(({ place }) => place));
+  stop(run, [size > before ? nextNodeOf(run, id, []) : fleet.siteOf(id, lowest)]);
+  await withTraffic(
+    run,
+    name,
+    run.insist('PATCH', pathOf(name), { size }).then(({ status }) => {
+      if (status === 200) checkOnRunningNodes(run, id, size);
+    }),
+  );
+  await fleet.sleep(30 * minute);
+  if (canMove(run, id)) checkOnRunningNodes(run, id, size);
+  await endOutage(run, name);
+}
+
+/** Chooses the voters by hand, loses the newest two nodes with two of them, and recovers the third. */
+async function loseQuorum(run: Run, name: string): Promise<string> {
+  const { fleet, random } = run;
+  await growTo(run, 5);
+  const id = await prepare(run, name, 3);
+  const group = groupOf(run, name);
+  const doomed = fleet.sites.slice(-2);
+  const { place } = random.pick(
+    membersOf(group).filter(({ place }) => !doomed.includes(fleet.siteOf(id, place))),
+  );
+  // An earlier recovery may have left a stopped member in a node's first slot.
+  const slotAt = (node: number) => {
+    const own = membersOf(group).find(({ place }) => fleet.siteOf(id, place) === node)?.place;
+    let slot = slotOfJoined(node);
+    while (slot !== own && copiesOf(run, id).includes(slot)) slot = slotOfJoined(slot);
+    return slot;
+  };
+  const setVoters = (nodes: readonly number[]) =>
+    withTraffic(
+      run,
+      name,
+      run.insist('PUT', `/t/${name}/v1/members`, { voters: [place, ...nodes.map(slotAt)] }),
+    );
+  await setVoters(doomed);
+  await fleet.sleep(minute);
+  await during(run, members(run, group, run.chance(0.5) ? [place] : [], 'peers'), async () => {
+    await write(run, name);
+    stop(run, doomed);
+  });
+  await recover(run, name, id, place);
+  await write(run, name);
+  if (canMove(run, id)) {
+    await setVoters(fleet.routers.filter((node) => node !== fleet.siteOf(id, place)).slice(0, 2));
+    checkOnRunningNodes(run, id, 3);
+  }
+  return id;
+}
+
+async function recover(run: Run, name: string, id: string, place: number): Promise<void> {
+  await run.finishBackground();
+  const { groupId: group, revision } = run.fleet.group(id).status(place);
+  run.ledger.allowLossAfter(id, revision);
+  await run.insist('POST', `/t/${name}/v1/recover`, { place, group });
+}
+
+async function recoverTenant(run: Run, name: string): Promise<void> {
+  await loseQuorum(run, name);
+  await endOutage(run, name, !run.isLong || run.chance(0.7));
+  await prepare(run, name, 3);
+}
+
+/** `act` checks the stored rows if the purge reports success. */
+async function purgeRecovered(run: Run, name: string): Promise<void> {
+  const id = await loseQuorum(run, name);
+  const purge = () => act(run, name, 'free', 'DELETE', `${pathOf(name)}?purge=1`);
+  if (run.isLong && run.chance(0.5)) await endOutage(run, name, true);
+  await purge();
+  await endOutage(run, name, !run.isLong || run.chance(0.5));
+  await run.fleet.sleep(2 * hour);
+  if (copiesOf(run, id).length > 0)
+    throw new Violation(`a purge has left data in ${id}/${copiesOf(run, id)}`);
+  await prepare(run, name, 3);
+}
+
+/** A node dies while it has no member of `default`, and still has to be removable. */
+async function recoverDefault(run: Run, name: string): Promise<void> {
+  const { fleet, random } = run;
+  await prepare(run, name, 3);
+  const id = defaultIdOf(run);
+  const all = membersOf(fleet.group(id)).map(({ place }) => place);
+  const survivor = random.pick(all);
+  for (const slot of all) if (slot !== survivor) fleet.group(id).wipe(slot);
+  await recover(run, defaultTenant, id, survivor);
+  const { json, text } = await run.insist('GET', '/v1/nodes');
+  if (json.redundant && voterNodes(run, id).length < 3)
+    throw new Violation(`one node has the only copy of default: ${text}`);
+  await fleet.sleep(minute);
+  stop(run, [random.pick(fleet.sites.filter((node) => node !== fleet.siteOf(id, survivor)))]);
+  await endOutage(run, name, false);
+}
+
+async function addWhileReplacing(run: Run, name: string): Promise<void> {
+  const { fleet, random } = run;
+  const replace = () =>
+    act(run, defaultTenant, 'take', 'POST', `${pathOf(defaultTenant)}/replace`, {});
+  const soon = () => fleet.sleep(random.integer(0, 100) * fleet.layout.distanceMs);
+  if (!run.isLong || run.chance(0.3)) return addNode(run, replace);
+  disturb(run, name, 100 * fleet.layout.distanceMs);
+  await Promise.all([soon().then(replace), soon().then(() => addNode(run, soon))]);
+}
+
+/** Call it before the run begins, because each fleet takes over the clock. The ledger does not follow these tenants. */
+export async function loseDeployment(): Promise<Deployment> {
+  const lost = new Deployment(new Bucket(), {});
+  for (const [name, size] of [
+    ['large', 5],
+    ['former', 1],
+  ] as const) {
+    await lost.must('PUT', pathOf(name), { size });
+    await lost.must('PUT', `/t/${name}/v1/kv/k`, 1);
+  }
+  await lost.backUp();
+  return lost;
+}
+
+/** The cluster has replaced a node. The name `former` is in use, and passes to a new customer between two runs. */
+async function restoreAll(run: Run): Promise<void> {
+  const { fleet, random } = run;
+  for (const [file, data] of run.lostBackups?.objects ?? []) fleet.bucket.objects.set(file, data);
+  run.lostBackups = null;
+  await addNode(run).then(() => fleet.sleep(minute));
+  await retireNode(run, random.pick(fleet.sites));
+  const restore = async () => {
+    await run.insist('POST', '/admin/restore', {});
+    await fleet.sleep(30 * minute);
+    return (await run.insist('GET', '/admin/restore')).json;
+  };
+  await run.insist('PUT', pathOf('former'), {});
+  await run.insist('PUT', '/t/former/v1/kv/k', 2);
+  if (run.chance(0.7)) await restore();
+  await run.insist('DELETE', `${pathOf('former')}?purge=1`);
+  await run.insist('PUT', pathOf('former'), {});
+  const report = await restore();
+  const { status, text } = await run.insist('GET', '/t/former/v1/kv/k');
+  if (status !== 404) throw new Violation(`a restore has revived a purged tenant: ${text}`);
+  if (report.state !== 'done' || report.incomplete)
+    throw new Violation(`a restore is incomplete: ${JSON.stringify(report.items)}`);
+  checkOnRunningNodes(run, 'large', Math.min(5, fleet.sites.length));
+  for (const name of ['large', 'former']) await run.insist('DELETE', `${pathOf(name)}?purge=1`);
+}
