@@ -1,14 +1,18 @@
 // @module-tag long
 /** Nodes that stay down, and the copies that they leave behind, in a simulated cluster. */
 import { afterEach, expect, test, vi } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
+import { defaultTenant, systemTenant } from '../../src/api/member.ts';
+import { shrinkToSlot } from '../../src/control/members/group-move.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
 import { membersOf } from '../sim/deployment/members.ts';
-import { requestRemoval, retireNode } from '../sim/deployment/nodes.ts';
-import { holdsData } from '../sim/deployment/sites.ts';
+import { joinNode, requestRemoval, retireNode } from '../sim/deployment/nodes.ts';
+import { holdsData, peerUrlOf } from '../sim/deployment/sites.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { Operator, scenario } from './operator.ts';
-import { after, deployed, put, read } from './recovery.ts';
+import { after, create, deployed, put, read } from './recovery.ts';
 
 afterEach(() => {
   restoreClock();
@@ -124,6 +128,90 @@ scenario('a purge erases a former member whose witnesses have all left', 3, asyn
   await expectErasedByPurge(run, 'acme');
 });
 
+scenario('a purge is unfinished while a node that may have a copy is down', 3, async (run) => {
+  await run.create('acme', {});
+  await run.add();
+  run.stop(4);
+  expect((await run.send('DELETE', '/admin/tenants/acme?purge=1')).status).toBe(202);
+  expect(copiesOf(run, 'acme')).toEqual([]);
+  await run.fleet.sleep(5 * minute);
+  expect(JSON.stringify(await run.ok('GET', '/admin/jobs'))).toContain('node n4 is unavailable');
+  expect(await run.remove(4)).toBe('removed');
+  await run.fleet.sleep(hour);
+  expect(run.fleet.registryKeys('deleted/')).toEqual([]);
+});
+
+for (const spec of [{}, undefined])
+  scenario(
+    `a purge on Cloudflare erases what the recovery of ${spec ? 'a registered' : 'an implicit'} tenant left`,
+    { nodes: 0, vars: { MEMBERS: '3' } },
+    async (run) => {
+      await run.create('acme', spec);
+      await run.ok('PUT', '/t/acme/v1/members', { voters: [1, 7, 8] });
+      await run.fleet.sleep(minute);
+      run.fleet.blocks.add({
+        how: 'refuse',
+        affects: (_, from, to) => from.slot > 5 || to.slot > 5,
+      });
+      await run.recover('acme');
+      await run.ok('PUT', '/t/acme/v1/members', { voters: [1, 2, 3] });
+      await run.fleet.sleep(minute);
+      run.fleet.blocks.clear();
+      await expectErasedByPurge(run, 'acme');
+    },
+  );
+
+scenario('a node that was added as a learner gets no vote in `default`', 3, async (run) => {
+  await run.ok('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)], isLearner: true });
+  await joinNode(run, 4);
+  await run.fleet.sleep(minute);
+  await run.add();
+  expect(run.voterNodes('default')).toEqual([1, 2, 3, 5]);
+  await run.expectSettled();
+  await run.ok('POST', '/v3/cluster/member/promote', { ID: await run.idOf(4) });
+  expect(run.voterNodes('default')).toEqual([1, 2, 3, 4, 5]);
+});
+
+scenario('a node that never started is removed after `default` was replaced', 3, async (run) => {
+  await run.ok('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
+  await run.ok('POST', '/admin/tenants/default/replace', {});
+  await requestRemoval(run, 4);
+  await run.expectSettled();
+});
+
+scenario('a node keeps its ID if the `default` that it was added to returns', 3, async (run) => {
+  const add = await run.ok('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
+  await run.ok('POST', '/admin/tenants/default/replace', {});
+  await joinNode(run, 4);
+  await run.fleet.sleep(minute);
+  await run.ok('POST', '/admin/tenants/default/undelete', { id: 'default', replace: true });
+  await run.expectSettled();
+  expect(await run.idOf(4)).toBe(add.member.ID);
+});
+
+scenario(
+  '`default` and the registry grow after an upgrade',
+  { nodes: 3, vars: { MEMBERS: '1' } },
+  async (run) => {
+    for (const id of [defaultTenant, systemTenant])
+      await run.fleet.inRouter(1, (env) =>
+        shrinkToSlot({ env, deadline: startDeadline(30_000, steadyMs()) }, id, 1),
+      );
+    expect((await run.ok('GET', '/v1/nodes')).redundant).toBe(false);
+    await run.restartWith({});
+    await run.ok('GET', '/v1/kv/k');
+    await run.expectSettled();
+    run.expectOn(['default', '_system'], [1, 2, 3]);
+  },
+);
+
+scenario('`default` is on all of four founding nodes, and can be copied', 4, async (run) => {
+  run.expectOn(['default'], [1, 2, 3, 4]);
+  await run.ok('POST', '/admin/tenants/default/clone', { as: 'copy' });
+  await run.ok('POST', '/admin/tenants/default/replace', {});
+  await run.expectSettled();
+});
+
 test('a restore completes on a cluster that has replaced a node', async () => {
   const lost = await deployed(['acme'], { MEMBERS: '5' });
   await lost.backUp();
@@ -157,5 +245,30 @@ test.each([false, true])(
     await next.restore();
     beginIsolate();
     expect(await read(next, 'acme')).toBe(404);
+  },
+);
+
+test.each(['before the first run', 'under another ID'])(
+  'a tenant that was purged %s returns only by name',
+  async (when) => {
+    const lost = await deployed(['acme']);
+    if (when === 'under another ID') {
+      await lost.must('DELETE', '/admin/tenants/acme?purge=1');
+      await create(lost, 'acme');
+    }
+    await lost.backUp();
+    const next = after(lost);
+    await create(next, 'acme', 'early');
+    if (when === 'under another ID') await next.restore();
+    await next.must('DELETE', '/admin/tenants/acme?purge=1');
+    const skipped = [{ result: 'skipped', detail: expect.stringContaining('--revive acme') }];
+    expect((await next.must('POST', '/admin/restore', { dry_run: true })).items).toMatchObject(
+      skipped,
+    );
+    for (const replace of [false, true])
+      expect((await next.restore({ replace })).items).toMatchObject(skipped);
+    await next.restore({ revive: ['acme'] });
+    beginIsolate();
+    expect(await read(next, 'acme')).toBe('acme');
   },
 );

@@ -47,7 +47,15 @@ test.for([
   expect(await check(seed)).toContain(title);
 });
 
-test.for(Object.keys(losses))('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
+test.for([
+  'repair while two nodes are down',
+  'resize while a node is down',
+  'recovery of a tenant',
+  'purge after a recovery',
+  'recovery of default',
+  'node added while default is replaced',
+  'restore of a lost deployment',
+])('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
   expect(await check(Object.keys(losses).indexOf(title) + 1, true)).toContain(title);
 });
 

@@ -232,9 +232,13 @@ async function recoverDefault(run: Run, name: string): Promise<void> {
   const survivor = random.pick(all);
   for (const slot of all) if (slot !== survivor) fleet.group(id).wipe(slot);
   await recover(run, defaultTenant, id, survivor);
-  const { json, text } = await run.insist('GET', '/v1/nodes');
-  if (json.redundant && voterNodes(run, id).length < 3)
-    throw new Violation(`one node has the only copy of default: ${text}`);
+  // Learners do not make it redundant either.
+  for (const learners of [all.filter((slot) => slot !== survivor), []]) {
+    await run.insist('PUT', '/v1/members', { voters: [survivor], learners });
+    const { json, text } = await run.insist('GET', '/v1/nodes');
+    if (json.redundant && voterNodes(run, id).length < 3)
+      throw new Violation(`one node has the only voter of default: ${text}`);
+  }
   await fleet.sleep(minute);
   stop(run, [random.pick(fleet.sites.filter((node) => node !== fleet.siteOf(id, survivor)))]);
   await endOutage(run, name, false);

@@ -151,8 +151,13 @@ export async function addNode(run: Run, beforeStart?: () => Promise<unknown>): P
     () => run.send('POST', '/v3/cluster/member/add', { peerURLs: [url] }),
   );
   await beforeStart?.();
+  await joinNode(run, next);
+}
+
+export async function joinNode(run: Run, node: number): Promise<void> {
+  const url = peerUrlOf(node);
   const body = JSON.stringify({
-    name: `n${next}`,
+    name: `n${node}`,
     url,
     token: '',
     takesToken: true,
@@ -161,7 +166,7 @@ export async function addNode(run: Run, beforeStart?: () => Promise<unknown>): P
   const init = { method: 'POST', body, headers: { 'content-length': String(body.length) } };
   await repeatUntil(
     run,
-    `start node ${next}`,
+    `start node ${node}`,
     () => Boolean(listedAt(run, url)?.name),
     () =>
       run.fleet.inRouter(run.anyRouter(), (env) =>
