@@ -25,7 +25,7 @@ import type { GroupEnv } from '../group/env.ts';
 import { type GroupStatus, isInitialized, newestOf } from '../group/status.ts';
 import type { ControlEnv } from './env.ts';
 import { Unfinished } from './jobs/job.ts';
-import { type Members, type SizeSource, votingNodes, wantedVoters } from './wanted-voters.ts';
+import { type Members, type SizeSource, votingNodes, wantedVoters } from './rows/wanted-voters.ts';
 
 /** These facts only rank the choices. Apart from `presumedLost`, none of them makes a voter move. */
 export interface Health {

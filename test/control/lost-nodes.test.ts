@@ -175,6 +175,12 @@ scenario('a node that was added as a learner gets no vote in `default`', 3, asyn
 scenario('a node that never started is removed after `default` was replaced', 3, async (run) => {
   await run.ok('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
   await run.ok('POST', '/admin/tenants/default/replace', {});
+  for (const site of run.fleet.routers) {
+    const list = () => run.send('POST', '/v3/cluster/member/list', {}, { site });
+    // A router that still has the old ID fails one request.
+    const { json } = await list().then(list);
+    expect(json.members[0]).toEqual({ ID: '4', peerURLs: [peerUrlOf(4)] });
+  }
   await requestRemoval(run, 4);
   await run.expectSettled();
 });

@@ -27,7 +27,7 @@ import {
 } from '../registry.ts';
 import { type Placement, placementSchema, storedMoveSchema } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import type { SizeRule } from '../wanted-voters.ts';
+import type { SizeRule } from '../rows/wanted-voters.ts';
 import { nextPollMs, reachTarget, startMove } from './loop.ts';
 import { type MoveState, type MoveTarget, unique } from './plan.ts';
 import { applyLeaderRegion } from './settings.ts';

@@ -19,10 +19,9 @@ import type { ControlEnv } from '../env.ts';
 import { reserveMs } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type GroupView, leaderStatus, NoLeader, submit } from '../membership.ts';
-import { startMembers } from '../nodes/start-members.ts';
 import { desiredLeader, isSameSlots, isWiped, slotRegions } from '../placement.ts';
 import type { ControlContext } from '../registry.ts';
-import { representsNodes } from '../wanted-voters.ts';
+import { representsNodes } from '../rows/wanted-voters.ts';
 import {
   isReady,
   isStalled,
@@ -35,6 +34,7 @@ import {
 } from './plan.ts';
 import { damagedMembers, isDamaged, recordDamagedCopies } from './rebuild.ts';
 import { planReplicas, replicaStage } from './replicas.ts';
+import { startMembers } from './roster.ts';
 
 /** Describes a move: the group, its target, and how to save progress. */
 export interface MoveSpec {

@@ -20,7 +20,7 @@ import {
   votersInRegions,
 } from '../placement.ts';
 import { moveStalledMs, type Placement } from '../rows/record.ts';
-import { type SizeRule, voterCount } from '../wanted-voters.ts';
+import { type SizeRule, voterCount } from '../rows/wanted-voters.ts';
 import { inUsableSlots, isDamaged, successorsOfLearners } from './rebuild.ts';
 import { regionsToGrow, votersAfterShrink } from './resize.ts';
 

@@ -14,7 +14,7 @@ import { desiredVoters, hasLostNode, isSameSlots } from '../placement.ts';
 import { type ControlContext, RegistryError, tenantKey } from '../registry.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { type SizeSource, voterCount, wantedVoters } from '../wanted-voters.ts';
+import { type SizeSource, voterCount, wantedVoters } from '../rows/wanted-voters.ts';
 import { forgetSize, rememberSize } from './sizes.ts';
 
 /** Each move may copy a whole tenant. */

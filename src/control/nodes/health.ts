@@ -28,12 +28,13 @@ import {
   outdatedSlots,
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
+import { listedMembers } from '../members/roster.ts';
 import { desiredVoters, isSameSlots } from '../placement.ts';
 import { RegistryError } from '../registry.ts';
-import { representsNodes, type SizeSource } from '../wanted-voters.ts';
+import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
 import { readSizes, type Sizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
-import { forEachTenant, listedMembers, tenantsOf } from './tenants.ts';
+import { forEachTenant, tenantsOf } from './tenants.ts';
 
 /**
  * A `ready` node has all the voters that it should have. On a `joining` node, some tenants have no

@@ -33,10 +33,10 @@ import { type GroupRequest, type GroupResult, type Refused, refused } from '../.
 import { sendToGroup } from '../../group/send.ts';
 import { memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
+import { listedMembers, requestMemberList } from '../members/roster.ts';
 import { RegistryError } from '../registry.ts';
 import { changeNodes, requireNodesReady, withExpectedNode } from './change.ts';
 import { beginRemoval, finishRemoval, labelOf, requireQuorumsWithout } from './removal.ts';
-import { listedMembers, requestMemberList } from './tenants.ts';
 
 /** `reason` is added to etcd's error message. */
 type ClusterResult = GroupResult & { readonly reason?: string };
@@ -113,6 +113,7 @@ async function removeNode(request: GroupRequest, id: bigint): Promise<ClusterRes
     skipUnreachableNodes(request.env),
     requestMemberList(request).then((result) => withAllNodes(request, result)),
   ]);
+  if (!listing.ok && listing.error === 'TenantDeleted') return listing;
   if (!listing.ok) return refused('NoLeader', false, 'the members could not be listed');
   const call = { ...request, env };
   const { header, members } = fromBinary(MemberListResponseSchema, listing.response);

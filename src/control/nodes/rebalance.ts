@@ -20,16 +20,16 @@ import type { ControlEnv } from '../env.ts';
 import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
 import { type JobOutcome, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { continuePass, type PassItem } from '../jobs/pass.ts';
+import { startMembers } from '../members/roster.ts';
 import { parseRow } from '../parse-row.ts';
 import type { ControlContext } from '../registry.ts';
-import { representsNodes, type SizeSource } from '../wanted-voters.ts';
+import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
 import { forgetSize, readSizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
 import { renewTombstones } from './standing.ts';
-import { startMembers } from './start-members.ts';
 import { tenantsOf } from './tenants.ts';
 
 const changeWithinMs = 15_000;

@@ -22,7 +22,7 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { deletedKey, parseRecord } from '../rows/record.ts';
-import { type Members, type SizeSource, voterCount } from '../wanted-voters.ts';
+import { type Members, type SizeSource, voterCount } from '../rows/wanted-voters.ts';
 
 const shrunkPrefix = 'shrunk/';
 const parseSize = (row: Row) => parseRow(v.number(), row);

@@ -1,35 +1,8 @@
-/**
- * Helpers for node changes, which list the members of tenants and process many tenants
- * concurrently.
- */
-import { create, fromBinary } from '@bufbuild/protobuf';
+/** Lists the tenants of all nodes, and processes many of them concurrently. */
 import { joinedNodes, type NodeList, nodeList } from '../../api/cluster/node-list.ts';
 import { tenantsOnNode } from '../../api/cluster/nodes.ts';
-import {
-  type Member,
-  MemberListRequestSchema,
-  MemberListResponseSchema,
-} from '../../api/gen/cluster_pb.js';
-import { ClusterSchema } from '../../api/gen/member_pb.js';
 import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
-import { operator } from '../../group/credentials.ts';
-import type { GroupRequest, GroupResult } from '../../group/result.ts';
-import { sendToGroup } from '../../group/send.ts';
 import type { ControlEnv } from '../env.ts';
-
-type Target = Pick<GroupRequest, 'env' | 'tenant' | 'deadline'>;
-
-/** The members as `etcdctl member list` shows them, or null if the group is unavailable. */
-export async function listedMembers(target: Target): Promise<Member[] | null> {
-  const result = await requestMemberList(target);
-  return result.ok ? fromBinary(MemberListResponseSchema, result.response).members : null;
-}
-
-export function requestMemberList({ env, tenant, deadline }: Target): Promise<GroupResult> {
-  const listing = { case: 'list', value: create(MemberListRequestSchema) } as const;
-  const op = { case: 'cluster', value: create(ClusterSchema, { request: listing }) } as const;
-  return sendToGroup({ env, tenant, deadline, credentials: operator, kind: 'read', op });
-}
 
 /** Runs `work` for each tenant, with at most `concurrency` running at once. */
 export async function forEachTenant(

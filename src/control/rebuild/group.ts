@@ -26,9 +26,9 @@ import { Unfinished } from '../jobs/job.ts';
 import { rememberSize } from '../nodes/sizes.ts';
 import type { ControlContext } from '../registry.ts';
 import { hasServed } from '../rows/record.ts';
+import type { SizeSource } from '../rows/wanted-voters.ts';
 import { finishRecovery, prepareRecovery } from '../tenants/recovery.ts';
 import { dismissSurvivors } from '../tenants/survivors.ts';
-import type { SizeSource } from '../wanted-voters.ts';
 
 const available = (text: string) => ({ isAvailable: true, text });
 const unavailable = (reason: string) => ({ isAvailable: false, text: `unavailable: ${reason}` });

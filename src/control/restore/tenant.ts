@@ -41,11 +41,11 @@ import {
   type RestoreResult,
   type Transfer,
 } from '../rows/tenant-restore.ts';
+import { wantedVoters } from '../rows/wanted-voters.ts';
 import { countVoters } from '../tenants/create.ts';
 import { TenantError } from '../tenants/errors.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
-import { wantedVoters } from '../wanted-voters.ts';
 import { TenantBackups, type UsableBackup } from './choice.ts';
 import { Claim } from './claim.ts';
 import {

@@ -14,9 +14,9 @@ import { isDefaultId } from '../../api/member.ts';
 import { attentionReasons, type RegionRisk } from '../../api/responses/tenant.ts';
 import { type TenantUsage, votersOf, wasLimited } from '../../api/usage.ts';
 import { regionRisk } from '../../group/region-risk.ts';
-import { wantedVoters } from '../wanted-voters.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
 import { isPlaceholder } from './tenant-restore.ts';
+import { wantedVoters } from './wanted-voters.ts';
 
 type Reason = (typeof attentionReasons)[number];
 

@@ -13,7 +13,7 @@ import { callMs } from '../jobs/budget.ts';
 import { dueKey, jobIds, type Reconciler } from '../jobs/job.ts';
 import { type ControlContext, commit } from '../registry.ts';
 import type { Tenant } from '../rows/record.ts';
-import { wantedVoters } from '../wanted-voters.ts';
+import { wantedVoters } from '../rows/wanted-voters.ts';
 import { insertRecord, newTenant } from './create.ts';
 import { replaceableRecord } from './current.ts';
 import { deleteTenant } from './delete.ts';

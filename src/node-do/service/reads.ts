@@ -314,6 +314,8 @@ export class ReadService {
       case 'ping':
         return this.replies.ping();
       case 'cluster':
+        // The router then finds the successor, whose members have other IDs.
+        if (machine.settings.closed === 'TenantDeleted') return failure('TenantDeleted');
         return this.listMembers();
       default:
         return failure('NotCapable', false, 'this member does not support the operation');

@@ -55,6 +55,7 @@ test.for([
   'recovery of default',
   'node added while default is replaced',
   'restore of a lost deployment',
+  'rebuild from a minority',
 ])('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
   expect(await check(Object.keys(losses).indexOf(title) + 1, true)).toContain(title);
 });

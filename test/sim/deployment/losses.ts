@@ -2,17 +2,18 @@
  * The histories of `--nodes`, in which nodes stay down and an operator has to act. Each checks the cluster while its
  * nodes are still down, and ends with all listed nodes running.
  */
-import { slotOfJoined } from '../../../src/api/cluster/node-list.ts';
+import { nodeList, slotOfJoined } from '../../../src/api/cluster/node-list.ts';
 import { foundingSlots } from '../../../src/api/limits.ts';
-import { defaultTenant, type TenantId } from '../../../src/api/member.ts';
+import { defaultTenant, systemTenant, type TenantId } from '../../../src/api/member.ts';
 import { desiredVoters } from '../../../src/control/placement.ts';
+import { beginRebuild, finishRebuild } from '../../../src/control/rebuild/cluster.ts';
 import { informedSlotsMin } from '../../../src/node-do/peers/slot-client.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
 import { access, keys, throughEveryRouter, withTraffic } from './clients.ts';
 import { during, faults, groupOf, members, startNode, stopNode } from './faults.ts';
 import { membersOf } from './members.ts';
-import { addNode, retireNode } from './nodes.ts';
+import { addNode, discardNode, retireNode } from './nodes.ts';
 import { act, pathOf } from './operations.ts';
 import {
   checkBuiltInGroups,
@@ -36,6 +37,7 @@ export const losses = {
     when: (run) => run.lostBackups !== null,
     run: restoreAll,
   },
+  'rebuild from a minority': { weight: 3, run: rebuild },
 } satisfies Record<string, Choice>;
 
 /** Consecutive seeds begin with each history in turn. */
@@ -129,8 +131,7 @@ async function repair(run: Run, name: string): Promise<void> {
     write(run, name).then(() => fleet.sleep(2 * hour)),
   );
   await run.insist('GET', '/admin/tenants');
-  for (const each of run.names)
-    if (each === name || each === defaultTenant) await checkServes(run, each);
+  for (const each of run.names) await checkServes(run, each);
   if (canMove(run, id)) checkOnRunningNodes(run, id, 3);
   await endOutage(run, name);
 }
@@ -242,6 +243,46 @@ async function recoverDefault(run: Run, name: string): Promise<void> {
   await fleet.sleep(minute);
   stop(run, [random.pick(fleet.sites.filter((node) => node !== fleet.siteOf(id, survivor)))]);
   await endOutage(run, name, false);
+}
+
+/** One survivor may lag. Once the cluster has grown again, the node that rebuilt it fails too. */
+async function rebuild(run: Run, name: string): Promise<void> {
+  const { fleet, random } = run;
+  await prepare(run, name, random.pick([3, 5]));
+  const ids = [...fleet.groups.keys()].filter((id) => voterNodes(run, id).length > 0);
+  const complete = fleet.sites.filter((node) =>
+    ids.every((id) => voterNodes(run, id).includes(node)),
+  );
+  if (complete.length === 0) return;
+  const survivors = [random.pick(complete), ...(fleet.sites.length > 3 ? [run.anyRouter()] : [])];
+  const lost = fleet.sites.filter((node) => !survivors.includes(node));
+  const [lagging, chosen] = [random.pick([0, ...survivors]), random.pick(survivors)];
+  await during(
+    run,
+    (id, from, to) => id !== systemTenant && (from.site === lagging) !== (to.site === lagging),
+    async () => {
+      for (const each of run.names) await write(run, each);
+      for (const node of lost) discardNode(run, node);
+    },
+  );
+  for (const id of ids)
+    run.ledger.allowLossAfter(
+      id,
+      Math.max(...membersOf(fleet.group(id)).map(({ revision }) => revision)),
+    );
+  const refusal = await fleet.inRouter(chosen, beginRebuild);
+  if (refusal) throw new Violation(`the cluster cannot be rebuilt: ${refusal}`);
+  const finish = () => Promise.race([fleet.inRouter(chosen, finishRebuild), fleet.sleep(hour)]);
+  fleet.crashRouterLater(chosen, random.integer(0, 200));
+  await finish();
+  fleet.crashRouter(chosen);
+  await finish();
+  if (nodeList(fleet.vars)?.rebuiltBy) throw new Violation('a rebuild does not finish');
+  for (const each of run.names) await checkServes(run, each);
+  await growTo(run, 3);
+  stop(run, [chosen]);
+  for (const each of run.names) await checkServes(run, each);
+  await endOutage(run, name);
 }
 
 async function addWhileReplacing(run: Run, name: string): Promise<void> {

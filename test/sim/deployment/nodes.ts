@@ -65,6 +65,10 @@ export async function scaleCluster(run: Run, sequence: readonly number[]): Promi
 /** No harm is recorded, so every tenant has to recover without an operator. */
 export async function retireNode(run: Run, node: number): Promise<void> {
   await removeNode(run, node);
+  discardNode(run, node);
+}
+
+export function discardNode(run: Run, node: number): void {
   for (const [group, slot] of run.fleet.slotsAt(node)) {
     group.setAlarm(slot, null);
     group.wipe(slot);

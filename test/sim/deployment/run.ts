@@ -130,8 +130,9 @@ export class Run {
 
   /** Sends a request that has to succeed, with the few retries that an operator would make. */
   async insist(method: string, path: string, body?: unknown): Promise<Exchange> {
+    const site = this.anyRouter();
     for (let attempts = 1; ; attempts += 1) {
-      const exchange = await this.send(method, path, body);
+      const exchange = await this.send(method, path, body, { site });
       if (exchange.outcome === 'ok') return exchange;
       if (attempts === 4) throw new Violation(`a request keeps failing: ${exchange.text}`);
       await this.fleet.sleep(10_000);

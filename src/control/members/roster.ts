@@ -1,5 +1,5 @@
-/** `member add` gives `default` an unstarted member, which has the new node's ID and role but no slot. */
-import { create, type MessageInitShape } from '@bufbuild/protobuf';
+/** The members of `default` as etcd's member calls see them, where each stands for a node. */
+import { create, fromBinary, type MessageInitShape } from '@bufbuild/protobuf';
 import {
   type NodeList,
   nodeList,
@@ -8,16 +8,37 @@ import {
   stayingNodes,
 } from '../../api/cluster/node-list.ts';
 import { slotOfName, urlOfSlot } from '../../api/etcd/peer-urls.ts';
+import {
+  type Member,
+  MemberListRequestSchema,
+  MemberListResponseSchema,
+} from '../../api/gen/cluster_pb.js';
 import { ClusterSchema } from '../../api/gen/member_pb.js';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { operator } from '../../group/credentials.ts';
+import type { GroupRequest, GroupResult } from '../../group/result.ts';
+import { sendToGroup } from '../../group/send.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { submit } from '../membership.ts';
 import type { ControlContext } from '../registry.ts';
-import { listedMembers } from './tenants.ts';
 
 type Change = MessageInitShape<typeof ClusterSchema>;
 
-/** Assigns slots to the unstarted members of the nodes that have joined. Throws Unfinished. */
+type Target = Pick<GroupRequest, 'env' | 'tenant' | 'deadline'>;
+
+/** The members as `etcdctl member list` shows them, or null if the group is unavailable. */
+export async function listedMembers(target: Target): Promise<Member[] | null> {
+  const result = await requestMemberList(target);
+  return result.ok ? fromBinary(MemberListResponseSchema, result.response).members : null;
+}
+
+export function requestMemberList({ env, tenant, deadline }: Target): Promise<GroupResult> {
+  const listing = { case: 'list', value: create(MemberListRequestSchema) } as const;
+  const op = { case: 'cluster', value: create(ClusterSchema, { request: listing }) } as const;
+  return sendToGroup({ env, tenant, deadline, credentials: operator, kind: 'read', op });
+}
+
+/** `member add` creates a member without a slot. This assigns one, once the node has joined. Throws Unfinished. */
 export async function startMembers(context: ControlContext, tenant: TenantId) {
   const { env } = context;
   const members = await listedMembers({ ...context, tenant });

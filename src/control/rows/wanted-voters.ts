@@ -6,10 +6,10 @@ import {
   nodeOf,
   stayingNodes,
   votersMax,
-} from '../api/cluster/node-list.ts';
-import { isDefaultId, type MemberStatus, systemTenant, type TenantId } from '../api/member.ts';
-import { groupSize } from '../group/env.ts';
-import { hasServed, type TenantRecord } from './rows/record.ts';
+} from '../../api/cluster/node-list.ts';
+import { isDefaultId, type MemberStatus, systemTenant, type TenantId } from '../../api/member.ts';
+import { groupSize } from '../../group/env.ts';
+import { hasServed, type TenantRecord } from './record.ts';
 
 /** A number of voters, `keep` for the current number, or `automatic` if nobody has chosen a size. */
 export type SizeRule = number | 'keep' | 'automatic';
