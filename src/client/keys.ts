@@ -110,6 +110,8 @@ type TxnOptions = Omit<WriteOptions, 'ifRevision'>;
 /** A `Conflict` omits values that are larger than this. */
 const conflictBytesMax = 16_384;
 const txnOperationsMax = 128;
+/** How often a bulk get starts again after a compaction. A full tenant compacts even its last revisions. */
+const compactionsMax = 3;
 /**
  * The service closes the connection on a larger body, often before its error response can be read.
  */
@@ -160,7 +162,7 @@ export class Keys {
     let { schema, revision, timeout, signal } = options;
     const limits = this.calls.begin({ timeout, signal });
     const items: (Item | null)[] = [];
-    let [mayRestart, mayBeOverdue] = [!revision, false];
+    let [mayRestart, mayBeOverdue, compactions] = [!revision, false, 0];
     for (let count = txnOperationsMax; items.length < keys.length; ) {
       const then = keys
         .slice(items.length, items.length + count)
@@ -175,8 +177,11 @@ export class Keys {
         if (mayRestart && mayBeOverdue && items.length === keys.length)
           [items.length, revision, mayRestart] = [0, response.revision, false];
       } catch (error) {
-        if (!isCode(error, 'reply-too-large') || then.length === 1) throw error;
-        count = Math.ceil(then.length / 4);
+        if (isCode(error, 'compacted') && !options.revision && ++compactions <= compactionsMax)
+          [items.length, revision, mayRestart, mayBeOverdue] = [0, undefined, true, false];
+        else if (isCode(error, 'reply-too-large') && then.length > 1)
+          count = Math.ceil(then.length / 4);
+        else throw error;
       }
     }
     return within(limits, Promise.all(items.map((item) => item && itemOf(item.toJSON(), schema))));
