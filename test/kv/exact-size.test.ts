@@ -26,12 +26,17 @@ it('a count takes bounded steps, and includes the changes between them', () => {
   expect(count(m).live).toBe(0);
 });
 
-it('a long history is estimated from its beginning', () => {
+it('a long history is estimated from samples', () => {
   const m = new Machine();
   m.apply(...keys.map((value) => put({ key: bytes('hits'), value })));
-  expect(m.machine.exactSize.history(2, 12)).toEqual({ atLeast: 160, estimate: 160 });
+  expect(m.machine.exactSize.history(2, 12)).toEqual({
+    atLeast: 160,
+    estimate: 160,
+    isSampled: false,
+  });
   expect(m.machine.exactSize.history(2, 2_501)).toEqual({
     atLeast: 2_048 * 16,
     estimate: 2_499 * 16,
+    isSampled: true,
   });
 });

@@ -1,10 +1,11 @@
 // @module-tag long
 /** Only live data can fill a tenant, and reclaiming the rest disturbs no reader (docs/operate/tenants.md). */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
 import { CommandSchema } from '../../src/api/gen/command_pb.js';
 import { onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { backupIdleMs } from '../../src/node-do/upkeep/backups.ts';
@@ -18,6 +19,8 @@ const settings = { quotaBytes };
 const alone = { settings, size: 1 } as const;
 const minuteMs = 60_000;
 
+afterEach(() => vi.restoreAllMocks());
+
 const filler = (length: number) => bytes('x'.repeat(length));
 const putOf = (key: string, length: number) => put({ key: bytes(key), value: filler(length) });
 const ttlPut = (key: string, length: number, ttlMs: number) =>
@@ -27,10 +30,10 @@ const ttlPut = (key: string, length: number, ttlMs: number) =>
   });
 
 /** An idempotent put whose stored response has 2 kB. */
-function idempotent(cluster: Cluster, n: number): Uint8Array {
+function idempotent(cluster: Cluster, n: number, aheadMs = 0): Uint8Array {
   const keyHash = bytes(String(n).padStart(16));
   const inner = put({ key: bytes('order'), value: filler(2_000), prevKv: true });
-  const timeMs = BigInt(cluster.now(1));
+  const timeMs = BigInt(cluster.now(1) + aheadMs);
   const command = fromBinary(CommandSchema, inner);
   return encodeCommand({ case: 'once', value: { keyHash, requestHash: keyHash, timeMs, command } });
 }
@@ -54,7 +57,41 @@ const choose = (cluster: Cluster, history: string) =>
   send(cluster, tenantChange({ case: 'applySettings', value: { revision: 1n, history } }));
 const alarms = (cluster: Cluster) => machineAt(cluster, 1).alarms.raised.length;
 
+function openBackup(cluster: Cluster) {
+  const open = { case: 'backupOpen', value: create(BackupOpenSchema) } as const;
+  return cluster.world.settle(cluster.request(1, open, { operator: true }));
+}
+
+function disputeClock(cluster: Cluster): void {
+  cluster.overrides = () => ({ hasOwnClock: true, isClockWrong: async () => true });
+  cluster.stopAll();
+}
+
 describe('a full tenant', () => {
+  // Clients treat any other error as an outage, and then fail reads and sign-outs too.
+  describe.each([
+    ['during a backup', openBackup],
+    ['with a wrong clock', disputeClock],
+  ])('still reports that it is full %s', (_, disturb) => {
+    it.each([
+      ['keys', 'fit', 1],
+      ['responses', 'fit', 0],
+      ['responses', 'all', 0],
+    ])('if %s fill it under %s', async (filling, history, raised) => {
+      const cluster = await startCluster(alone);
+      await choose(cluster, history);
+      await sendAll(cluster, (n) =>
+        filling === 'keys' ? putOf(`s/${n}`, 4_000) : idempotent(cluster, n),
+      );
+      await disturb(cluster);
+      expect(await send(cluster, del({ key: bytes('s/0') }))).toBe('response');
+      expect([await send(cluster, putOf('k', 20_000)), alarms(cluster)]).toEqual([
+        'NoSpace',
+        raised,
+      ]);
+    });
+  });
+
   it.each([
     ['fit', 'response'],
     ['1m', 'response'],
@@ -163,19 +200,46 @@ describe('stored responses', () => {
     expect(cluster.status(1).compactRevision).toBe(-1);
   });
 
-  it('are not evicted while a backup would keep their rows', async () => {
+  it('raise no alarm while a newer one is ahead of them in the queue', async () => {
     const cluster = await startCluster(alone);
-    await sendAll(cluster, (n) => idempotent(cluster, n));
-    await cluster.world.pass(onceRepeatedMs);
-    const open = { case: 'backupOpen', value: create(BackupOpenSchema) } as const;
-    await cluster.world.settle(cluster.request(1, open, { operator: true }));
-    expect([await send(cluster, putOf('k', 50_000)), alarms(cluster)]).toEqual([
-      'TooManyRequests',
-      0,
-    ]);
-    await cluster.world.pass(2 * backupIdleMs);
-    expect(await send(cluster, putOf('k', 50_000))).toBe('response');
+    await choose(cluster, 'all');
+    const storedAt = cluster.now(1);
+    await sendAll(cluster, (n) => idempotent(cluster, n, n ? storedAt - cluster.now(1) : 400));
+    await cluster.world.pass(storedAt + onceRepeatedMs - cluster.now(1));
+    expect([await send(cluster, putOf('k', 20_000)), alarms(cluster)]).toEqual(['NoSpace', 0]);
   });
+
+  it('are replayed by a leader that lacks room, and has not applied them since its restart', async () => {
+    const cluster = await startCluster({ settings });
+    await choose(cluster, 'all');
+    await sendAll(cluster, (n) => idempotent(cluster, n), 29);
+    const revision = cluster.status(1).revision + 1;
+    cluster.dropResponse = ({ from }) => from === 1;
+    const op = { case: 'command', value: idempotent(cluster, 29) } as const;
+    await cluster.world.settle(cluster.request(1, op, { operator: true, timeoutMs: 100 }));
+    cluster.stop(1, 'crash');
+    cluster.dropResponse = () => false;
+    vi.spyOn(StateMachine.prototype, 'countedBytes').mockReturnValue(quotaBytes);
+    expect(await send(cluster, idempotent(cluster, 29))).toBe('response');
+    expect(cluster.status(1).revision).toBe(revision);
+  });
+
+  it.each(['fit', 'all'])(
+    'are not evicted while a backup would keep their rows under %s',
+    async (history) => {
+      const cluster = await startCluster(alone);
+      await choose(cluster, history);
+      await sendAll(cluster, (n) => idempotent(cluster, n));
+      await cluster.world.pass(onceRepeatedMs);
+      await openBackup(cluster);
+      expect([await send(cluster, putOf('k', 50_000)), alarms(cluster)]).toEqual([
+        'TooManyRequests',
+        0,
+      ]);
+      await cluster.world.pass(2 * backupIdleMs);
+      expect(await send(cluster, putOf('k', 50_000))).toBe('response');
+    },
+  );
 });
 
 describe('rule 20: the order of reclaiming', () => {
@@ -238,6 +302,31 @@ describe('rule 20: the order of reclaiming', () => {
     },
   );
 
+  it.each([1_000, 60_000])(
+    'history after an import goes for a write that lacks %i bytes',
+    async (lacking) => {
+      const cluster = await startWithResponses(3);
+      await cluster.world.pass(3 * minuteMs);
+      const puts = Array.from({ length: 2_100 }, (_, n) => putOf(`${n}`, 1));
+      await cluster.world.settle(
+        Promise.all(puts.map((value) => cluster.request(1, { case: 'command', value }))),
+      );
+      await sendAll(cluster, () => putOf('k', 50_000), 5);
+      const free = quotaBytes - (cluster.status(1, true).metrics?.stateBytes ?? 0);
+      expect(await send(cluster, putOf('upload', free + lacking))).toBe('response');
+      expect(kept(cluster).responses).toBe(3);
+    },
+  );
+
+  it('no history goes while a wrong clock keeps responses from being evicted', async () => {
+    const cluster = await startWithResponses(60);
+    await sendAll(cluster, () => putOf('k', 100), 3);
+    const before = kept(cluster);
+    disputeClock(cluster);
+    expect(await send(cluster, putOf('upload', 410_000))).not.toBe('response');
+    expect(kept(cluster)).toEqual(before);
+  });
+
   it('a write that can fit does not share the refusal of a larger one', async () => {
     const cluster = await startCluster({ settings });
     await sendAll(cluster, () => putOf('k', 130_000), 3);
@@ -252,10 +341,8 @@ describe('rule 20: the order of reclaiming', () => {
     const cluster = await startCluster(alone);
     await send(cluster, putOf('first', 300_000));
     expect(await send(cluster, putOf('second', 300_000))).toBe('NoSpace');
-    Object.assign(machineAt(cluster, 1), {
-      liveBytes: () => 300_000,
-      storedLiveBytes: () => 330_000,
-    });
+    vi.spyOn(StateMachine.prototype, 'liveBytes').mockReturnValue(300_000);
+    vi.spyOn(StateMachine.prototype, 'storedLiveBytes').mockReturnValue(330_000);
     await send(cluster, del({ key: bytes('first') }));
     expect(await send(cluster, putOf('second', 300_000))).toBe('response');
   });

@@ -5,8 +5,10 @@ import type { Store } from '../state/store.ts';
 import { KeyScan } from '../storage/scan.ts';
 import { comparePositions, type Version } from '../storage/version.ts';
 
-/** One call reads at most this much history. */
+/** One step reads at most this much history. */
 const readMax = { versions: 2_048, bytes: 4 * 1_024 * 1_024 };
+/** The rest of a longer history is sampled in this many places, which takes one more step. */
+const samples = 32;
 const allKeys = boundsOf(Uint8Array.of(0), Uint8Array.of(0));
 
 /** A version's lengths, position and flags take at least 8 bytes. */
@@ -16,6 +18,8 @@ const bytesOf = ({ key, lease }: Pick<Version, 'key' | 'lease'>, valueBytes: num
 export class ExactSize {
   private readonly store: Store;
   private live: { scan: KeyScan; at: Position; bytes: number } | null = null;
+  /** A full tenant refuses many writes at one revision. */
+  private sampled = { from: 0, to: 0, size: { atLeast: 0, estimate: 0, isSampled: false } };
 
   constructor(store: Store) {
     this.store = store;
@@ -37,14 +41,23 @@ export class ExactSize {
     return stoppedAt ? null : live.bytes;
   }
 
-  /** What a compaction from `from` to `to` would free. The two results differ only for a long history. */
-  history(from: number, to: number): { atLeast: number; estimate: number } {
+  /** What a compaction from `from` to `to` would free. The two sizes differ only for a long history. */
+  history(from: number, to: number): { atLeast: number; estimate: number; isSampled: boolean } {
+    if (this.sampled.from === from && this.sampled.to === to) return this.sampled.size;
     const { obsolete, stoppedAt } = this.changes(endOf(from), to);
-    const weight = stoppedAt ? (to - from) / (stoppedAt.rev - from) : 1;
-    return { atLeast: obsolete, estimate: weight * obsolete };
+    const size = { atLeast: obsolete, estimate: obsolete, isSampled: stoppedAt !== null };
+    if (!stoppedAt) return size;
+    const stride = Math.ceil((to - stoppedAt.rev) / samples);
+    for (let start = stoppedAt.rev; start < to; start += stride) {
+      const end = Math.min(to, start + stride);
+      const part = this.changes(endOf(start), end, 1 / samples);
+      size.estimate += (part.obsolete * (end - start)) / ((part.stoppedAt?.rev ?? end) - start);
+    }
+    this.sampled = { from, to, size };
+    return size;
   }
 
-  private changes(after: Position, to: number) {
+  private changes(after: Position, to: number, share = 1) {
     const { versions } = this.store;
     let [written, obsolete, count] = [0, 0, 0];
     for (const version of versions.after(after, to)) {
@@ -54,7 +67,7 @@ export class ExactSize {
       written += bytes;
       if (isReplaced || !value) obsolete += bytes;
       if (previous?.value) obsolete += bytesOf(previous, previous.value.length);
-      if (++count >= readMax.versions || written + obsolete >= readMax.bytes)
+      if (++count >= share * readMax.versions || written + obsolete >= share * readMax.bytes)
         return { written, obsolete, stoppedAt: { rev, sub } };
     }
     return { written, obsolete, stoppedAt: null };

@@ -31,13 +31,15 @@ const backgroundMs = 30_000;
 const backgroundPauseMs = 1_000;
 /** How long a write waits for a snapshot to close. */
 const snapshotWaitMs = 1_000;
+/** A tenant is full, not busy, if a wait would leave less than this share of its quota free. */
+const awaitedShareMin = 0.05;
 
 const noRevision = Number.POSITIVE_INFINITY;
 const allKeys = needsOfRead({ key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) });
 
 /**
- * 'overloaded' means that space is about to be freed, 'held' that recent stored responses take it,
- * and 'full' that too little can be freed.
+ * 'overloaded' means that space is about to be freed, and 'full' that too little can be freed.
+ * 'held' means the same only for now, as with recent stored responses, so it raises no alarm.
  */
 type Room = ReadOutcome | 'held' | 'full';
 
@@ -131,7 +133,9 @@ export class Reclaimer implements Component {
         // By now, even a leader that has just woken has heard from the followers that are running.
         await member.withCore((core, now) => core.abandonUnansweredSnapshot(now));
         if (!machine.hasOpenSnapshot) continue;
-        return clearsAlarm(member, platform) ? 'overloaded' : 'full';
+        if (bytes === null) return 'overloaded';
+        const point = await member.readPoint(deadline);
+        return point === 'ready' ? this.whileBlocked(bytes, keptRevision) : point;
       }
       this.step ??= {
         need,
@@ -165,8 +169,9 @@ export class Reclaimer implements Component {
     if (!this.mayReclaim || machine.hasUnusedRows || !lacksRoom()) return 'ready';
     // Without an agreed clock, only a write that would fail reclaims anything, and only history under `fit`.
     if (refused) {
-      const room = isUrgent ? await this.sacrifice(bytes, keptRevision, false, deadline) : 'full';
-      return room === 'full' ? 'overloaded' : room;
+      if (!isUrgent) return 'overloaded';
+      const room = await this.sacrifice(bytes, keptRevision, false, deadline);
+      return room === 'full' || room === 'held' ? this.whileBlocked(bytes, keptRevision) : room;
     }
     if (isUrgent && this.expiry.blocks(allKeys, platform.wallTime())) {
       const failed = await this.expiry.expireFor(allKeys, deadline);
@@ -190,6 +195,30 @@ export class Reclaimer implements Component {
     return member.stateBytes < stateBytes ? 'ready' : room;
   }
 
+  /**
+   * The refusal while a snapshot or a wrong clock stops reclaiming. Clients count 'overloaded' as an outage,
+   * and then fail reads too, so a tenant that is full anyway must say so.
+   */
+  private whileBlocked(bytes: number, keptRevision: number): Room {
+    const { history, stored } = this.reclaimable(keptRevision, true);
+    const freed = 2 * (history.estimate + stored.older);
+    const wanted = Math.max(bytes, awaitedShareMin * this.quotaBytes);
+    return this.member.machine.hasUnusedRows || this.fits(wanted - freed) ? 'overloaded' : 'held';
+  }
+
+  /** The next and the last revision to compact to, and the sizes of that history and of the responses. */
+  private reclaimable(keptRevision: number, isClockAgreed: boolean) {
+    const { exactSize, responses, revision, compactRevision } = this.member.machine;
+    const next = this.nextCompaction(true, keptRevision);
+    const oldest = Math.max(1, compactRevision);
+    const last = next > 0 ? Math.min(revision, keptRevision) : oldest;
+    const { recent, older } = responses.bytes(this.platform.wallTime());
+    // Responses are evicted in the order of the log, which is not quite that of the routers' times.
+    const isEvictable = isClockAgreed && this.hasResponsesOlderThan(onceRepeatedMs);
+    const stored = isEvictable ? { recent, older } : { recent: recent + older, older: 0 };
+    return { next, last, history: exactSize.history(oldest, last), stored };
+  }
+
   /** Gives up history or stored responses that someone may still need, unless the write cannot fit anyway. */
   private async sacrifice(
     bytes: number,
@@ -197,13 +226,8 @@ export class Reclaimer implements Component {
     isClockAgreed: boolean,
     deadline: number,
   ): Promise<Room> {
-    const { member, platform } = this;
-    const { exactSize, responses, revision, compactRevision } = member.machine;
-    const next = this.nextCompaction(true, keptRevision);
-    const oldest = Math.max(1, compactRevision);
-    const last = next > 0 ? Math.min(revision, keptRevision) : oldest;
-    const history = exactSize.history(oldest, last);
-    const stored = isClockAgreed ? responses.bytes(platform.wallTime()) : { recent: 0, older: 0 };
+    const { exactSize, revision } = this.member.machine;
+    const { next, last, history, stored } = this.reclaimable(keptRevision, isClockAgreed);
     // A page may be half empty.
     const mayFitWithout = (freed: number) => this.fits(bytes - 2 * (history.estimate + freed));
     const isEvictionUseful = stored.older > 0 && mayFitWithout(stored.older);
@@ -213,7 +237,9 @@ export class Reclaimer implements Component {
       const spare = this.quotaBytes - live - exactSize.history(last, revision).atLeast - bytes;
       if (spare < stored.recent) return spare < 0 ? 'full' : 'held';
     }
-    const isHistoryFirst = next > 0 && (next <= this.lastOld || history.estimate >= stored.older);
+    // Samples may miss most of a history, so they are no reason to refuse a write.
+    const isLarger = history.estimate >= stored.older || (history.isSampled && !isEvictionUseful);
+    const isHistoryFirst = next > 0 && (next <= this.lastOld || isLarger);
     if (!isHistoryFirst && !isEvictionUseful)
       return mayFitWithout(stored.older + stored.recent) ? 'held' : 'full';
     if (!isHistoryFirst && (await this.mayEvict(onceRepeatedMs, deadline)))

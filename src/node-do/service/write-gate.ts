@@ -119,7 +119,8 @@ export class WriteGate {
     const added = bytesAdded(command) + kept;
     const needsRoom = added > 0 && !machine.hasStoredResult(command);
     const refused = needsRoom ? await this.makeRoom(added, deadline) : null;
-    if (refused) return refused;
+    // An earlier attempt may have been applied during that wait.
+    if (refused && !machine.hasStoredResult(command)) return refused;
     if (!refusedByAlarm(machine, command)) return null;
     // Another leader may have cleared the alarm, and a client must not be refused for an alarm that
     // was cleared before its request.
