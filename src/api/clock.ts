@@ -27,8 +27,6 @@ export function configureClock(config: { readonly isSelfHosted?: boolean }): voi
   isOnCloudflare = !config.isSelfHosted;
 }
 
-export const hasCloudflareClock = (): boolean => isOnCloudflare;
-
 /** A monotonic clock, derived from a wall clock that may be set back. */
 export class SteadyClock {
   /** The total amount by which the wall clock has been set back since this clock was created. */

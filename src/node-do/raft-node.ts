@@ -4,14 +4,7 @@
  */
 
 import { DurableObject } from 'cloudflare:workers';
-import {
-  configureClock,
-  dateMs,
-  hasCloudflareClock,
-  SteadyClock,
-  setBackMs,
-  steadyMs,
-} from '../api/clock.ts';
+import { configureClock, dateMs, SteadyClock, setBackMs, steadyMs } from '../api/clock.ts';
 import { Link } from '../api/cluster/link.ts';
 import { registerMember } from '../api/cluster/local-members.ts';
 import {
@@ -127,6 +120,12 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
   private hints = '';
   private isFirstCall = true;
   private readonly clock = new SteadyClock(dateMs);
+  private readonly timers = new Timers({
+    now: () => this.clock.now(),
+    onTimer: () => this.member.onTimer(),
+    needsExactTimers: () => this.member.needsExactTimers,
+    awaitIo: configOf(this.quorateEnv).isSelfHosted ? null : () => this.ctx.storage.sync(),
+  });
   private readonly setBackMsBefore = setBackMs();
   private readonly sockets = new Map<WebSocket, WatchSocket>();
 
@@ -165,6 +164,7 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     // This happens only on a self-hosted node. The next instance has a running clock and punctual
     // timers (api/clock.ts).
     if (setBackMs() > this.setBackMsBefore) this.ctx.abort('the clock was set back');
+    if (this.timers.haveStopped()) this.ctx.abort('the runtime has stopped its timers');
     this.invocation.begin(Number(request.headers.get(depthHeader) ?? 1));
     this.hints = request.headers.get(hintsHeader) ?? this.hints;
     if (this.isFirstCall) this.noteFirstCall(request);
@@ -310,14 +310,8 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
 
   private platform(name: MemberName, sql: DurableObjectSql): Platform {
     const { storage } = this.ctx;
-    const env = this.quorateEnv;
+    const { timers, quorateEnv: env } = this;
     const config = configOf(env);
-    const timers = new Timers({
-      now: () => this.clock.now(),
-      onTimer: () => this.member.onTimer(),
-      needsExactTimers: () => this.member.needsExactTimers,
-      awaitIo: hasCloudflareClock() ? () => storage.sync() : null,
-    });
     const isStandalone = config.isSelfHosted && nodeList(env) === null;
     const isSelfHosted = Boolean(env.SERVING_TIME);
     const peerStubs = isStandalone ? new PeerStubs(() => this.clock.now()) : null;

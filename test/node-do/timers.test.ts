@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Timers } from '../../src/node-do/replica/timers.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';
 
@@ -71,6 +71,27 @@ describe("a member's timers on Cloudflare", () => {
     await world.settle(timers.refreshClock() as Promise<void>);
     expect(Date.now()).toBe(world.now);
   });
+});
+
+it.each(['timer', 'refresh'])('tells stopped timers from a stall, by a late %s', (late) => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  let now = 0;
+  const timers = new Timers({ now: () => now, onTimer() {}, awaitIo: async () => {} });
+  const requestAfter = (ms: number) => {
+    now += ms;
+    return timers.haveStopped();
+  };
+  timers.set(now);
+  expect([60_000, 60_000, ...Array(100).fill(1)].some(requestAfter)).toBe(false);
+  vi.runAllTimers();
+  expect(Array(20).fill(1_000).some(requestAfter)).toBe(false);
+  timers.set(now);
+  if (late === 'refresh') {
+    void timers.refreshClock();
+    timers.set(null);
+  }
+  expect(Array(20).fill(1_000).findIndex(requestAfter)).toBe(10);
 });
 
 describe("rule 17: read leases on Cloudflare's clock", () => {

@@ -25,6 +25,10 @@ export interface TimerHost {
 const chainGapMs = 5;
 /** The clock falls behind by at most this many pages of work. */
 const chainMax = 16;
+/** A timer that is this late may never fire. */
+const suspectMs = 200;
+/** The timers have stopped if none fires during this many events, each a second after the last. */
+const silentEventsMax = 10;
 
 export class Timers {
   private readonly host: TimerHost;
@@ -35,6 +39,9 @@ export class Timers {
   private firedAt = Number.NEGATIVE_INFINITY;
   private chained = 0;
   private catchingUp: Promise<void> | null = null;
+  private catchUpAt = 0;
+  /** A timer that tests whether any still fire. */
+  private probe: { seenAt: number; events: number } | null = null;
 
   constructor(host: TimerHost) {
     this.host = host;
@@ -75,6 +82,7 @@ export class Timers {
   /** Whether a timer or a pause may be holding the clock back. */
   get isDue(): boolean {
     const now = this.host.now();
+    if (this.probe !== null) return true;
     if (this.catchingUp !== null || (this.timer !== null && this.timerAt <= now)) return true;
     for (const { at } of this.pauses) if (at <= now) return true;
     return false;
@@ -84,6 +92,23 @@ export class Timers {
   refreshClock(): Promise<void> | null {
     const isDue = this.timer !== null && this.timerAt <= this.host.now();
     return isDue ? this.catchUp() : this.catchingUp;
+  }
+
+  /**
+   * Called for each request. If a caller ends in the tick in which it calls this object, workerd can
+   * stop the object's timers for good. Only a restart helps.
+   */
+  haveStopped(): boolean {
+    const now = this.host.now();
+    const { probe } = this;
+    const dueAt = this.catchingUp ? this.catchUpAt : this.timer === null ? now : this.timerAt;
+    if (probe && now - probe.seenAt >= 1_000)
+      this.probe = { seenAt: now, events: probe.events + 1 };
+    if (!probe && now - dueAt > suspectMs) {
+      this.probe = { seenAt: now, events: 0 };
+      setTimeout(() => (this.probe = null));
+    }
+    return (this.probe?.events ?? 0) >= silentEventsMax;
   }
 
   private fired(run: () => void): void {
@@ -104,6 +129,7 @@ export class Timers {
   private catchUp(): Promise<void> | null {
     const { awaitIo } = this.host;
     if (awaitIo === null) return null;
+    if (!this.catchingUp) this.catchUpAt = this.host.now();
     // Other chains reach their next timer first and wait here too, so that none of them holds the clock.
     this.catchingUp ??= sleep(chainGapMs)
       .then(awaitIo)
