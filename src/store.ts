@@ -13,10 +13,12 @@ import { perIsolate } from './api/isolate.ts';
 import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
 import type { SettingName } from './api/settings.ts';
 import { namespaceIdOf } from './api/stubs.ts';
+import { perTick } from './api/util/per-tick.ts';
 import { idOf, registeredIdOf } from './control/tenants/names.ts';
 import { ownIdOf } from './control/tenants/own.ts';
 import { serveAdmin } from './router/admin/table.ts';
 import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from './router/env.ts';
+import { withInstantBody, withInstantText } from './router/http/in-memory.ts';
 import { type NamedSite, rawPath, rawQuery, siteOf } from './router/http/path.ts';
 import { serveRest } from './router/rest/serve.ts';
 import { problem } from './router/routing/problems.ts';
@@ -244,8 +246,9 @@ export interface StoreOptions {
    */
   readonly create?: boolean | undefined;
   /**
-   * With false, no call is sent by another request. Use that in a Durable Object, whose output gate
-   * holds back only the calls that it sends itself. Default: true.
+   * With true, concurrent requests of an isolate share calls, which raises the highest request rate.
+   * If one is aborted, others' writes may get an unknown outcome. Never use it in a Durable Object,
+   * because it bypasses the output gate. Default: false.
    */
   readonly batch?: boolean | undefined;
 }
@@ -280,15 +283,18 @@ const storeEnvOf = perEnv((env: QuorateEnv) => ({
   ...withConfig(env, { apiToken: ownSecret, hasApiToken: true }),
   ticketSecret: configOf(env).apiToken,
 }));
+const tickEnvOf = perEnv((env: QuorateEnv) => ({ ...storeEnvOf(env), batchesPerTick: true }));
 
 function ownRequest(url: string, init: RequestInit = {}): Request {
   const request = new Request(url, init);
   request.headers.set('authorization', `Bearer ${ownSecret}`);
-  return request;
+  return withInstantBody(request, init.body);
 }
 
+/** A request must not end in a tick in which its code may call an object (node-do/replica/timers.ts). */
+const linger = () => (typeof scheduler === 'undefined' ? null : scheduler.wait(0));
 /** Older runtimes do not export `waitUntil`, so a named import of it would fail to load. */
-const keepGoing = (work: Promise<unknown>) => runtime.waitUntil?.(work);
+const keepGoing = (work: Promise<unknown>) => runtime.waitUntil?.(work.then(linger));
 const unshared = { keepGoing, keepBatch: null, abort: () => {} };
 /** Without `waitUntil`, a cancelled request would take the batch that it sends with it. */
 const canBatch = typeof runtime.waitUntil === 'function' && hasCrossRequestPromises;
@@ -305,13 +311,14 @@ export function openStore(
   tenant: string = defaultTenant,
   options: StoreOptions = {},
 ): OwnStore {
-  const { create = true, batch = true } = options;
+  const { create = true, batch = false } = options;
   const onCreate = () => {
     if (options.create === undefined && !configOf(storeEnv).openTenants) warnOfCreation(tenant);
   };
   if (create && !tenantPattern.test(tenant))
     throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
-  const storeEnv = storeEnvOf(ownEnv(env));
+  const storeEnv = (batch && canBatch ? storeEnvOf : tickEnvOf)(ownEnv(env));
+  const sharedLookUp = perTick<TenantId | null>();
   configureClock(configOf(storeEnv));
 
   const envFor = (request: Request, init?: RequestInit) =>
@@ -329,7 +336,7 @@ export function openStore(
     const located = envFor(request, init);
     const lookUp = () =>
       create ? ownIdOf(located, tenant, onCreate) : registeredIdOf(located, tenant);
-    return send(request, site, located, lookUp, true);
+    return withInstantText(await send(request, site, located, () => sharedLookUp(lookUp), true));
   }
 
   /** Serves `connectAdmin` without the router, which would add the console and etcd's API to the bundle. */
@@ -352,7 +359,7 @@ export function openStore(
   ): Promise<Response> {
     const attempt = new Attempt(request, site, isFirst);
     // A watch would share its socket, and an application may end a request without closing its watch.
-    const isBatched = batch && canBatch && !site.path.startsWith('/v1/watch');
+    const isBatched = !site.path.startsWith('/v1/watch');
     const serve = (id: TenantId | null) => {
       if (id === null) return problem('tenant-not-found', `tenant ${site.name} does not exist`);
       attempt.setTenant(id);
@@ -380,7 +387,7 @@ export function openStore(
     }
     const init = { method, headers, ...(body === undefined ? {} : { body }) };
     const response = await serveOwn(`http://quorate${path}?${query}`, init);
-    const result = await response.json();
+    const result: unknown = JSON.parse(await response.text());
     if (!response.ok) throw new StoreError(result as ConstructorParameters<typeof StoreError>[0]);
     return result;
   }
@@ -393,7 +400,7 @@ export function openStore(
   ) => callJson(method, '/v1/kv', { ...options, key64: base64Url(bytesOf(key)) }, body);
 
   const store: OwnStore = {
-    fetch: serveOwn,
+    fetch: asRemote(serveOwn),
     get: (key, options) =>
       callKey('GET', key, options).catch((error) => {
         if (error instanceof StoreError && error.code === 'key-not-found') return null;
@@ -414,8 +421,14 @@ export function openStore(
   // is passed to another Worker, reaches only its own tenant.
   return Object.defineProperties(store, {
     cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(storeEnv)}/${create}/${tenant}`] },
-    deployment: { value: { fetch: serveDeployment } },
+    deployment: { value: { fetch: asRemote(serveDeployment) } },
   });
+}
+
+/** Marks errors as a service binding does, so that the client never takes one for an unsent request. */
+function asRemote(fetch: OwnStore['fetch']): OwnStore['fetch'] {
+  return (url, init) =>
+    fetch(url, init).catch((error) => Promise.reject(Object.assign(error, { remote: true })));
 }
 
 function warnOfCreation(tenant: string): void {

@@ -31,6 +31,7 @@ const exampleVars = [...readExample('wrangler.toml').matchAll(/^([A-Z_]+) = "(.*
 
 export const applications = {
   readme: onQuorate(await bundleReadme()),
+  batched: onQuorate(await bundleReadme({ batch: true })),
   homes: onQuorate(
     await bundleFile('examples/homes/worker.ts'),
     parse(readExample('tenants.yaml')).tenants,

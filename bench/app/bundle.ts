@@ -25,10 +25,13 @@ async function bundle(input: BuildOptions): Promise<Bundle> {
 /** `path` is relative to the repository. */
 export const bundleFile = (path: string) => bundle({ entryPoints: [path] });
 
-export function bundleReadme(): Promise<Bundle> {
+export function bundleReadme({ batch = false } = {}): Promise<Bundle> {
   const resolveDir = workerBuild.absWorkingDir;
   const readme = readFileSync(join(resolveDir, 'README.md'), 'utf8');
-  const contents = /^`worker\.ts`:\s+```ts\n(.*?)^```/ms.exec(readme)?.[1];
-  if (contents === undefined) throw new Error('README.md has no worker.ts');
+  const source = /^`worker\.ts`:\s+```ts\n(.*?)^```/ms.exec(readme)?.[1];
+  if (!source?.includes('openStore(env)')) throw new Error('README.md has no embedded worker.ts');
+  const contents = batch
+    ? source.replace('openStore(env)', "openStore(env, 'default', { batch: true })")
+    : source;
   return bundle({ stdin: { contents, loader: 'ts', resolveDir } });
 }

@@ -18,6 +18,7 @@ import {
 
 const isolates = 32;
 const readme = { name: "The README's Worker", application: applications.readme, isolates };
+const batched = { name: 'With `batch: true`', application: applications.batched, isolates };
 const homes = { name: 'Eight homes', application: applications.homes, isolates };
 const plain = { name: 'Plain Durable Objects', application: applications.plain, isolates };
 const secondsPerMonth = 30 * 24 * 3_600;
@@ -98,9 +99,10 @@ const parts: Record<string, () => Promise<void>> = {
     let ofOne = 0;
     return printTable(
       ['Application', 'Highest rate per second'],
-      [readme, homes],
+      [readme, batched, homes],
       async (setup) => {
         if (setup === homes) return [await measureHighestRate(homes, 6 * ofOne)];
+        if (setup === batched) return [await measureHighestRate(batched, 500)];
         ofOne = await measureHighestRate(readme, 500);
         return [ofOne];
       },
@@ -123,5 +125,6 @@ if (!chosen.every((name) => Object.hasOwn(parts, name))) {
   process.exit(2);
 }
 console.log("All figures are emulated in virtual time. None was measured on Cloudflare's network.");
+console.log("Requests share no calls, which is openStore's default, unless a row says otherwise.");
 for (const [name, run] of Object.entries(parts))
   if (chosen.length === 0 ? name !== 'prices' : chosen.includes(name)) await run();

@@ -10,6 +10,7 @@ import { type CallOptions, Calls } from './calls.ts';
 import { type Items, readItems, settingOf, valuesOf } from './config.ts';
 import { abortedBy, deadline, type Limits, timedOut, within } from './deadline.ts';
 import { QuorateError } from './errors.ts';
+import { isOutOfSubrequests } from './failures.ts';
 import { type Heartbeat, heartbeat } from './heartbeat.ts';
 import { parsed } from './item.ts';
 import { rangeQuery } from './query.ts';
@@ -260,7 +261,8 @@ async function load({ settings, prefix, entry }: Source, limits: CallOptions) {
     // A later request has succeeded meanwhile.
     if (sentMs < (entry.latest?.confirmedMs ?? 0)) return;
     // A request that timed out in a frozen process reveals nothing about the service.
-    entry.outage = beat.stalled() ? undefined : { error, atMs: nowFor(entry) };
+    const isOwnFault = beat.stalled() || isOutOfSubrequests(error, settings.binding);
+    entry.outage = isOwnFault ? undefined : { error, atMs: nowFor(entry) };
     if (entry.latest) settings.emit({ type: 'config', state: 'stale', prefix, error });
     return error;
   } finally {

@@ -17,6 +17,7 @@ import {
   interruption,
   isNodeFailure,
   isOutage,
+  isOutOfSubrequests,
   noReply,
   outcomeOf,
   refusal,
@@ -171,7 +172,8 @@ async function retry(
       return result.value;
     }
     const { failure } = result;
-    const isAborted = signal?.aborted || failure.code === 'aborted';
+    const isSpent = isOutOfSubrequests(failure, calls.settings.binding);
+    const isAborted = signal?.aborted || failure.code === 'aborted' || isSpent;
     // Until every node has failed, the service may be healthy.
     const failsOver = canFailOver(calls, failure, failures + 1);
     calls.breaker.count(permit, isAborted || failsOver ? null : isOutage(failure));

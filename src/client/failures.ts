@@ -68,7 +68,7 @@ export function noReply(
   const { port, origin } = new URL(base);
   const isBlocked =
     message === 'bad port' || (pageLocation() && !hasTimedOut && blockedPorts.test(port));
-  const isUnknown = isWrite && !isBlocked && !isUnsent(cause);
+  const isUnknown = isWrite && !isBlocked && !isUnsent(cause) && !isCallLimit(error);
   const reason = isBlocked
     ? `fetch blocks port ${port}, so run the service on another port`
     : message || code;
@@ -100,6 +100,21 @@ export const isFull = ({ code }: Pick<Failure, 'code'>) => code === 'space-quota
 /** Whether a failure counts against the service. */
 export function isOutage({ status = 0, code }: Failure): boolean {
   return (status === 0 || status === 429 || status >= 500) && !isFull({ code });
+}
+
+const tooManyCalls = /(^|Error: )Too many (subrequests|API requests)/;
+
+/** With `remote`, the service has reached the limit, perhaps after a write. */
+const isCallLimit = (error: unknown) =>
+  !Object(error).remote && tooManyCalls.test(Object(error).message);
+
+/**
+ * Whether the calling request has used up Cloudflare's subrequests, which says nothing about the
+ * service. An embedded store runs in that request too.
+ */
+export function isOutOfSubrequests({ status, cause, message }: Failure, binding: unknown): boolean {
+  if (!status) return isCallLimit(cause);
+  return Array.isArray(Object(binding).cacheKey) && tooManyCalls.test(message);
 }
 
 /** Whether another node might serve the request. The tenant's rate limit and quota apply at every node. */

@@ -42,10 +42,11 @@ export function createSemaphore(runningMax: number, waitingMax: number, emit: Ev
     work: (permit: Permit) => Promise<T>,
   ) => {
     const permit: Permit = {};
+    let wakeByTimer = () => {};
     if (isWorker) {
       reclaim();
       permit.beat = heartbeat(() =>
-        waiting.has(permit) && nowMs() < untilMs ? reclaim() : permit.wake?.(),
+        waiting.has(permit) && nowMs() < untilMs ? reclaim() : wakeByTimer(),
       );
     }
     try {
@@ -58,9 +59,12 @@ export function createSemaphore(runningMax: number, waitingMax: number, emit: Ev
             retryable: true,
           });
         emit({ type: 'queued', waiting: waiting.size + 1 });
-        const woken = new Promise<void>((resolve) => {
-          permit.wake = resolve;
-        });
+        // Inside `blockConcurrencyWhile`, a promise that another request resolves is held back. The
+        // inner race is that promise, so the timer can still end the outer one.
+        const woken = Promise.race([
+          Promise.race([new Promise<void>((resolve) => (permit.wake = resolve))]),
+          new Promise<void>((resolve) => (wakeByTimer = resolve)),
+        ]);
         waiting.add(permit);
         // Workers limit the number of timers, so there the heartbeat checks the deadline.
         const limits = { signal, [deadline]: isWorker ? Infinity : untilMs };

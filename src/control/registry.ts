@@ -30,7 +30,7 @@ import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
-import { setupAdvice } from '../group/platform-errors.ts';
+import { setupAdvice, tooManyCalls } from '../group/platform-errors.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
 import { causeOf, type Refused, refused } from '../group/result.ts';
 import { readIfFounded } from '../group/send.ts';
@@ -128,9 +128,11 @@ export async function registryExists({ env }: ControlContext): Promise<boolean> 
   const advice = members.map((member) => 'error' in member && setupAdvice(env, member.error));
   if (advice[0] && advice.every(Boolean))
     throw new RegistryError(refused('Misconfigured', false, advice[0]));
-  if (!cache().isKnownToExist && members.some((member) => 'error' in member))
-    throw new RegistryError(refused('NoLeader', false, 'a member could not be reached'));
-  return cache().isKnownToExist;
+  const errors = members.flatMap((member) => ('error' in member ? member.error : []));
+  if (cache().isKnownToExist || errors.length === 0) return cache().isKnownToExist;
+  const limit = errors.find((error) => tooManyCalls.test(error));
+  if (limit) throw new RegistryError(refused('TooManyRequests', false, limit));
+  throw new RegistryError(refused('NoLeader', false, 'a member could not be reached'));
 }
 
 /**

@@ -4,8 +4,7 @@
  *
  * On Workers each request has its own context, which ends when its client disconnects. So one
  * request sends each batch within its `waitUntil`, and every other request in the batch needs a
- * timer. If the sender's context ends before the batch is sent, the next request to arrive sends
- * it.
+ * timer. The sender can still be aborted, so a request that has waited long calls `hasLostSender`.
  */
 import { steadyMs } from '../api/clock.ts';
 import { maxReplyBytes } from '../api/limits.ts';
@@ -45,11 +44,11 @@ const behindFarMsMax = 3;
 const farMs = 15;
 /** A batch that has not been sent by then has lost its sender. */
 const overdueMs = 2 * (behindNearMsMax + gatherManyMs);
-/** A batch in flight for this long has lost its sender, so its completion is never reported. */
-const lostMs = 90_000;
+/** A batch in flight for this long delays no others, because it may have lost its sender. */
+const lostMs = 2_000;
 const requestsMax = 256;
 /** The total size of the requests in one call. */
-export const callBytesMax = 1024 * 1024;
+const callBytesMax = 1024 * 1024;
 /** The reply that any request in a batch may have. Both sides hold a whole batch in memory. */
 export const sharedReplyBytesMax = 16 * 1024;
 
@@ -58,7 +57,7 @@ export interface BatchedRequest {
   /** The same member for all requests of a batch. */
   readonly to: Address;
   /** An encoded MemberRequest. */
-  readonly body: Uint8Array<ArrayBuffer>;
+  readonly body: Uint8Array;
   /** The request's deadline. After that it is not sent. */
   readonly untilMs: number;
   /** The largest reply of a write that returns values. Together they must fit into one reply. */
@@ -67,16 +66,22 @@ export interface BatchedRequest {
   reject(error: unknown): void;
 }
 
-interface Batch {
+/** The requests of one call. */
+export interface Load {
   readonly requests: BatchedRequest[];
   bytes: number;
   replyBytes: number;
+  isSent: boolean;
+}
+
+interface Batch extends Load {
   readonly openedMs: number;
   /** Whether the batch is waiting for more requests. */
   isGathering: boolean;
   /** The number of requests at the last check for returning clients, or null before the first. */
   seen: number | null;
-  isSent: boolean;
+  /** The sender replaces this function after each call of it, as long as it runs. */
+  ping: (() => void) | null;
   /** Ends the wait when the previous batch completes. */
   wake: (() => void) | null;
 }
@@ -99,29 +104,36 @@ export class Batches {
     this.post = post;
   }
 
-  add(request: BatchedRequest, keepAlive: KeepAlive): void {
+  /**
+   * Returns `hasLostSender`, which is true if the sender has not reacted since its previous call. If
+   * the batch was left unsent, that function sends it from the calling request.
+   */
+  add(request: BatchedRequest, keepAlive: KeepAlive): () => boolean {
+    const batch = this.join(request, keepAlive);
+    let lastPing: Batch['ping'] = null;
+    return () => {
+      if (!isOverdue(batch)) return false;
+      if (!batch.isSent) keepAlive(this.send(batch));
+      if (batch.ping === lastPing) return true;
+      lastPing = batch.ping;
+      lastPing?.();
+      return false;
+    };
+  }
+
+  private join(request: BatchedRequest, keepAlive: KeepAlive): Batch {
     const { open } = this;
-    const { length: bytes } = request.body;
-    const { replyBytes = 0 } = request;
-    if (
-      open &&
-      !open.isSent &&
-      open.bytes + bytes <= callBytesMax &&
-      open.replyBytes + replyBytes <= maxReplyBytes &&
-      isSameNamespace(open, request)
-    ) {
-      open.requests.push(request);
-      open.bytes += bytes;
-      open.replyBytes += replyBytes;
-      if (this.isFull(open) || (open.isGathering && (this.isComplete(open) || isOverdue(open))))
+    if (open && addIfFits(open, request)) {
+      if (isFull(open) || (open.isGathering && (this.isComplete(open) || isOverdue(open))))
         keepAlive(this.send(open));
-      return;
+      return open;
     }
     if (open) keepAlive(this.send(open));
     const batch = {
       requests: [request],
-      bytes,
-      replyBytes,
+      bytes: request.body.length,
+      replyBytes: request.replyBytes ?? 0,
+      ping: null,
       openedMs: steadyMs(),
       isGathering: false,
       seen: null,
@@ -130,10 +142,7 @@ export class Batches {
     };
     this.open = batch;
     keepAlive(this.gather(batch));
-  }
-
-  private isFull({ requests }: Batch): boolean {
-    return requests.length >= requestsMax;
+    return batch;
   }
 
   private isComplete({ requests }: Batch): boolean {
@@ -181,37 +190,59 @@ export class Batches {
     for (const { reject } of batch.requests.filter(isLate))
       reject(new Error('the deadline passed before the request was sent'));
     const waiting = batch.requests.filter((request) => !isLate(request));
-    // A large reply waits for memory by this request's deadline, and must reach each write in time.
-    const [first] = batch.replyBytes ? waiting.toSorted((a, b) => a.untilMs - b.untilMs) : waiting;
-    if (first === undefined) return;
+    if (waiting.length === 0) return;
     const end = this.inFlight.begin(nowMs);
-    try {
-      const replies = await this.post(
-        first.to,
-        waiting.map(({ body }) => body),
-      );
-      for (const [at, { resolve, reject }] of waiting.entries()) {
-        const reply = replies[at];
-        if (reply === undefined) reject(new Error('the member returned too few replies'));
-        else resolve(reply);
-      }
-    } catch (error) {
-      for (const { reject } of waiting) reject(error);
-    } finally {
-      end();
-      this.completedMs = steadyMs();
-      this.fastestMs = Math.min(this.fastestMs, this.completedMs - nowMs);
-      const queued = this.open?.requests.length ?? 0;
-      const isOverlap = 4 * queued > waiting.length && queued + waiting.length < highLoadRequests;
-      this.overlaps = isOverlap ? this.overlaps + 1 : 0;
-      this.expected = queued + (this.overlaps % mergeCycle <= mergeAttempts ? waiting.length : 0);
-      this.open?.wake?.();
+    answerPings(batch);
+    await deliver(waiting, this.post);
+    end();
+    this.completedMs = steadyMs();
+    this.fastestMs = Math.min(this.fastestMs, this.completedMs - nowMs);
+    const queued = this.open?.requests.length ?? 0;
+    const isOverlap = 4 * queued > waiting.length && queued + waiting.length < highLoadRequests;
+    this.overlaps = isOverlap ? this.overlaps + 1 : 0;
+    this.expected = queued + (this.overlaps % mergeCycle <= mergeAttempts ? waiting.length : 0);
+    this.open?.wake?.();
+  }
+}
+
+function answerPings(batch: Batch): void {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  batch.ping = resolve;
+  void promise.then(() => answerPings(batch));
+}
+
+const isFull = ({ requests }: Load) => requests.length >= requestsMax;
+
+export function addIfFits(load: Load, request: BatchedRequest): boolean {
+  const bytes = load.bytes + request.body.length;
+  const replyBytes = load.replyBytes + (request.replyBytes ?? 0);
+  const hasRoom = !isFull(load) && bytes <= callBytesMax && replyBytes <= maxReplyBytes;
+  if (load.isSent || !hasRoom || !isSameNamespace(load, request)) return false;
+  load.requests.push(request);
+  load.bytes = bytes;
+  load.replyBytes = replyBytes;
+  return true;
+}
+
+/** Sends the requests in one call, and settles them all. Never rejects. */
+export async function deliver(requests: BatchedRequest[], post = postRequests): Promise<void> {
+  // A large reply waits for memory by this request's deadline, and must reach each write in time.
+  const first = requests.reduce((a, b) => (b.replyBytes && b.untilMs < a.untilMs ? b : a));
+  const bodies = requests.map(({ body }) => body);
+  try {
+    const replies = await post(first.to, bodies);
+    for (const [at, { resolve, reject }] of requests.entries()) {
+      const reply = replies[at];
+      if (reply === undefined) reject(new Error('the member returned too few replies'));
+      else resolve(reply);
     }
+  } catch (error) {
+    for (const { reject } of requests) reject(error);
   }
 }
 
 /** A Worker may embed two stores, whose tenants have the same names. */
-function isSameNamespace({ requests }: Batch, { to: { env } }: BatchedRequest): boolean {
+function isSameNamespace({ requests }: Load, { to: { env } }: BatchedRequest): boolean {
   const first = (requests[0] as BatchedRequest).to.env;
   return first.RAFT_NODE === env.RAFT_NODE || namespaceIdOf(first) === namespaceIdOf(env);
 }

@@ -1,48 +1,28 @@
 /**
- * Requests that are sent to the same member in the same tick share a call. They are parts of one
- * client request, so they gain nothing from waiting for other clients (batches.ts).
+ * Requests that are sent to the same member in the same tick share a call. They belong to one
+ * invocation, so they neither wait for other clients nor depend on them (batches.ts).
  */
-import { callBytesMax } from './batches.ts';
-import { type Address, postRequests } from './post.ts';
-
-interface Call {
-  readonly bodies: Uint8Array[];
-  bytes: number;
-  isSent: boolean;
-}
-
-interface OpenCall {
-  readonly call: Call;
-  readonly replies: Promise<readonly Uint8Array[]>;
-}
+import { driftMax } from '../api/util/per-tick.ts';
+import { addIfFits, type BatchedRequest, deliver, type Load } from './batches.ts';
 
 export class CallBatch {
   /** The last call of each kind to each member. */
-  private readonly opened = new Map<string, OpenCall>();
+  private readonly opened = new Map<string, Load>();
 
   /** `kind` has the same meaning as in `batchesOf`. */
-  async send(to: Address, kind: string, body: Uint8Array): Promise<Uint8Array> {
-    const name = `${to.slot} ${kind}`;
+  add(request: BatchedRequest, kind: string): void {
+    const { to, body, replyBytes = 0 } = request;
+    const name = `${to.tenant} ${to.slot} ${kind}`;
     const last = this.opened.get(name);
-    const hasRoom = last && !last.call.isSent && last.call.bytes + body.length <= callBytesMax;
-    const { call, replies } = hasRoom ? last : this.open(to, name);
-    const at = call.bodies.push(body) - 1;
-    call.bytes += body.length;
-    const reply = (await replies)[at];
-    if (reply === undefined) throw new Error('the member returned too few replies');
-    return reply;
-  }
-
-  private open(to: Address, name: string): OpenCall {
-    const call: Call = { bodies: [], bytes: 0, isSent: false };
-    const opened = { call, replies: sendOnNextTick(to, call) };
-    this.opened.set(name, opened);
-    return opened;
+    if (last && addIfFits(last, request)) return;
+    const load = { requests: [request], bytes: body.length, replyBytes, isSent: false };
+    this.opened.set(name, load);
+    void sendSoon(load);
   }
 }
 
-async function sendOnNextTick(to: Address, call: Call): Promise<readonly Uint8Array[]> {
-  await undefined;
-  call.isSent = true;
-  return postRequests(to, call.bodies);
+async function sendSoon(load: Load): Promise<void> {
+  for (let waited = 0; waited < driftMax; waited++) await undefined;
+  load.isSent = true;
+  await deliver(load.requests.splice(0));
 }

@@ -20,17 +20,19 @@ import { ShownTokenSchema } from '../api/gen/tenant_pb.js';
 import { protocolVersion } from '../api/limits.ts';
 import type { TenantId } from '../api/member.ts';
 import { joinBytes } from '../api/util/bytes.ts';
+import { perTick } from '../api/util/per-tick.ts';
 import { encodeRange } from '../api/wire/fast-path-messages.ts';
 import { CachingDecoder, joinRequest, splitReply } from '../api/wire/member-messages.ts';
 import { NoMemory } from '../api/wire/short-messages.ts';
 import { batchesOf, sharedReplyBytesMax } from './batches.ts';
-import type { CallBatch } from './call-batch.ts';
+import { CallBatch } from './call-batch.ts';
 import type { Credentials } from './credentials.ts';
 import { type Cancellation, TimeIsUp, withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { groupSize, type KeepAlive } from './env.ts';
-import { type PlatformFault, platformFault } from './platform-errors.ts';
-import { postRequest } from './post.ts';
+import { isOutOfSubrequests, type PlatformFault, platformFault } from './platform-errors.ts';
+import { type Address, postRequest } from './post.ts';
+import { RequestTimer, timerDelayMaxMs } from './request-timer.ts';
 
 /** An operation that a member executes. */
 export type MemberOp = Exclude<MemberRequest['op'], { case: undefined }>;
@@ -153,49 +155,107 @@ export function wasNotProposed(result: MemberResult): boolean {
 }
 
 async function exchange(attempt: Attempt, cancellation?: Cancellation): Promise<MemberResult> {
+  const { slot, timeoutMs, keepBatch } = attempt;
+  if (keepBatch) return awaitReply(send(attempt, slot, timeoutMs), timeoutMs, cancellation);
   try {
-    const { slot, timeoutMs } = attempt;
-    return await withTimeout(timeoutMs, () => send(attempt, slot, timeoutMs), cancellation);
+    return await withTimeout(timeoutMs, () => send(attempt, slot, timeoutMs).reply, cancellation);
   } catch (error) {
     if (error instanceof TimeIsUp) return { kind: 'timeout', reason: error.message };
     throw error;
   }
 }
 
-/** Like `callMember`, but without a timeout. The promise never rejects. */
-export function send(call: RoutedCall, slot: number, timeoutMs: number): Promise<MemberResult> {
-  const { env, tenant, keepBatch, callBatch, kind, suspectTerm = null } = call;
+interface Sent {
+  /** Never rejects. It may never resolve either, if another request sends the call. */
+  readonly reply: Promise<MemberResult>;
+  /** Checks on that request. Returns a substitute for `reply` if one is needed. */
+  recover?(): MemberResult | Promise<MemberResult> | undefined;
+}
+
+export function awaitReply(sent: Sent, timeoutMs: number, cancellation?: Cancellation) {
+  const { promise, resolve } = Promise.withResolvers<MemberResult>();
+  const untilMs = steadyMs() + timeoutMs;
+  const timer = new RequestTimer();
+  const timeOut = () => resolve({ kind: 'timeout', reason: 'no response before the deadline' });
+  const poll = () => {
+    const leftMs = untilMs - steadyMs();
+    if (leftMs <= 0) return timeOut();
+    const substitute = sent.recover?.();
+    if (substitute) void Promise.resolve(substitute).then(resolve);
+    timer.start(Math.min(timerDelayMaxMs, leftMs), poll);
+  };
+  if (cancellation) cancellation.cancel = timeOut;
+  void sent.reply.then(resolve);
+  poll();
+  return promise.finally(() => timer.stop());
+}
+
+const batchOfTick = perTick<CallBatch>();
+
+/** Like `callMember`, but without a timeout. */
+export function send(call: RoutedCall, slot: number, timeoutMs: number): Sent {
+  const { env, tenant, keepBatch, callBatch, kind } = call;
   const untilMs = steadyMs() + timeoutMs;
   // A snapshot that is being downloaded or backed up continues even when the budget is used up.
   const memoryWait =
     call.op.case === 'backupRead' ? undefined : { untilMs, isWrite: kind === 'write' };
   const to = { env, tenant, slot, memoryWait };
-  // A member that has to look for the leader first may take half of the request's time.
-  const batchKind = suspectTerm === null ? kind : `${kind} suspecting`;
   try {
     const body = encode(call, timeoutMs);
-    if (callBatch) return callBatch.send(to, batchKind, body).then(readReply, faultOf);
-    if (!keepBatch) return postRequest(to, body, call.path).then(readReply, faultOf);
-    // A promise made by `new Promise` loses the context of its request when another one resolves it.
-    const { promise, resolve } = Promise.withResolvers<MemberResult>();
-    const { replyBytesBound: bound = 0 } = call;
-    const replyBytes = kind === 'write' && bound > sharedReplyBytesMax ? bound : 0;
-    const waiting = {
-      to,
-      body,
-      untilMs,
-      replyBytes,
-      resolve: (reply: Uint8Array) => resolve(readReply(reply)),
-      reject: (error: unknown) => resolve(faultOf(error)),
-    };
-    // No put waits for the transfer of a large value.
-    batchesOf(to, replyBytes > 0 ? `${batchKind} with values` : batchKind).add(waiting, keepBatch);
-    // If the client disconnects, the runtime would drop the rest of this request, and log a warning.
-    keepBatch(promise);
-    return promise;
+    if (callBatch || keepBatch) return sendInBatch(call, to, body, untilMs);
+    return { reply: postRequest(to, body, call.path).then(readReply, faultOf) };
   } catch (error) {
-    return Promise.resolve(faultOf(error));
+    return { reply: Promise.resolve(faultOf(error)) };
   }
+}
+
+function sendInBatch(call: RoutedCall, to: Address, body: Uint8Array, untilMs: number): Sent {
+  const { keepBatch, callBatch, kind, suspectTerm = null, replyBytesBound: bound = 0 } = call;
+  // The owner of a `callBatch` reserves the memory for its replies.
+  const replyBytes = !callBatch && kind === 'write' && bound > sharedReplyBytesMax ? bound : 0;
+  // A member that has to look for the leader first may take half of the request's time.
+  const searchKind = suspectTerm === null ? kind : `${kind} suspecting`;
+  // No put waits for the transfer of a large value.
+  const batchKind = replyBytes > 0 ? `${searchKind} with values` : searchKind;
+  const isShared = keepBatch && !callBatch && !call.env.batchesPerTick;
+  // A promise made by `new Promise` loses the context of its request when another one resolves it.
+  const { promise, resolve } = Promise.withResolvers<void>();
+  let result: MemberResult | Promise<MemberResult> | 'repeat' | undefined;
+  const settle = (first: MemberResult | 'repeat') => {
+    result ??= first;
+    resolve();
+  };
+  /** Unlike `settle`, this runs in the request's own context. */
+  const finish = () => {
+    if (result === 'repeat')
+      result = send({ ...call, keepBatch: null }, to.slot, untilMs - steadyMs()).reply;
+    return result;
+  };
+  const request = {
+    to,
+    body,
+    untilMs,
+    replyBytes,
+    resolve: (reply: Uint8Array) => settle(readReply(reply)),
+    reject: (error: unknown) =>
+      settle(isShared && isOutOfSubrequests(error) ? 'repeat' : faultOf(error)),
+  };
+  const reply = promise.then(finish) as Promise<MemberResult>;
+  // If the client disconnects, the runtime would drop the rest of this request, and log a warning.
+  keepBatch?.(reply);
+  if (!isShared) {
+    if (callBatch) callBatch.add(request, batchKind);
+    else void batchOfTick(() => new CallBatch()).then((batch) => batch.add(request, batchKind));
+    return { reply };
+  }
+  const hasLostSender = batchesOf(to, batchKind).add(request, keepBatch);
+  const recover = () => {
+    // A dead sender may have delivered a write (consensus-rules.md 1).
+    if (!result && hasLostSender() && kind !== 'write') settle('repeat');
+    // Inside `blockConcurrencyWhile`, a promise that another request has resolved is held back.
+    return finish();
+  };
+  return { reply, recover };
 }
 
 function faultOf(error: unknown): MemberResult {

@@ -12,6 +12,8 @@ import type { RouterRegion } from './regions.ts';
 export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
   /** The region in which this router probably runs. */
   readonly routerRegion?: RouterRegion | undefined;
+  /** Only requests of the same tick share a call, so none depends on another invocation. */
+  readonly batchesPerTick?: boolean;
   /** The trace of the request that this env serves, if it is traced or may be logged. */
   readonly trace?: RequestTracer;
 }

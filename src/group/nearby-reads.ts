@@ -14,6 +14,7 @@ import type { GroupEnv } from './env.ts';
 import { type Group, groupOf, unresponsiveAfterMs } from './group.ts';
 import { layoutOf, learnFromReply, nearMember } from './layout.ts';
 import { avoidMember, nearestMember, type Via } from './nearest.ts';
+import { tooManyCalls } from './platform-errors.ts';
 import { type GroupRequest, type GroupResult, memberLocalErrors, refusedBy } from './result.ts';
 
 /** Only these operations go to the nearest member by default. */
@@ -147,6 +148,7 @@ function recordFailure(
   reply: MemberResult,
   waitedMs: number,
 ): void {
+  if (reply.kind === 'fault' && tooManyCalls.test(reply.fault.reason)) return;
   const layout = layoutOf(group);
   const member = nearMember(layout, slot);
   if (reply.kind === 'redirect' && reply.redirect.places.length > 0)

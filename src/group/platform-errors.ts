@@ -28,15 +28,14 @@ const overloadMessages: ReadonlySet<string> = new Set([
   'Your account is generating too much load on Durable Objects. Please back off and try again later.',
 ]);
 
-const tooManySubrequests = 'Too many subrequests';
+/** A request has made too many calls. The wording for bindings is known only from production logs. */
+export const tooManyCalls = /^(Error: )?Too many (subrequests|API requests)/;
 
 /**
- * The prefixes of the errors for a request that has made too many calls (10,000 on the paid plan),
- * or an account that has reached its spending limit. A member whose storage is refused for the same
- * reason throws the same message, but with the flag `remote`.
+ * The prefixes of the errors for an account that has reached its spending limit. A member whose
+ * storage is refused for the same reason throws the same message, but with the flag `remote`.
  */
 const quotaMessagePrefixes: readonly string[] = [
-  tooManySubrequests,
   "Exceeded the account's spending cap for Durable Objects",
   'Exceeded allowed volume of requests in Durable Objects free tier',
 ];
@@ -46,7 +45,7 @@ export function isOutOfSubrequests(error: unknown): boolean {
   return (
     error instanceof Error &&
     !('remote' in error && error.remote === true) &&
-    error.message.startsWith(tooManySubrequests)
+    tooManyCalls.test(error.message)
   );
 }
 
@@ -64,7 +63,8 @@ export function platformFault(error: unknown): PlatformFault {
   const isOverQuota =
     remote !== true && quotaMessagePrefixes.some((prefix) => error.message.startsWith(prefix));
   const reason = `${error.name}: ${error.message}`;
-  return { maybeDelivered: !(isRefusal || isOverQuota), isUnreachable: false, reason };
+  const maybeDelivered = !(isRefusal || isOverQuota || isOutOfSubrequests(error));
+  return { maybeDelivered, isUnreachable: false, reason };
 }
 
 /** Another Durable Object class fails a member's request in these ways. No outage does. */

@@ -14,10 +14,10 @@ import type { Server } from '../api/gen/member_pb.js';
 import { memberPaths } from '../api/member.ts';
 import { rateBucketOf } from '../api/rate-buckets.ts';
 import { abortAfter } from '../api/util/abort-after.ts';
-import { callMember, type MemberResult, send } from './call.ts';
+import { awaitReply, callMember, send } from './call.ts';
 import { counters } from './counters.ts';
 import { isCutOff, wasCutOff } from './cut-off.ts';
-import { type Deadline, isExpired, remainingMs } from './deadline.ts';
+import { isExpired, remainingMs } from './deadline.ts';
 import { type Group, groupOf, type LeaderHint, recordServed } from './group.ts';
 import { pingAfterMs } from './hedge-timer.ts';
 import { learnFromReply } from './layout.ts';
@@ -52,8 +52,8 @@ export async function sendToLeader(request: GroupRequest): Promise<GroupResult> 
   const { slot } = hint;
   const span = env.trace?.startCall(slot, op.case, startedMs);
   const timeoutMs = deadline.atMs - startedMs;
-  const pendingReply = send(request, slot, timeoutMs);
-  const first = await timer.wait(Math.min(pingAfterMs, timeoutMs), pendingReply);
+  const sent = send(request, slot, timeoutMs);
+  const first = await timer.wait(Math.min(pingAfterMs, timeoutMs), sent.reply);
   timer.stop();
   if (first?.kind === 'response') {
     const nowMs = steadyMs();
@@ -65,11 +65,12 @@ export async function sendToLeader(request: GroupRequest): Promise<GroupResult> 
       return { ok: true, response, servedBy, membersMs: nowMs - startedMs };
     }
   }
+  const cancellation = { cancel: () => {} };
   const reply = first
     ? Promise.resolve(first)
-    : awaitReplyUntilDeadline(timer, deadline, pendingReply);
+    : awaitReply(sent, remainingMs(deadline), cancellation);
   if (span) void reply.then((received) => span.finish(received));
-  return sendToGroup(request, { hint, startedMs, reply });
+  return sendToGroup(request, { hint, startedMs, reply }).finally(cancellation.cancel);
 }
 
 const foundedTimeoutMs = 2_000;
@@ -101,16 +102,6 @@ function canSendDirectly(request: GroupRequest, group: Group, hint: LeaderHint) 
 function confirmsHint(servedBy: Server | undefined, group: Group, hint: LeaderHint): boolean {
   const isLeader = servedBy?.role === 'leader' && servedBy.place === hint.slot;
   return isLeader && group.hint === hint && servedBy.term === hint.term;
-}
-
-async function awaitReplyUntilDeadline(
-  timer: NonNullable<GroupRequest['timer']>,
-  deadline: Deadline,
-  pendingReply: Promise<MemberResult>,
-): Promise<MemberResult> {
-  const reply = isExpired(deadline) ? null : await timer.wait(remainingMs(deadline), pendingReply);
-  timer.stop();
-  return reply ?? { kind: 'timeout', reason: 'no response before the deadline' };
 }
 
 /** `inFlight` is given if the request has already been sent to the leader. */

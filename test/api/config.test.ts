@@ -365,7 +365,7 @@ describe("in an application's env", () => {
     const names =
       `NODES NODE NODE_2 NOTES NETWORK DATA_FILES SERVING_SINCE SERVING_TIME ALERTS JWT_NETWORK
       OTEL_COLLECTOR BACKUP_DIRECTORY BACKUP_NETWORK CLUSTER_ID CLUSTER_SECRET CLIENT_URL DIRECTORY_ID
-      onlyTenant ticketSecret trace subrequests`.split(/\s+/);
+      onlyTenant ticketSecret trace subrequests batchesPerTick`.split(/\s+/);
     const get = vi.fn();
     const app = {};
     for (const name of names) Object.defineProperty(app, name, { get, enumerable: true });

@@ -43,7 +43,7 @@ function createQueue(takesMs = 10, onReply: (name: string) => void = () => {}) {
     const resolve = () => onReply(name);
     const reject = () => failed.push(name);
     const from = { ...to, memoryWait: { untilMs, isWrite: true } };
-    batches.add({ to: from, body, untilMs, replyBytes, resolve, reject }, () => {});
+    return batches.add({ to: from, body, untilMs, replyBytes, resolve, reject }, () => {});
   };
   return { left, failed, deadlines, add };
 }
@@ -159,6 +159,14 @@ test('a batch whose sender has gone is sent by the next request', async () => {
   expect(left).toHaveLength(2);
 });
 
+test('a sender does not count as lost because its member is slow', async () => {
+  const hasLostSender = createQueue(1e9).add('a');
+  for (let check = 0; check < 4; check++) {
+    await advance(500);
+    expect(hasLostSender()).toBe(false);
+  }
+});
+
 test('a clock that is set back delays no request', async () => {
   const { left, add } = createQueue();
   add('a');
@@ -203,7 +211,7 @@ test('a batch takes no more than a megabyte', async () => {
 test('a batch that never completes delays later requests only for a limited time', async () => {
   const { left, add } = createQueue(1e9);
   add('lost');
-  await advance(100_000);
+  await advance(2_500);
   add('a');
   await advance(0);
   expect(left).toEqual([['lost'], ['a']]);

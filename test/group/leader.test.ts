@@ -317,6 +317,7 @@ test.each([
 
 test.each([
   'Too many subrequests.',
+  'Too many API requests by single Worker invocation.',
   'Too many subrequests by single Worker invocation. To configure this limit, refer to the documentation.',
   "Exceeded the account's spending cap for Durable Objects.",
   'Exceeded allowed volume of requests in Durable Objects free tier.',
@@ -331,7 +332,8 @@ test.each([
     fake.script = success;
     // The leader is not suspected because of that.
     expect((await read(fake)).status).toBe(200);
-    expect(calledSlots(fake)).toEqual([1, 1, 1]);
+    // A request tries once more by itself if the limit may be that of its batch's sender.
+    expect(calledSlots(fake)).toEqual(text.startsWith('Too many') ? [1, 1, 1, 1, 1] : [1, 1, 1]);
     expect(fake.sent.at(-1)?.request.suspectTerm).toBeUndefined();
   },
 );
@@ -339,6 +341,7 @@ test.each([
 test.each([
   ['overload', 'Durable Object is overloaded. Too many requests queued.'],
   ['a spent allowance', 'Too many subrequests.'],
+  ['a spent allowance for bindings', 'Too many API requests by single Worker invocation.'],
   ['a spending cap', "Exceeded the account's spending cap for Durable Objects."],
 ])('%s that the member itself reports proves nothing about the write', async (_, text) => {
   const fake = fakeMembers(() => {

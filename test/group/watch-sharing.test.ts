@@ -3,6 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { streamsPerSocket, unsharedMax } from '../../src/group/watch/shared-connection.ts';
 import { Acme } from '../sim/fleet-members.ts';
 import { HttpWatch } from '../sim/watch/http-watch.ts';
+import { tooManyCalls } from '../support/platform-limits.ts';
 
 async function openWatches(acme: Acme, count: number, token = 'secret', query = '') {
   const watches: HttpWatch[] = [];
@@ -76,6 +77,19 @@ it('replaces the socket of an owner that the platform has stopped without notice
   await acme.pass(1_000);
   expectRevisions(others, []);
   await acme.pass(5_100);
+  expectRevisions(others, [revision]);
+});
+
+it.each(tooManyCalls)('ends only the stream of an owner that gets "%s"', async (message) => {
+  const acme = await Acme.create();
+  const [owner, ...others] = (await openWatches(acme, unsharedMax + 4)).slice(unsharedMax);
+  const fleet = acme.fleet as unknown as { callMember(): Promise<Response> };
+  vi.spyOn(fleet, 'callMember').mockRejectedValueOnce(new Error(message));
+  for (const socket of watchedSockets(acme).slice(unsharedMax)) socket.close();
+  await acme.pass(1_000);
+  const revision = await put(acme);
+  await acme.pass(100);
+  expect(owner?.isClosed).toBe(true);
   expectRevisions(others, [revision]);
 });
 

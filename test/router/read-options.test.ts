@@ -1,6 +1,6 @@
 /** Read options: how they are parsed, passed to the member, and reported in the response. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Redirect_Reason, type Server } from '../../src/api/gen/member_pb.js';
 import { RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
 import { createRouter } from '../../src/router/app.ts';
@@ -241,6 +241,23 @@ describe('via=nearest', () => {
       expect(calledSlots(fake).slice(2)).not.toContain(1);
     },
   );
+
+  test('avoids no member because one request has used up its subrequests', async () => {
+    vi.useFakeTimers({ toFake: ['Date'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const fake = fakeMembers(({ slot }) => served(slot));
+    const read = () => app.request('/v1/kv/a?via=nearest', {}, fake.env);
+    const { script } = fake;
+    for (let n = 0; n < 4; n += 1) await read();
+    const nearest = calledSlots(fake).at(-1);
+    fake.script = () => {
+      throw new Error('Too many API requests by single Worker invocation.');
+    };
+    expect((await read()).status).toBe(503);
+    fake.script = script;
+    await read();
+    expect(calledSlots(fake).at(-1)).toBe(nearest);
+  });
 
   test('does not change the cached leader', async () => {
     cacheLeaderHint('default', { place: 3, term: 3n, places: [1, 2, 3] });

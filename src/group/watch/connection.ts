@@ -45,7 +45,10 @@ export interface ConnectionOptions {
 }
 
 /** Receives encoded WatchTell messages. */
-export type SocketListener = ConnectionListener<Uint8Array>;
+export interface SocketListener extends ConnectionListener<Uint8Array> {
+  /** Precedes `failed` if only this request cannot continue. */
+  outOfSubrequests?(): void;
+}
 
 /** The connection leaves a member after this many ticks without a response. */
 const timeoutTickLimits = { usual: 2, max: 32 };
@@ -154,7 +157,9 @@ export class MemberConnection implements Connection {
    */
   private failWhenSubrequestsExhausted(): Subrequests {
     const failed = (error: unknown): never => {
-      if (isOutOfSubrequests(error) && !this.isClosed) this.listener.failed('unserved');
+      if (!isOutOfSubrequests(error) || this.isClosed) throw error;
+      this.listener.outOfSubrequests?.();
+      this.listener.failed('unserved');
       throw error;
     };
     return { run: (_, call) => call(1).catch(failed) };

@@ -183,8 +183,10 @@ class SharedSocket {
         this.multiplexer.handleDisconnect();
         this.member.open();
       },
+      outOfSubrequests: () => this.abandon(),
       failed: (reason) => {
-        for (const { listener } of [...this.users].reverse()) listener.failed(reason);
+        const affected = this.state === 'abandoned' ? [owner] : [...this.users].reverse();
+        for (const { listener } of affected) listener.failed(reason);
       },
     });
     this.member.open();

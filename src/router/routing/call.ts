@@ -19,6 +19,7 @@ import type { RequestTimer } from '../../group/request-timer.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { credentialsOf } from '../auth/credentials.ts';
 import type { RouterEnv } from '../env.ts';
+import { textResponse } from '../http/in-memory.ts';
 import type { Site } from '../http/path.ts';
 import { RequestMemory } from '../http/request-memory.ts';
 import { storeRefusal } from './problems.ts';
@@ -195,7 +196,7 @@ export function json(
   headers: Readonly<Record<string, string>>,
   status = 200,
 ): Response {
-  return new Response(JSON.stringify(body), {
+  return textResponse(JSON.stringify(body), {
     status,
     headers: { ...headers, 'content-type': 'application/json' },
   });

@@ -5,6 +5,7 @@
 import { type EtcdErrorName, etcdErrors } from '../../api/errors.ts';
 import type { TenantProblem } from '../../control/tenants/errors.ts';
 import { rateHeaders } from '../../group/rate.ts';
+import { textResponse } from '../http/in-memory.ts';
 
 /** Whether the write of a refused request may have taken effect. */
 type Outcome = 'not-applied' | 'unknown';
@@ -234,7 +235,7 @@ export function problem(code: ProblemCode, detail: string, options: ProblemOptio
   if (status === 429) Object.assign(headers, rateHeaders);
   if (status === 503) headers['retry-after'] = retryAfterSeconds;
   if (status === 401) headers['www-authenticate'] = 'Bearer';
-  return new Response(JSON.stringify(document), { status, headers });
+  return textResponse(JSON.stringify(document), { status, headers });
 }
 
 export function methodNotAllowed(request: Request, allow: string): Response {

@@ -51,7 +51,7 @@ async function visit(request, env, { searchParams }) {
   };
   own.arrived += 1;
   await until(() => own.arrived === own.keys.length);
-  return open(env, hold, { batch: !searchParams.has('unbatched') }).put(sender, 'value');
+  return open(env, hold, searchParams.has('default') ? {} : { batch: true }).put(sender, 'value');
 }
 
 const scenarios = {

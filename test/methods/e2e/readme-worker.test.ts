@@ -100,7 +100,7 @@ describe('concurrent calls of openStore', { tags: 'long' }, () => {
   });
   afterAll(() => worker.dispose());
 
-  it('share a call, which survives the cancellation of the request that sends it', async () => {
+  it('share a call with batch: true, which survives the cancellation of its sender', async () => {
     expect(await run(worker, 'cancel')).toEqual({ isShared: true, failed: 0, versions: [1] });
   });
 
@@ -132,8 +132,8 @@ describe('concurrent calls of openStore', { tags: 'long' }, () => {
 
   const unshared = { isShared: false, failed: 0, versions: [1] };
 
-  it('share nothing with batch: false', async () => {
-    expect(await run(worker, 'cancel?unbatched')).toEqual(unshared);
+  it('share nothing between requests by default', async () => {
+    expect(await run(worker, 'cancel?default')).toEqual(unshared);
   });
 
   it.each([

@@ -109,7 +109,7 @@ export function recordBatchedRoutes(): () => void {
   Batches.prototype.add = function (request, keep) {
     const { env, tenant } = request.to;
     (env as { route?: Route }).route?.add(tenant, memberPaths.client);
-    add.call(this, request, keep);
+    return add.call(this, request, keep);
   };
   return () => {
     Batches.prototype.add = add;

@@ -61,6 +61,13 @@ export async function call<T>(send: () => Promise<T>): Promise<T> {
   return response;
 }
 
+/** Aborts the current caller at once. */
+export function reset(): void {
+  const invocation = current.getStore() as Invocation;
+  invocation.report.isStruck = true;
+  invocation.abort();
+}
+
 async function strike(invocation: Invocation, { kind, call }: Fault): Promise<void> {
   invocation.report.isStruck = true;
   if (kind === 'loss') throw new Error('Network connection lost.');
