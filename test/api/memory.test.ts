@@ -101,7 +101,7 @@ describe('requests that wait', () => {
     expect(admitted.toSorted()).toEqual([0.5, 20, 3]);
   });
 
-  it('time out before their deadline, and hold nothing', async () => {
+  it('time out before their deadline, and hold nothing', { tags: 'long' }, async () => {
     holding('responses', 64 * MiB);
     const share = new Reservation('requests', 5_000);
     const waiting = within(5_000);

@@ -2,7 +2,9 @@
 import { expect, test } from 'vitest';
 import { BackupSecret } from '../../src/backup/secret.ts';
 
-test('only the same secret and owner decrypt, and any change is noticed', async () => {
+test('only the same secret and owner decrypt, and any change is noticed', {
+  tags: 'long',
+}, async () => {
   const [secret, other] = [await BackupSecret.derive('hush'), await BackupSecret.derive('Hush')];
   const plain = new TextEncoder().encode('a signing key');
   const encrypted = await secret.encrypt('acme', plain);

@@ -4,7 +4,9 @@ import type { AddressInfo } from 'node:net';
 import { expect, it } from 'vitest';
 import { measureOpenLoop } from '../../bench/measurements/open-loop.ts';
 
-it('an open loop sends every request that is due, and counts non-200 responses as errors', async () => {
+it('an open loop sends every request that is due, and counts non-200 responses as errors', {
+  tags: 'long',
+}, async () => {
   let requests = 0;
   const server = createServer((request, response) => {
     requests += 1;

@@ -83,7 +83,9 @@ function apply(text: string, ...flags: string[]) {
 }
 
 describe('quorate apply', () => {
-  it('plans and applies a file, and a second run changes nothing and wakes no tenant', async () => {
+  it('plans and applies a file, and a second run changes nothing and wakes no tenant', {
+    tags: 'long',
+  }, async () => {
     await admin('PUT', '/admin/tenants/old', { labels: { a: '1', b: '2' }, quota_bytes: 2e6 });
     const text = `
 defaults: {labels: {plan: free}}
@@ -204,7 +206,9 @@ create paused: state "suspended"
     expect(await names()).toEqual([]);
   });
 
-  it('stops at a deleted tenant of the same name, and continues after undelete or with --ignore-deleted', async () => {
+  it('stops at a deleted tenant of the same name, and continues after undelete or with --ignore-deleted', {
+    tags: 'long',
+  }, async () => {
     await apply('tenants: {a: , b: , c: }');
     await admin('PUT', '/t/a/v1/kv/key', 1);
     await apply('tenants: {c: }', '--prune');

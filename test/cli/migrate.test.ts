@@ -208,7 +208,7 @@ async function followed(...commands: Uint8Array[]): Promise<[FakeEtcd, FakeTenan
 }
 
 it('the tenant gets the history of etcd, however often the command is killed and etcd compacts', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, async () => {
   const round = fc.record({
     steps: fc.array(

@@ -440,7 +440,7 @@ describe('a remembered refusal', () => {
     expect(await consume('ann')).toMatchObject({ remaining: 3 });
   });
 
-  test('takes bounded memory', async () => {
+  test('takes bounded memory', { tags: 'long' }, async () => {
     const fetch = refusingService();
     const { consume } = rateLimiter(connect({ fetch }), { limits });
     for (let id = 0; id <= 1_000; id++) await consume(String(id));

@@ -31,7 +31,9 @@ async function deploy() {
   return { deployment, world, inAsia, europe, cutOffReplica, text };
 }
 
-test('rule 19: a session never reads older data, even if the nearest replica is partitioned', async () => {
+test('rule 19: a session never reads older data, even if the nearest replica is partitioned', {
+  tags: 'long',
+}, async () => {
   const { world, inAsia, europe, cutOffReplica, text } = await deploy();
   cutOffReplica();
   const writer = inAsia();
@@ -59,7 +61,9 @@ test('rule 19: a session never reads older data, even if the nearest replica is 
   ).toBeUndefined();
 });
 
-test('a replica that has hibernated serves a session without waiting for the leader', async () => {
+test('a replica that has hibernated serves a session without waiting for the leader', {
+  tags: 'long',
+}, async () => {
   const { deployment, world, inAsia, text } = await deploy();
   const db = inAsia();
   await world.settle(db.put('key', 'new'));

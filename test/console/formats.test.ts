@@ -47,7 +47,7 @@ const envelope = (kind: string, ...body: Uint8Array[]) =>
 const nested = (depth: number): Uint8Array =>
   depth === 0 ? Uint8Array.of(8, 1) : field(1, nested(depth - 1));
 
-test('recorded objects are shown as the API server returned them', () => {
+test('recorded objects are shown as the API server returned them', { tags: 'long' }, () => {
   expect(new Set(sample.map(({ object }) => object.kind)).size).toBeGreaterThan(25);
   for (const { revision, object, ...stored } of sample) {
     const options = { resourceVersion: revision, hasManagedFields: true };
@@ -115,7 +115,7 @@ test('malformed, deep and huge messages are not decoded', () => {
   expect(decoded(storedValue('a', deep))).toBeNull();
 });
 
-test('decoding a corrupted object never throws', () => {
+test('decoding a corrupted object never throws', { tags: 'long' }, () => {
   const { bytes, size } = versions('deployments/shop/web')[0] as Value;
   const damage = fc.array(fc.tuple(fc.nat(size - 1), fc.nat(255)), { maxLength: 4 });
   fc.assert(

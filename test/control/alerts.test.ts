@@ -186,7 +186,9 @@ test.each([
   expect(deliveries.length).toBe(2);
 });
 
-test('after 410 Gone, nothing is sent for a day, or until the URL changes', async () => {
+test('after 410 Gone, nothing is sent for a day, or until the URL changes', {
+  tags: 'long',
+}, async () => {
   status = 410;
   await alertWith();
   await report();

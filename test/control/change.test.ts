@@ -67,7 +67,7 @@ describe('PATCH /admin/tenants/{name}', () => {
     expect(fleet.tenantCalls().length).toBe(callsBefore);
   });
 
-  test('grows and shrinks the group at its highest slots', async () => {
+  test('grows and shrinks the group at its highest slots', { tags: 'long' }, async () => {
     await send('PUT', path, { size: 3 });
     expect((await send('PATCH', path, { size: 5 })).json.size).toBe(5);
     expect(fleet.voters('acme')).toEqual([1, 2, 3, 4, 5]);
@@ -137,7 +137,7 @@ describe('PATCH /admin/tenants/{name}', () => {
 });
 
 test("after a crash at any request to a member, the group converges to the record's settings", {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, async () => {
   for (let calls = firstCrash, done = false; !done; calls += crashStep) {
     beginIsolate();

@@ -135,7 +135,7 @@ describe('PUT /admin/tenants/{name}', () => {
 });
 
 describe('a crash after any request to a member', { tags: 'scaled' }, () => {
-  test('leaves a creation that a retry finishes', async () => {
+  test('leaves a creation that a retry finishes', { tags: 'long' }, async () => {
     const body = { size: 3, regions: ['weur'] };
     for (let calls = firstCrash; ; calls += crashStep) {
       beginIsolate();
@@ -154,7 +154,7 @@ describe('a crash after any request to a member', { tags: 'scaled' }, () => {
 });
 
 describe('the registry', () => {
-  test('lists by label and state, in pages, and wakes no tenant', async () => {
+  test('lists by label and state, in pages, and wakes no tenant', { tags: 'long' }, async () => {
     const names = ['a', 'a-b', 'a1', 'b'];
     for (const [at, name] of names.entries())
       await send('PUT', `/admin/tenants/${name}`, { labels: { plan: at % 2 ? 'gold' : 'free' } });

@@ -56,7 +56,9 @@ test('reading `default` writes no record, and a client request never calls the r
   expect(site.registryKeys('tenants/')).toEqual([]);
 });
 
-test('lists include `default` only on request, with or without a record', async () => {
+test('lists include `default` only on request, with or without a record', {
+  tags: 'long',
+}, async () => {
   const site = await withData();
   for (const name of ['acme', 'zeta']) await site.must('PUT', `/admin/tenants/${name}`);
   for (const labels of [{}, { plan: 'gold' }]) {
@@ -198,7 +200,9 @@ test('an operator token can change the settings of `default`, but can neither re
     expect([path, (await site.call('POST', path, 'x', token)).status]).toEqual([path, 403]);
 });
 
-test('an operator token cannot restore a backup of `default` under another name', async () => {
+test('an operator token cannot restore a backup of `default` under another name', {
+  tags: 'long',
+}, async () => {
   const site = await withData({ BACKUP_EVERY: '1h' });
   await site.backUp();
   await site.must('DELETE', admin);

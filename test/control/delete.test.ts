@@ -241,7 +241,9 @@ describe('a crash after any request to a member converges to the desired state',
     }
   });
 
-  test('during a deletion and undelete: the tenant is either open, or closed with its data kept', async () => {
+  test('during a deletion and undelete: the tenant is either open, or closed with its data kept', {
+    tags: 'long',
+  }, async () => {
     for (let calls = firstCrash, done = false; !done; calls += crashStep) {
       resetFleet();
       await send('PUT', path);

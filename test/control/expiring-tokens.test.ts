@@ -7,7 +7,9 @@ const dayMs = 86_400_000;
 
 afterEach(restoreClock);
 
-test('tokens are reported from their first use in their last 14 days until they are revoked', async () => {
+test('tokens are reported from their first use in their last 14 days until they are revoked', {
+  tags: 'long',
+}, async () => {
   const fleet = new Fleet(1);
   fleet.reportsUsage = true;
   const send = async (...request: Parameters<Fleet['request']>) =>

@@ -189,7 +189,9 @@ test.for([true, false])(
   },
 );
 
-test('a tenant gets its record after an outage of the registry, without another request', async () => {
+test('a tenant gets its record after an outage of the registry, without another request', {
+  tags: 'long',
+}, async () => {
   const site = openSite({ MEMBERS: '3' });
   await site.must('PUT', '/admin/tenants/bolt', {});
   await site.keysOf('acme');

@@ -38,7 +38,9 @@ test('no step starts with less than its minimum budget after other jobs have run
   expect(Math.min(...budgets)).toBeGreaterThanOrEqual(stepMsMin);
 });
 
-test('a member runs each job of a backlog once, and at most eight at a time', async () => {
+test('a member runs each job of a backlog once, and at most eight at a time', {
+  tags: 'long',
+}, async () => {
   const site = await deployed([]);
   let [steps, active, activeMax] = [0, 0, 0];
   vi.spyOn(drillReconciler, 'reconcile').mockImplementation(async () => {

@@ -44,7 +44,7 @@ test.each([
   expect(registry.status(1)).toMatchObject({ role: 'leader', term });
 });
 
-test('a job makes 3,000 calls to a tenant, which never calls back', async () => {
+test('a job makes 3,000 calls to a tenant, which never calls back', { tags: 'long' }, async () => {
   const { fleet, registry, env } = await registryMember(1);
   const job = async () => {
     for (let n = 0; n < 3_000; n += 1) await memberStub(env, other, 1).fetch('http://member/');
@@ -97,7 +97,9 @@ test('16 tenants report their usage, and are deleted and purged by the registry'
   expect(remaining()).toEqual([]);
 });
 
-test('a usage report that conflicts with a change of its tenant is not lost', async () => {
+test('a usage report that conflicts with a change of its tenant is not lost', {
+  tags: 'long',
+}, async () => {
   const fleet = new Fleet(1);
   const send = (method: string, body?: object) =>
     fleet.world.settle(fleet.request(method, '/admin/tenants/acme', body));

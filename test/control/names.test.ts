@@ -1,3 +1,4 @@
+// @module-tag long
 /** A name that passes from one group to another, while routers still have the old ID. */
 
 import { fromJson, toBinary } from '@bufbuild/protobuf';

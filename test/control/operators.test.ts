@@ -25,7 +25,9 @@ async function issue(scope: string): Promise<{ id: string; authorization: string
 const statusOf = async (method: string, at: string, authorization: string, body?: unknown) =>
   (await send(method, at, body, { authorization })).status;
 
-test('tenants:read can read, tenants:write can also change, and only API_TOKEN can create tokens', async () => {
+test('tenants:read can read, tenants:write can also change, and only API_TOKEN can create tokens', {
+  tags: 'long',
+}, async () => {
   await send('PUT', path);
   const reader = await issue('tenants:read');
   const writer = await issue('tenants:write');

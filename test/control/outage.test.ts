@@ -127,7 +127,7 @@ describe('rule 2: a creation during an outage', () => {
     return id;
   }
 
-  it('a node returns with an older group of that name', async () => {
+  it('a node returns with an older group of that name', { tags: 'long' }, async () => {
     const nodes = await new Nodes().start();
     nodes.setDown(await createOlderGroup(nodes));
     const id = await nodes.create();
@@ -185,7 +185,9 @@ describe('rule 2: a creation during an outage', () => {
     },
   );
 
-  it('slot 1 creates no group before the founders have started either', async () => {
+  it('slot 1 creates no group before the founders have started either', {
+    tags: 'long',
+  }, async () => {
     const nodes = await new Nodes(listOf(3, 1)).start();
     nodes.setDown(1);
     const id = await interruptAfterRecord(nodes);
@@ -206,7 +208,9 @@ describe('rule 2: a creation during an outage', () => {
     nodes.expectMembersOn(id, [2, 3]);
   });
 
-  it('a founder that loses its data before the tenant is active is not started again', async () => {
+  it('a founder that loses its data before the tenant is active is not started again', {
+    tags: 'long',
+  }, async () => {
     const nodes = await new Nodes(listOf(3, 1)).start();
     nodes.setDown(1);
     const abandoned = await interruptAfterRecord(nodes);

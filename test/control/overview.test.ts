@@ -34,7 +34,7 @@ beforeEach(() => {
   fleet = new ManualFleet();
 });
 
-test('lists why each tenant needs attention, and wakes none', async () => {
+test('lists why each tenant needs attention, and wakes none', { tags: 'long' }, async () => {
   await create('fine', 500);
   await create('reclaims', 1_000, { neededBytes: 400 });
   await create('full', 950, { alarms: ['NOSPACE'] });

@@ -23,7 +23,9 @@ describe.each(['1', '3'])('with %s members', (MEMBERS) => {
     return { send, write };
   }
 
-  test('adopting a full implicit tenant with a larger quota makes it writable', async () => {
+  test('adopting a full implicit tenant with a larger quota makes it writable', {
+    tags: 'long',
+  }, async () => {
     const { send, write } = await fullTenant('acme');
     const path = '/admin/tenants/acme';
     const quota = { quota_bytes: 2 * mebibyte };

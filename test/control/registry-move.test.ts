@@ -22,7 +22,9 @@ async function expectAt(acme: Acme, slots: number[], regions: string[]): Promise
   expect(['due/', 'moves/'].flatMap((prefix) => acme.fleet.registryKeys(prefix))).toEqual([]);
 }
 
-test('the registry serves throughout a move, and new routers find it even while its old region is down', async () => {
+test('the registry serves throughout a move, and new routers find it even while its old region is down', {
+  tags: 'long',
+}, async () => {
   const acme = await create();
   expect((await acme.request('GET', path))?.json.regions).toEqual([null, null, null]);
   const started = await acme.request('PATCH', path, { regions: pacific });

@@ -1,3 +1,4 @@
+// @module-tag long
 /**
  * Crashes a tenant's replacement at a sample of its writes and calls. CRASH_POINTS=100000 tries all
  * of them.

@@ -28,7 +28,7 @@ const deletedIds = async (site: Deployment): Promise<string[]> =>
   );
 
 describe('rule 16: a replaced group commits a fence before its successor serves', () => {
-  test('a router with the old record is refused', async () => {
+  test('a router with the old record is refused', { tags: 'long' }, async () => {
     const site = await withAcme();
     const stale = new Isolate();
     enterIsolate(stale);
@@ -68,7 +68,7 @@ describe('rule 16: a replaced group commits a fence before its successor serves'
     expect(outcomes).toEqual(new Set([409, 200]));
   });
 
-  test('revisions stay above those of the replaced group', async () => {
+  test('revisions stay above those of the replaced group', { tags: 'long' }, async () => {
     const site = await withAcme();
     await site.must('PUT', key, 'first');
     await site.must('POST', `${admin}/replace`);
@@ -83,7 +83,9 @@ describe('rule 16: a replaced group commits a fence before its successor serves'
   });
 });
 
-test('the successor has the settings, and the old data is kept like that of a deleted tenant', async () => {
+test('the successor has the settings, and the old data is kept like that of a deleted tenant', {
+  tags: 'long',
+}, async () => {
   const site = await withAcme();
   await site.must('PUT', key, 'old');
   const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'read' });
@@ -139,7 +141,9 @@ test('a successor that starts with a migration refuses writes from the beginning
   expect(status.migration).toEqual({ clusterId: 'ff', source: 'etcd:2379', phase: 'copying' });
 });
 
-test('a tenant with a member of an older version is not replaced, and keeps serving', async () => {
+test('a tenant with a member of an older version is not replaced, and keeps serving', {
+  tags: 'long',
+}, async () => {
   const site = new Deployment(new Bucket(), { BACKUP_EVERY: '', MEMBERS: '3' });
   const group = site.group('acme');
   const { codeOf } = group;
@@ -161,7 +165,9 @@ test('a tenant without a quorum is not replaced, and the error explains how to r
   expect(site.registryKeys('deleted/')).toEqual([]);
 });
 
-test('the old tenant reopens if the successor fails permanently after the fence', async () => {
+test('the old tenant reopens if the successor fails permanently after the fence', {
+  tags: 'long',
+}, async () => {
   const site = await withAcme();
   await site.must('PUT', key, 'first');
   const { id } = await site.must('POST', `${admin}/replace`);

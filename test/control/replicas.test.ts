@@ -41,7 +41,9 @@ async function expectMembers(acme: Acme, voters: number[], learners: number[]): 
 }
 
 describe('the `replicas` setting', () => {
-  test('adds a replica in each region, and wipes it when the region is dropped', async () => {
+  test('adds a replica in each region, and wipes it when the region is dropped', {
+    tags: 'long',
+  }, async () => {
     const acme = await withReplicas(['wnam', 'apac']);
     await expectMembers(acme, [1, 2, 3], [717, 817]);
     expect(acme.group.status(817).revision).toBe(acme.newest.revision);

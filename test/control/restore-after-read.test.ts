@@ -77,7 +77,9 @@ test.for(['default', 'acme'])(
   },
 );
 
-test('an anonymous client replaces neither data nor a tenant that the operator has registered', async () => {
+test('an anonymous client replaces neither data nor a tenant that the operator has registered', {
+  tags: 'long',
+}, async () => {
   const used = await afterRead('acme');
   await used.settle(used.put('mine'));
   expect(await used.settle(used.restore())).toBe(409);

@@ -1,3 +1,4 @@
+// @module-tag long
 /**
  * Restores random deployments while the bucket and the members fail, files are missing or damaged, and clients
  * write too early. Each tenant either has the newest backup that a surviving file records, or is named in a

@@ -88,7 +88,7 @@ test('an undeleted tenant keeps its usage, although its leader has not reported 
   expect((await send('GET', path)).json).toMatchObject({ members, usage });
 });
 
-test('PUT /v1/members changes the desired size', async () => {
+test('PUT /v1/members changes the desired size', { tags: 'long' }, async () => {
   await send('PUT', path, { size: 3 });
   await send('PUT', '/t/acme/v1/members', { voters: [1, 2, 3, 4, 5] });
   expect((await send('GET', path)).json).toMatchObject({ size: 5, revision: 2 });

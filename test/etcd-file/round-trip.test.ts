@@ -1,3 +1,4 @@
+// @module-tag long
 /**
  * An etcd snapshot is restored into the state machine and exported again. test/methods/etcd does the same
  * with a real etcd.

@@ -241,7 +241,7 @@ describe('measured times', () => {
     for (const slot of [1, 2, 3, wnam, 2, 2]) expect(await read()).toEqual([slot]);
   });
 
-  test('overrule a wrong guess, until that member is fast again', async () => {
+  test('overrule a wrong guess, until that member is fast again', { tags: 'long' }, async () => {
     const { reads, delay, fake } = await knownTenant([wnam]);
     delay(fromAmsterdam);
     expect(await reads('wnam', 8)).toEqual([wnam, wnam, wnam, 1, 2, 3, 1, 1]);

@@ -25,7 +25,9 @@ function expectRevisions(watches: readonly HttpWatch[], revisions: readonly numb
   expect(watches.map((watch) => watch.revisions)).toEqual(watches.map(() => revisions));
 }
 
-it('shares sockets beyond the first streams, also across hibernation and a crash', async () => {
+it('shares sockets beyond the first streams, also across hibernation and a crash', {
+  tags: 'long',
+}, async () => {
   const acme = await Acme.create();
   const watches = await openWatches(acme, unsharedMax + streamsPerSocket + 2);
   const sockets = watchedSockets(acme);
@@ -93,7 +95,9 @@ it.each(tooManyCalls)('ends only the stream of an owner that gets "%s"', async (
   expectRevisions(others, [revision]);
 });
 
-it('checks the permissions of each stream, and closes all streams of a revoked token', async () => {
+it('checks the permissions of each stream, and closes all streams of a revoked token', {
+  tags: 'long',
+}, async () => {
   const acme = await Acme.create();
   const createToken = async () =>
     (await acme.request('POST', '/t/acme/v1/tokens', { scope: 'read', prefixes: ['k'] }))?.json;

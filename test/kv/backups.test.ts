@@ -172,7 +172,7 @@ class OpenSnapshots {
 }
 
 test('each open snapshot keeps its state under any sequence of operations', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(fc.array(anyEvent, { minLength: 20, maxLength: 60 }), (events) => {

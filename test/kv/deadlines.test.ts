@@ -261,7 +261,7 @@ describe('an earlier revision', () => {
   });
 });
 
-it('commands have the same effect in bulk as on the general path', () => {
+it('commands have the same effect in bulk as on the general path', { tags: 'long' }, () => {
   const random = new Random(1);
   const [bulk, general] = [new TimedMachine(), new TimedMachine()];
   const withUnknownField = (command: Uint8Array) => Uint8Array.of(...command, 0xf8, 0x7f, 0);

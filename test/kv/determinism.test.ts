@@ -96,7 +96,7 @@ function dump({ sql }: Member): unknown {
 }
 
 test('the same entries produce the same rows, whatever the turn boundaries and restarts', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(

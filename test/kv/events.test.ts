@@ -103,7 +103,7 @@ describe('the changes of a history', () => {
     );
   });
 
-  it('are scanned in bounded pages when almost none is in the interval', () => {
+  it('are scanned in bounded pages when almost none is in the interval', { tags: 'long' }, () => {
     const machine = new Machine();
     for (let n = 0; n < 60; n += 1)
       machine.apply(...Array.from({ length: 100 }, (_, k) => set(`k${n % 7}/${k}`)));

@@ -112,7 +112,7 @@ describe('the hash', () => {
 });
 
 test('members with the same entries have the same hash, however far compaction has come', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(fc.array(anyStepOrCompaction, { minLength: 15, maxLength: 40 }), (steps) => {

@@ -108,7 +108,7 @@ describe('the hash of the keys', () => {
   });
 
   test('is equal on two members that compact and restart differently', {
-    tags: 'scaled',
+    tags: ['long', 'scaled'],
   }, () => {
     const steps = fc.array(anyStepOrCompaction, { minLength: 5, maxLength: 25 });
     fc.assert(

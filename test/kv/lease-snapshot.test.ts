@@ -140,7 +140,9 @@ describe('10,000 leases', () => {
     from.apply(...ids.map((id) => grant(id)));
   }
 
-  test('are sent in chunks of bounded work, and opening a snapshot copies none', () => {
+  test('are sent in chunks of bounded work, and opening a snapshot copies none', {
+    tags: 'long',
+  }, () => {
     const { rowsWritten } = from.sql.counters;
     from.machine.openSnapshot('s');
     expect(from.sql.counters.rowsWritten - rowsWritten).toBe(1);

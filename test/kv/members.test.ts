@@ -108,7 +108,7 @@ const anyChange = fc.oneof(
 );
 
 test('the same changes produce the same records and results after a restart or a snapshot', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(

@@ -392,7 +392,7 @@ class NaiveOnces {
 }
 
 test('any sequence of idempotent commands matches a naive model', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   const anyRequest = fc.record({
     key: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'),
@@ -421,7 +421,9 @@ test('any sequence of idempotent commands matches a naive model', {
   );
 });
 
-test('unsaved idempotent commands have the same results when they are applied again', () => {
+test('unsaved idempotent commands have the same results when they are applied again', {
+  tags: 'long',
+}, () => {
   const random = new Random(testSeed);
   const [eager, lazy] = [new Machine({ onceRecords: 5 }), new MemberMachine({ onceRecords: 5 })];
   for (let n = 0, time = start; n < 300; n += 1) {

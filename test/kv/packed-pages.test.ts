@@ -10,7 +10,7 @@ import { bytes, text } from './support.ts';
 
 const anyKey = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 5 });
 
-test('pages contain exactly the keys that were written and not purged', () => {
+test('pages contain exactly the keys that were written and not purged', { tags: 'long' }, () => {
   fc.assert(
     fc.property(
       fc.array(fc.dictionary(anyKey, fc.boolean(), { maxKeys: 12 }), { maxLength: 8 }),

@@ -28,7 +28,7 @@ const anySize = fc.record({
   freshBytesMax: fc.constant(10_000),
 });
 
-test('every result from packed rows matches a naive model', { tags: 'scaled' }, () => {
+test('every result from packed rows matches a naive model', { tags: ['long', 'scaled'] }, () => {
   fc.assert(
     fc.property(
       fc.array(anyStepWithRestarts, { minLength: 1, maxLength: 40 }),
@@ -59,7 +59,7 @@ test('every result from packed rows matches a naive model', { tags: 'scaled' }, 
 });
 
 test('a store with a row per version serves any sequence of operations while it is converted', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(
@@ -97,7 +97,9 @@ test('a store with a row per version serves any sequence of operations while it 
   );
 });
 
-test('a count at an old revision does not read the large values of later keys', () => {
+test('a count at an old revision does not read the large values of later keys', {
+  tags: 'long',
+}, () => {
   const packed = { ...defaultPackedLimits, countedBytesMax: 10_000 };
   const machine = new MemberMachine({ packed });
   for (let key = 0; key < 2_000; key += 1) machine.apply(set(`old/${key}`));
@@ -184,7 +186,9 @@ test('keys with the same hash are distinguished in the backlog list', { tags: 'l
   expect(changes.map(({ value }) => value)).toEqual([bytes('one')]);
 });
 
-test('a long backlog is written to the pages, even if it grew across restarts', () => {
+test('a long backlog is written to the pages, even if it grew across restarts', {
+  tags: 'long',
+}, () => {
   const machine = new MemberMachine({ packed: { ...defaultPackedLimits, freshVersionsMax: 300 } });
   for (let key = 0; key < 300; key += 1) {
     expect(machine.sql.first('SELECT count(*) FROM kv_page')).toEqual([0]);
@@ -214,7 +218,9 @@ function hashOfHistory({ machine }: Machine) {
   return hashed.ok ? hashed.response.digest : hashed.error;
 }
 
-test('a member keeps less in memory when other members in its isolate are busy', () => {
+test('a member keeps less in memory when other members in its isolate are busy', {
+  tags: 'long',
+}, () => {
   const budget = resetMemoryBudget(32 * 1024 * 1024);
   const [quiet, small] = [new MemberMachine(), new MemberMachine()];
   const busy = Array.from({ length: 30 }, () => new MemberMachine());

@@ -252,7 +252,7 @@ test('a page without a count reads no keys beyond the page', () => {
 });
 
 test('a cached count equals the count after a restart', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   const key = fc.constantFrom('a', 'b', 'c', 'd', 'e');
   const step = fc.oneof(

@@ -76,7 +76,7 @@ function applyInParts(machine: Machine, commands: readonly Uint8Array[]): void {
 }
 
 test('a member with a read cache returns the same results as one without', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(fc.array(anyEvent, { minLength: 1, maxLength: 30 }), (events) => {

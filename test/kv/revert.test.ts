@@ -66,7 +66,9 @@ test('any revision can be restored, with any page size', { tags: 'scaled' }, () 
   );
 });
 
-test('members agree on a revert, however far each has compacted', { tags: 'scaled' }, () => {
+test('members agree on a revert, however far each has compacted', {
+  tags: ['long', 'scaled'],
+}, () => {
   const always = (command: Uint8Array) => () => command;
   /** Reverts a range, or all keys, by a random number of revisions. */
   const anyBack = fc.tuple(fc.option(anyDelete), fc.nat(8)).map(([range, ago]) => {

@@ -79,7 +79,7 @@ const anyLimits = fc.record({
 
 describe('a run of fast-path commands in one entry', () => {
   it('produces the same rows and results as the general path', {
-    tags: 'scaled',
+    tags: ['long', 'scaled'],
   }, () => {
     const entries = fc.array(fc.array(command, { maxLength: 30 }), { maxLength: 4 });
     fc.assert(

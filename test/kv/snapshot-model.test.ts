@@ -108,7 +108,7 @@ class Pair {
 const changes = 4;
 
 test('a lease that is deleted in steps takes the same steps on the receiver, whenever the snapshot is taken', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(
@@ -125,7 +125,7 @@ test('a lease that is deleted in steps takes the same steps on the receiver, whe
 });
 
 test("the receiver always gets the sender's state from when the snapshot was opened", {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, () => {
   fc.assert(
     fc.property(

@@ -28,7 +28,7 @@ function stateOf(machine: Machine): unknown {
   return [machine.machine.revision, rows, leases];
 }
 
-test('a failed transaction is rolled back completely', { tags: 'scaled' }, () => {
+test('a failed transaction is rolled back completely', { tags: ['long', 'scaled'] }, () => {
   let undone = 0;
   const steps = fc.array(fc.record({ write: anyWrite, tried: anyTxn(2), compacts: fc.boolean() }), {
     minLength: 1,

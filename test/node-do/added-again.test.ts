@@ -15,7 +15,9 @@ async function change(cluster: Cluster, voters: number[], learners: number[] = [
   await cluster.world.pass(1_000);
 }
 
-it('a slot that was added, never joined and was removed becomes a member when it is added again', async () => {
+it('a slot that was added, never joined and was removed becomes a member when it is added again', {
+  tags: 'long',
+}, async () => {
   const cluster = await startCluster();
   // Slot 4 reports its incarnation, but receives no Raft messages.
   cluster.drop = ({ to, path }) => path === 'peer' && to === 4;

@@ -117,7 +117,9 @@ const status = query({ case: 'status', value: {} as never });
 const whoIs: MemberRequest['op'] = { case: 'authWhoIs', value: create(AuthWhoIsSchema) };
 
 describe('a request to a member', () => {
-  it('needs an authorized user for every kind of operation while auth is enabled', async () => {
+  it('needs an authorized user for every kind of operation while auth is enabled', {
+    tags: 'long',
+  }, async () => {
     const { cluster, root, u } = await startWithAuth();
     const list = { case: 'leaseLeases', value: create(LeaseLeasesRequestSchema) } as const;
     const members = create(ChangeMembershipSchema, { voters: [1, 2, 3] });

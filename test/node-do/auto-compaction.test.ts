@@ -110,7 +110,7 @@ describe('auto-compaction by revisions', () => {
     expect(bytes() - log()).toBeLessThan(1.5 * before);
   });
 
-  it('runs as the operator while auth is enabled', async () => {
+  it('runs as the operator while auth is enabled', { tags: 'long' }, async () => {
     const cluster = await withCompaction(kept);
     const command = (value: Uint8Array): MemberRequest['op'] => ({ case: 'command', value });
     for (const item of [addUser('root'), addRole('root'), grantRole('root', 'root'), enable])

@@ -24,7 +24,9 @@ async function compactAll(cluster: Cluster): Promise<void> {
 }
 
 describe('a snapshot for a client', () => {
-  it('contains the state from when it was opened, despite writes, compactions and leader changes', async () => {
+  it('contains the state from when it was opened, despite writes, compactions and leader changes', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startWithData();
     const hash = hashAt(cluster, 1);
     const id = await open(cluster);

@@ -105,7 +105,9 @@ async function sendBatch(
   });
 }
 
-it('the fast path for a batch gives the same replies as serving each request alone', async () => {
+it('the fast path for a batch gives the same replies as serving each request alone', {
+  tags: 'long',
+}, async () => {
   const random = new Random(7);
   const [fastCluster, slowCluster] = [await startCluster(), await startCluster()];
   const before = fastCluster.status(1).counters;

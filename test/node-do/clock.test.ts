@@ -153,13 +153,17 @@ describe('a clock that is set forward', () => {
     expect((await timeToLive(cluster, 1, 7n)).TTL).toBeGreaterThan(50n);
   });
 
-  it("by less than a lease's remaining TTL does not expire it early when another lease expires", async () => {
+  it("by less than a lease's remaining TTL does not expire it early when another lease expires", {
+    tags: 'long',
+  }, async () => {
     const cluster = await setForward(40_000, false);
     await grant(cluster, 1, 9n, 10);
     expect(await timeUntilExpiry(cluster, 1, 7n, hourMs)).toBeGreaterThan(54_000);
   });
 
-  it("by less than a lease's remaining TTL does not expire it early after the leader hibernated", async () => {
+  it("by less than a lease's remaining TTL does not expire it early after the leader hibernated", {
+    tags: 'long',
+  }, async () => {
     const cluster = await setForward(40_000, true);
     await put(cluster, 1, 'a', '2');
     expect(await timeUntilExpiry(cluster, 1, 7n, hourMs)).toBeGreaterThan(54_000);

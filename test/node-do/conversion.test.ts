@@ -26,7 +26,9 @@ async function untilConverted(cluster: Cluster, slots: readonly number[]): Promi
   }
 }
 
-it('a group reads and writes while its members convert, and their status shows the progress', async () => {
+it('a group reads and writes while its members convert, and their status shows the progress', {
+  tags: 'long',
+}, async () => {
   const cluster = await upgraded(3);
   const phases = new Set<string | undefined>();
   for (let n = 0; cluster.status(1).conversion; n += 1) {
@@ -62,7 +64,9 @@ it('puts that version 0.1.0 applied after it saved its progress are readable wit
 });
 
 describe('a conversion that cannot continue', () => {
-  it('for lack of space frees its copy, keeps serving, and is finished later', async () => {
+  it('for lack of space frees its copy, keeps serving, and is finished later', {
+    tags: 'long',
+  }, async () => {
     const cluster = await upgraded(1);
     const sql = cluster.sql(1);
     const pragma = (name: string) => sql.first(`PRAGMA ${name}`)?.[0] as number;

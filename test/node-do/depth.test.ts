@@ -1,3 +1,4 @@
+// @module-tag long
 /** Workers stop a chain of calls that is deeper than 16 (src/node-do/peers/peers.ts). */
 import { expect, it } from 'vitest';
 import { getOp, putOp, startCluster } from '../sim/support.ts';

@@ -202,7 +202,7 @@ describe('rule 18: a founding member that installs a snapshot', () => {
     cluster.stop(3);
   }
 
-  it('does not help its source to outvote the sound member', async () => {
+  it('does not help its source to outvote the sound member', { tags: 'long' }, async () => {
     const cluster = await startCluster({ tuning: snapshotTuning });
     changeValue(cluster, 1);
     await sendSnapshotToThird(cluster);
@@ -247,7 +247,7 @@ it('any number of hashes can be computed one after another', async () => {
 });
 
 it('no member is reported as corrupt during restarts, leader changes and compactions', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, async () => {
   for (let seed = 1; seed <= scaled(8); seed += 1) {
     const random = new Random(seed);

@@ -16,7 +16,7 @@ const record = fc.record({
   lease: fc.oneof(fc.constant(0n), fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n)),
 });
 
-test('a range response has the same bytes as with toBinary', () => {
+test('a range response has the same bytes as with toBinary', { tags: 'long' }, () => {
   const response = fc.record(
     {
       header: fc.record({ revision, clusterId: fc.bigInt(0n, 2n ** 64n - 1n) }),

@@ -48,7 +48,9 @@ function published(ttl: string, gapSeconds: number): number {
   return Number(new RegExp(`^\\| ${ttl} \\| ${gapSeconds} s \\| (\\d+) `, 'm').exec(page)?.[1]);
 }
 
-it('a key with a short lease of its own writes at most 20 rows, including later saves', async () => {
+it('a key with a short lease of its own writes at most 20 rows, including later saves', {
+  tags: 'long',
+}, async () => {
   const rows = await rowsPerKey(15, 10, 70);
   expect(rows).toBeLessThanOrEqual(20);
   expect(Math.round(rows)).toBe(published('15 s', 10));

@@ -4,7 +4,7 @@ import { LeaseDeadlines } from '../../src/node-do/leases/deadlines.ts';
 import { Random } from '../support/random.ts';
 
 describe('deadlines', () => {
-  it('follow the latest update of each lease, in chronological order', () => {
+  it('follow the latest update of each lease, in chronological order', { tags: 'long' }, () => {
     for (let seed = 1; seed <= 50; seed += 1) {
       const random = new Random(seed);
       const deadlines = new LeaseDeadlines();

@@ -44,7 +44,7 @@ describe('with frequent keep-alives', () => {
     expect(await timeUntilExpiry(cluster, 1, 1n, 10_000)).toBeLessThanOrEqual(3_000 + lateMs);
   });
 
-  it('a keep-alive without a row survives a restart of the leader', async () => {
+  it('a keep-alive without a row survives a restart of the leader', { tags: 'long' }, async () => {
     const cluster = await startCluster(busy);
     await grant(cluster, 1, 7n, 10);
     await keepAlive(cluster, 1, 7n);

@@ -62,7 +62,9 @@ describe('a lease', () => {
     expect(cluster.status(1).term).toBe(1);
   });
 
-  it('does not expire while it is kept alive, and reports its remaining TTL', async () => {
+  it('does not expire while it is kept alive, and reports its remaining TTL', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster();
     await grant(cluster, 1, 7n, 10);
     for (let n = 0; n < 10; n += 1) {

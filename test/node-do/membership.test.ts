@@ -55,7 +55,9 @@ function rowsAt(cluster: Cluster, slot: number): number {
 }
 
 describe('a group', () => {
-  it('grows from one to five and shrinks to one, and every member holds what was written', async () => {
+  it('grows from one to five and shrinks to one, and every member holds what was written', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster({ size: 1 });
     await changeVoters(cluster, 1, [1, 2, 3]);
     await put(cluster, 1, 'a', '2');

@@ -41,7 +41,9 @@ async function applyState(cluster: Cluster, revision: bigint, state: State): Pro
   await cluster.world.pass(1_000);
 }
 
-it('a request that woke the members is counted, though they are evicted after it', async () => {
+it('a request that woke the members is counted, though they are evicted after it', {
+  tags: 'long',
+}, async () => {
   const { cluster, registry } = await startMetered();
   const before = registry.requests;
   for (let n = 0; n < 60; n += 1) {

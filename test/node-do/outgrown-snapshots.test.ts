@@ -73,7 +73,9 @@ it('reads are confirmed by a follower that waits for a snapshot', { tags: 'long'
   expect(cluster.status(farSlot).appliedIndex).toBeLessThan(cluster.status(1).appliedIndex);
 });
 
-it('the log is still compacted while a follower that confirms reads waits for a snapshot', async () => {
+it('the log is still compacted while a follower that confirms reads waits for a snapshot', {
+  tags: 'long',
+}, async () => {
   await leaveBehind();
   const held: number[] = [];
   for (let n = 0; n < 60; n += 1) {

@@ -84,7 +84,9 @@ async function fill(cluster: Cluster): Promise<number> {
 }
 
 describe('a tenant that is full', () => {
-  it('refuses writes that add data, reports the alarm at every member, and resumes when space is freed', async () => {
+  it('refuses writes that add data, reports the alarm at every member, and resumes when space is freed', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startWithAllHistory();
     const count = await fill(cluster);
     expect(count).toBeGreaterThan(30);
@@ -150,7 +152,9 @@ describe('a tenant that is full', () => {
     expect(await outcomeOf(cluster, putOp('a', '2'))).toBe('response');
   });
 
-  it('raises the alarm again at once if it is cleared without free space', async () => {
+  it('raises the alarm again at once if it is cleared without free space', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster({ settings: { quotaBytes } });
     await fill(cluster);
     const { leader } = await status(cluster, 1);
@@ -159,7 +163,7 @@ describe('a tenant that is full', () => {
     expect((await status(cluster, 2)).errors.length).toBe(1);
   });
 
-  it('does not grow its log, however often clients retry', async () => {
+  it('does not grow its log, however often clients retry', { tags: 'long' }, async () => {
     const cluster = await startCluster({ settings: { quotaBytes } });
     await fill(cluster);
     const { lastIndex } = cluster.status(1);
@@ -167,7 +171,7 @@ describe('a tenant that is full', () => {
     expect(cluster.status(1).lastIndex).toBe(lastIndex);
   });
 
-  it('still refuses writes under another leader', async () => {
+  it('still refuses writes under another leader', { tags: 'long' }, async () => {
     const cluster = await startCluster({ settings: { quotaBytes } });
     await fill(cluster);
     cluster.stop(1);

@@ -487,7 +487,9 @@ describe('rule 17: a commit waits for every member that may hold a read lease', 
       expect([2, 3].map((slot) => cluster.status(slot).role)).toEqual(['follower', 'leader']);
     });
 
-    it('entries and snapshots carry leases in fields that the old code refuses', async () => {
+    it('entries and snapshots carry leases in fields that the old code refuses', {
+      tags: 'long',
+    }, async () => {
       const storage = { keptEntries: 2, entriesPerCheck: 1 };
       const cluster = await withLeases({ tuning: { storage } });
       for (let value = 0; value < 10; value += 1) await write(cluster, String(value));

@@ -57,7 +57,7 @@ describe('large reads', () => {
     expect(new Set(replies)).toEqual(new Set(['response']));
   });
 
-  it('do not delay a small read', async () => {
+  it('do not delay a small read', { tags: 'long' }, async () => {
     const cluster = await startWithLargeValues();
     // These are more keys than the first page of a range holds.
     for (let n = 0; n < 100; n += 1) await put(cluster, 1, `b${n}`, 'x');

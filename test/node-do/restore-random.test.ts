@@ -143,7 +143,7 @@ class Attempts {
 }
 
 test('a tenant is created once, with all of one snapshot or none of any', {
-  tags: 'scaled',
+  tags: ['long', 'scaled'],
 }, async () => {
   const sources = await snapshots();
   await fc.assert(

@@ -85,7 +85,9 @@ describe('a restore whose Worker has stopped', () => {
 });
 
 describe('a tenant that is restored from a snapshot', () => {
-  it('has the saved state on every member that joins, and continues from there', async () => {
+  it('has the saved state on every member that joins, and continues from there', {
+    tags: 'long',
+  }, async () => {
     const cluster = new Cluster();
     await send(cluster, id, chunks);
     const reply = await step(cluster, id, commit(chunks.length));

@@ -109,7 +109,7 @@ describe('a follower behind a slow link', () => {
     },
   );
 
-  it('catches up after a fast link has become slow', async () => {
+  it('catches up after a fast link has become slow', { tags: 'long' }, async () => {
     const link = new NarrowLink(100_000);
     const cluster = await startBehindLink(link);
     for (let n = 0; n < 3; n += 1) await put(cluster, 1, 'b', 'x'.repeat(200_000));
@@ -152,7 +152,7 @@ describe('a follower behind a slow link', () => {
     expect(cluster.leader()).toBe(3);
   });
 
-  it('does not hold back the log once it lacks too much', async () => {
+  it('does not hold back the log once it lacks too much', { tags: 'long' }, async () => {
     const tuning = { storage: { keptEntries: 4 }, core: { retainedBytesMax: 300_000 } };
     const cluster = await startBehindLink(new NarrowLink(slowRate), { tuning });
     for (let n = 0; n < 60; n += 1) await put(cluster, 1, 'b', 'x'.repeat(20_000));

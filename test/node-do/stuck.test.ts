@@ -131,7 +131,9 @@ describe('a group whose leader is lost', () => {
 });
 
 describe('a member whose group is lost', () => {
-  it('becomes idle despite an uncommitted tail, because its keep-alive alarm finds no new work', async () => {
+  it('becomes idle despite an uncommitted tail, because its keep-alive alarm finds no new work', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster();
     await put(cluster, 1, 'a', '2');
     for (const slot of [1, 3]) cluster.stop(slot, 'lost');

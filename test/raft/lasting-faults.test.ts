@@ -69,7 +69,7 @@ class FaultInjector {
 }
 
 describe('permanent faults', () => {
-  it('do not keep a group awake that gets no requests', { tags: 'scaled' }, () => {
+  it('do not keep a group awake that gets no requests', { tags: ['long', 'scaled'] }, () => {
     for (let seed = first; seed < first + count; seed += 1) {
       const injector = new FaultInjector(seed);
       for (let at = 0; at < steps; at += 1) injector.step();

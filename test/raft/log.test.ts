@@ -90,7 +90,9 @@ describe('the log', () => {
     },
   );
 
-  it('behaves like a plain array through random appends, truncations, turns and restarts', () => {
+  it('behaves like a plain array through random appends, truncations, turns and restarts', {
+    tags: 'long',
+  }, () => {
     for (let seed = 1; seed <= 100; seed += 1) compareWithArray(new Random(seed));
   });
 

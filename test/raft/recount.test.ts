@@ -39,7 +39,7 @@ function isDurable(group: Group, { core }: Instance, index: number, term: number
 
 describe('the commit index', () => {
   it('of a leader matches an independent recount, and is durable on a quorum', {
-    tags: 'scaled',
+    tags: ['long', 'scaled'],
   }, () => {
     let advances = 0;
     for (const seed of seeds) {

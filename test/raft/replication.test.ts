@@ -39,7 +39,9 @@ describe('lost messages', () => {
     expect(group.core('A').commitIndex).toBe(2);
   });
 
-  it('are not confused with the slow replies of a distant follower that keeps confirming reads', () => {
+  it('are not confused with the slow replies of a distant follower that keeps confirming reads', {
+    tags: 'long',
+  }, () => {
     const group = groupLedBy('A');
     const far = new FarGroup(group, retransmitMs * 0.75);
     // The leader first measures the round-trip times.

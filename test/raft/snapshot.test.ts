@@ -343,7 +343,7 @@ describe('a follower that lacks compacted entries', () => {
     expect(group.core('C').role).toBe('leader');
   });
 
-  it('catches up despite message loss, restarts and leader changes', () => {
+  it('catches up despite message loss, restarts and leader changes', { tags: 'long' }, () => {
     for (let seed = 1; seed <= 40; seed += 1) {
       const group = groupWithout('C', { seed, latencyMs: 1 });
       const random = new Random(seed);

@@ -58,7 +58,7 @@ const gatewayRequest = fc.oneof(
 const withoutCode =
   /^(etcdserver: (requested lease not found|key is not provided)|"leader" field must be provided|election: (not leader|no leader)|mutex: session is expired)$/;
 
-test('/v3 returns an etcd status code for any body', { tags: 'scaled' }, async () => {
+test('/v3 returns an etcd status code for any body', { tags: ['long', 'scaled'] }, async () => {
   const { env } = await createGroup();
   await fc.assert(
     fc.asyncProperty(gatewayRequest, async ({ path, body }) => {

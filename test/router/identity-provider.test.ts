@@ -89,7 +89,7 @@ async function send(token: string, method: string, path: string, body?: string) 
 
 const statusOf = async (...request: Parameters<typeof send>) => (await send(...request)).status;
 
-test('no JWT can start a drill or inject a fault', async () => {
+test('no JWT can start a drill or inject a fault', { tags: 'long' }, async () => {
   const { name } = JSON.parse((await send('secret', 'POST', '/admin/drills')).text);
   const abort = JSON.stringify({ action: 'abort', member: 1 });
   for (const [quorate, status] of [

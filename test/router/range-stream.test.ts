@@ -143,7 +143,9 @@ test('requests that cannot be paged are rejected, as in etcd', { tags: 'long' },
   });
 });
 
-test('paging pauses when the client stops reading, and stops when it disconnects', async () => {
+test('paging pauses when the client stops reading, and stops when it disconnects', {
+  tags: 'long',
+}, async () => {
   const response = await stream(all);
   const reader = (response.body as ReadableStream<Uint8Array>).getReader();
   await reader.read();

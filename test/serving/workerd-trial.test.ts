@@ -55,7 +55,7 @@ it('accepts a self-signed certificate that is not a CA', async () => {
   expect(await check(leaf, leaf)).toBe('');
 });
 
-it('accepts a chain whose root or intermediate CA is trusted', async () => {
+it('accepts a chain whose root or intermediate CA is trusted', { tags: 'long' }, async () => {
   const middle = issue('middle', ca, [], 2049, { extensions: [isAuthority] });
   const leaf = issue('node', middle);
   for (const trusted of [ca, middle])

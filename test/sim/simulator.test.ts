@@ -40,7 +40,9 @@ describe('a seed', () => {
     expect(secondRun?.fingerprint).toBe(firstRun?.fingerprint);
   });
 
-  it('combines rare faults far more often if its number is in the harsh range', () => {
+  it('combines rare faults far more often if its number is in the harsh range', {
+    tags: 'long',
+  }, () => {
     const rare = ['loseQuorum', 'wipe', 'dropAlarm', 'change'];
     const isRare = ({ decisions }: Plan) =>
       rare.every((name) => decisions.some((item) => item.do === name));

@@ -117,7 +117,9 @@ it('does not overwrite a key that is created during the import', async () => {
   expect(await save({ format: 'json' })).toEqual({ a: '1', b: 'theirs', c: 'theirs' });
 });
 
-it('writes each key once, despite an interruption and a lost response', async () => {
+it('writes each key once, despite an interruption and a lost response', {
+  tags: 'long',
+}, async () => {
   const items = numbered(130, { expiration_ttl: 600, metadata: { a: 1 } });
   interception = { text: '"put"', run: async () => new Response('', { status: 403 }) };
   await expect(load(items)).rejects.toThrow('403');

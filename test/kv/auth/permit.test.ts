@@ -290,7 +290,9 @@ describe('a read', () => {
   });
 });
 
-test("a lease's permission check is the same on a member that was restored from a snapshot", () => {
+test("a lease's permission check is the same on a member that was restored from a snapshot", {
+  tags: 'long',
+}, () => {
   const limits = { visits: 1_500, replyBytes: 16 * 1_024 };
   const from = enabled(new Machine(limits), 'u');
   const root = (command: Uint8Array): Uint8Array => as(from, 'root', command);

@@ -116,7 +116,7 @@ describe('users in a snapshot', () => {
     expect(to.sql.first('SELECT count(*) FROM kv_record')).toEqual([0]);
   });
 
-  test('are sent in several chunks if there are many', () => {
+  test('are sent in several chunks if there are many', { tags: 'long' }, () => {
     const from = enabled(new Machine());
     for (let at = 0; at < 700; at += 1) from.apply(as(from, 'root', addUser(`user${at}`)));
     const to = new Machine();

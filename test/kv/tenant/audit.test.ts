@@ -104,7 +104,7 @@ test('refused commands are not audited', () => {
   expect(auditLines(machine)).toEqual(before);
 });
 
-test('the audit log keeps the newest entries, and is read in pages', () => {
+test('the audit log keeps the newest entries, and is read in pages', { tags: 'long' }, () => {
   const machine = new Machine();
   machine.apply(addUser('u'));
   for (let at = 0; at < auditEntriesMax; at += 100)

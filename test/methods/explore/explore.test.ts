@@ -117,7 +117,9 @@ function readBack(living: RunningMember, now: number): RunningMember {
 }
 
 describe('the encoding of a member', () => {
-  it('decodes to a member that behaves like the original on random schedules', () => {
+  it('decodes to a member that behaves like the original on random schedules', {
+    tags: 'long',
+  }, () => {
     let compared = 0;
     for (let seed = 1; seed <= 40; seed += 1) compared += runTwice(seed, 120);
     expect(compared).toBeGreaterThan(3_000);

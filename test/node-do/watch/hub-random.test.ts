@@ -1,3 +1,4 @@
+// @module-tag long
 /**
  * For any order of writes, compactions, pages, hibernations and crashes, each watch receives
  * exactly the history from its start, in order and in whole revisions. Progress is never reported

@@ -232,7 +232,9 @@ describe('a watch from a revision', () => {
     expect(received(socket)).toEqual(['page 0 to 9: +a=last@8 +a=now@9', 'live 0: +a=then@10']);
   });
 
-  it('never reports a revision as complete while the next page has more of it', async () => {
+  it('never reports a revision as complete while the next page has more of it', {
+    tags: 'long',
+  }, async () => {
     const fixture = start();
     const keys = 2_500;
     fixture.apply(...Array.from({ length: keys }, (_, n) => set(`k${n}`)));
@@ -442,7 +444,7 @@ describe('an object that hibernates', () => {
     expect(received(socket).at(-1)).toBe('progress 7');
   });
 
-  it('closes a socket with more watches than it could keep', () => {
+  it('closes a socket with more watches than it could keep', { tags: 'long' }, () => {
     const fixture = start();
     const few = watching(fixture, 'a');
     const many = fixture.open();

@@ -97,7 +97,9 @@ describe.each([
     expect(fleet.createdGroups().sort()).toEqual(['_system', 'acme', 'shop']);
   });
 
-  test('an unknown, invalid, ambiguous or missing OU is refused, and creates nothing', async () => {
+  test('an unknown, invalid, ambiguous or missing OU is refused, and creates nothing', {
+    tags: 'long',
+  }, async () => {
     const { read, fleet } = await deployment(vars);
     expect(await read('new')).toEqual(rejected('the tenant new, which does not exist'));
     expect(console.warn).toHaveBeenLastCalledWith(expect.stringContaining('(OU=new, CN=api)'));

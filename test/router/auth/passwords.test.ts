@@ -3,7 +3,7 @@ import { hashSync } from 'bcryptjs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { hashPassword, verifyPassword } from '../../../src/router/auth/passwords.ts';
 
-test('a password is stored as salted PBKDF2 with 100,000 rounds', async () => {
+test('a password is stored as salted PBKDF2 with 100,000 rounds', { tags: 'long' }, async () => {
   const [first, second] = [await hashPassword('pw'), await hashPassword('pw')];
   expect(first).not.toBe(second);
   const [name, rounds, salt, key] = first.split('$') as [string, string, string, string];

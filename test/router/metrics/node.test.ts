@@ -46,7 +46,9 @@ async function start(names: readonly string[], vars: Partial<RouterEnv> = {}) {
 }
 
 describe('the node view', () => {
-  it('counts each request once, and keeps the counts when members hibernate', async () => {
+  it('counts each request once, and keeps the counts when members hibernate', {
+    tags: 'long',
+  }, async () => {
     const { ask: admin, ids, scrape, put, hibernate } = await start(['counted']);
     const labels = { tenant: 'counted', id: ids.get('counted') ?? '' };
     const counts = async () => {
@@ -71,7 +73,9 @@ describe('the node view', () => {
     expect(await added()).toEqual([5, 4, 4]);
   });
 
-  it('calls no tenant, and calls the registry only after it has changed', async () => {
+  it('calls no tenant, and calls the registry only after it has changed', {
+    tags: 'long',
+  }, async () => {
     const { fleet, ask: admin, scrape, hibernate, calls } = await start(['one', 'two']);
     await hibernate();
     beginIsolate();
@@ -91,7 +95,9 @@ describe('the node view', () => {
     expect(after.samples('quorate_tenant_requests_total', { tenant: 'two' })).toEqual([]);
   });
 
-  it('keeps the last list of tenants while the registry is unavailable', async () => {
+  it('keeps the last list of tenants while the registry is unavailable', {
+    tags: 'long',
+  }, async () => {
     const { fleet, ask: admin, scrape } = await start(['kept']);
     expect((await scrape()).sum('quorate_registry_up')).toBe(1);
     expect((await admin('PUT', '/admin/tenants/later', {})).status).toBe(201);

@@ -66,7 +66,7 @@ describe('a cursor is short, whatever the key', () => {
     expect(all).toEqual(keys);
   });
 
-  test('paging through a level returns each entry once', async () => {
+  test('paging through a level returns each entry once', { tags: 'long' }, async () => {
     await put(`d/${long}`, `d/${long}/1`, `d/${long}/2`, `d/${long}1/1`, `d/${long}2`, 'd/z');
     const all = await listAll('prefix=d/&delimiter=/&limit=1');
     expect(all).toEqual([`d/${long}`, `d/${long}/`, `d/${long}1/`, `d/${long}2`, 'd/z']);

@@ -422,7 +422,7 @@ describe('a stalled reader', () => {
     expect(summarize(message).split(' ').length - 3).toBe(count);
   });
 
-  it('is notified of a compaction that has overtaken it', async () => {
+  it('is notified of a compaction that has overtaken it', { tags: 'long' }, async () => {
     const group = new Group();
     const session = sessionOn(group, { queueBytesMax: 500_000 });
     session.watch(0, spec('a'));

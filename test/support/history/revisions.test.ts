@@ -28,7 +28,9 @@ describe('the revision checker', () => {
     }
   });
 
-  it('accepts consistent histories in which writes of unknown outcome have equal values', () => {
+  it('accepts consistent histories in which writes of unknown outcome have equal values', {
+    tags: 'long',
+  }, () => {
     for (let seed = 1; seed <= 300; seed += 1) {
       const options = { operations: 200, clients: 8, keys: 4, unknownRate: 0.3, failedRate: 0.05 };
       assertRevisions(generate(new Random(seed), { ...options, values: 3 }));
