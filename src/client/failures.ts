@@ -114,7 +114,7 @@ const isCallLimit = (error: unknown) =>
  */
 export function isOutOfSubrequests({ status, cause, message }: Failure, binding: unknown): boolean {
   if (!status) return isCallLimit(cause);
-  return Array.isArray(Object(binding).cacheKey) && tooManyCalls.test(message);
+  return tooManyCalls.test(message) && Array.isArray(Object(binding).cacheKey);
 }
 
 /** Whether another node might serve the request. The tenant's rate limit and quota apply at every node. */
