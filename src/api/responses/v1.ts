@@ -194,6 +194,7 @@ export const responseSchemas = {
     revision,
   }),
   held: v.strictObject({ token: revision, lease, expires_in: seconds }),
+  queued: v.strictObject({ lease, expires_in: seconds }),
   lockState: holderSchema('owner'),
   electionState: holderSchema('value'),
   revision: v.strictObject({ revision }),

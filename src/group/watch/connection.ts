@@ -11,7 +11,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { dateMs, jitteredBackoffMs, sleep, steadyDelay, steadyMs } from '../../api/clock.ts';
 import type { AuthCaller } from '../../api/gen/member_pb.js';
-import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
+import { type LockWaiter, type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
 import { isReplicaSlot } from '../../api/location-hints.ts';
 import type { TenantId } from '../../api/member.ts';
 import type { Subrequests } from '../../api/subrequests.ts';
@@ -42,6 +42,8 @@ export interface ConnectionOptions {
   readonly requireQuorum?: boolean;
   /** In a tenant with replicas, the connection tries the nearest member first. */
   readonly preferNearest?: boolean;
+  /** Requires a socket of its own, with one watch in slot 0. */
+  readonly waiter?: LockWaiter | undefined;
 }
 
 /** Receives encoded WatchTell messages. */
@@ -129,6 +131,8 @@ export class MemberConnection implements Connection {
 
   send(request: WatchAsk['ask'], stream = 0): void {
     if (request.case === 'create' && this.caller) request.value.caller = this.caller;
+    // This also drops a waiter that a client has sent, whose credentials the member would trust.
+    if (request.case === 'create') request.value.waiter = this.options.waiter;
     const { socket } = this;
     if (!socket) return;
     // These must not see an older state than the client has seen at the leader.
@@ -258,6 +262,8 @@ export class MemberConnection implements Connection {
   }
 
   private handleDisconnect(): void {
+    // The client is still connected, so it keeps its position in the lock's queue.
+    if (this.options.waiter) this.send({ case: 'cancel', value: 0 });
     this.closeSocket();
     this.listener.lost();
   }

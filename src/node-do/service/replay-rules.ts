@@ -1,8 +1,13 @@
 /**
  * Adopts the rules under which transactions stay unsaved (docs/decisions/storage.md). That saves rows but
- * prevents a rollback, so only the transactions of rate limiters and `kvNamespace` cause it, and no request waits for it.
+ * prevents a rollback, so only the transactions of rate limiters, `kvNamespace` and locks cause it, and
+ * no request waits for it.
  */
+import { fromBinary } from '@bufbuild/protobuf';
+import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Increments } from '../../api/gen/increment_pb.js';
+import type { TxnResponse } from '../../api/gen/rpc_pb.js';
+import { binaryString } from '../../api/util/intervals.ts';
 import { replayRulesVersion } from '../../kv/common/batch.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember } from '../local-member.ts';
@@ -30,6 +35,18 @@ export class ReplayRules {
     if (writes.length < (increments.length > 0 ? 1 : 2)) return;
     // A turn that throws has already aborted the object and logged why.
     this.adopt().catch(() => {});
+  }
+
+  /** Recognizes the transaction with which router/rest/locks/join.ts enters a lock's queue. */
+  adoptForLock(command: Uint8Array, { responses }: TxnResponse): void {
+    if (this.isAdopting || this.member.rules >= replayRulesVersion) return;
+    if (responses[1]?.response.case !== 'responseRange') return;
+    const { op } = fromBinary(CommandSchema, command);
+    const [put, read] = op.case === 'txn' ? op.value.success.map(({ request }) => request) : [];
+    if (put?.case !== 'requestPut' || read?.case !== 'requestRange' || !read.value.countOnly)
+      return;
+    const { key, lease } = put.value;
+    if (lease && binaryString(key).endsWith(`/${lease.toString(16)}`)) this.adopt().catch(() => {});
   }
 
   private async adopt(): Promise<void> {

@@ -117,6 +117,7 @@ export class WriteService {
     if (response?.case === 'tenant' && response.value.result.case === 'token')
       this.member.tokenUse.changed(response.value.result.value);
     if (response && increments) this.replayRules.adoptFor(increments);
+    if (response?.case === 'txn') this.replayRules.adoptForLock(command, response.value);
     const isCompacted = response?.case === 'compact';
     // An open snapshot retains compacted rows, so an idle compactor does not mean that they are
     // gone.

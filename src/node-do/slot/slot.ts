@@ -49,6 +49,7 @@ import { dissentReason } from '../upkeep/hash-check.ts';
 import { historyStatus } from '../upkeep/history-policy.ts';
 import { pinTerm } from '../upkeep/home-region.ts';
 import { closeCode } from '../watch/messages.ts';
+import { removeWaiter } from '../watch/waiters.ts';
 import { writeRefusal } from '../write-refusals.ts';
 import { redirectToGroup } from './birth.ts';
 import { birthTimeoutMs, Founder } from './founder.ts';
@@ -323,6 +324,8 @@ export class Slot {
 
   onWatchClosed(socket: WatchSocket): void {
     this.state.replica?.watches.closed(socket);
+    // A turn that throws has already aborted the object and logged why.
+    removeWaiter(this.platform, socket, (request) => this.serve(request)).catch(() => {});
   }
 
   onTimer(): void {

@@ -467,6 +467,7 @@ export class WatchHub {
   private drop(client: Client, code: number, reason: string): void {
     this.outbox.flush();
     this.forget(client);
+    client.socket.attach(new Uint8Array()); // A lock's waiter will reconnect, so it must not be removed.
     client.socket.close(code, reason);
   }
 

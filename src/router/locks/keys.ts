@@ -5,12 +5,15 @@
  */
 import { create } from '@bufbuild/protobuf';
 import {
+  type Compare,
   type RangeRequest,
   RangeRequestSchema,
+  Compare_CompareResult as Result,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
 } from '../../api/gen/rpc_pb.js';
 import { joinBytes } from '../../api/util/bytes.ts';
+import { compareOf } from '../txn-parts.ts';
 
 export interface Prefix {
   readonly key: Uint8Array;
@@ -40,6 +43,11 @@ export function firstOf(prefix: Prefix): RangeRequest {
 /** Finds the last key that was created before `createRevision`. */
 export function lastBefore(prefix: Prefix, createRevision: bigint): RangeRequest {
   return byCreation(prefix, SortOrder.DESCEND, createRevision - 1n);
+}
+
+/** True if the lock has keys, and none of them is older than `token`. */
+export function noneBefore({ key, rangeEnd }: Prefix, token: bigint): Compare {
+  return compareOf(key, 'createRevision', token - 1n, { result: Result.GREATER, rangeEnd });
 }
 
 function byCreation(prefix: Prefix, sortOrder: SortOrder, maxCreateRevision: bigint): RangeRequest {

@@ -247,7 +247,9 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'restore.warnings': 'Messages for the operator',
   'restore.without_registry':
     'Restore from backups that lack the registry, such as those of version 0.1.0',
-  'elections.lease': "The ID of the leader's lease",
+  'elections.lease':
+    "The ID of the leader's lease. In a request, an unused ID of your choice, which makes the request safe to repeat",
+  'elections.queue': 'With `lease`, join the queue and return 202 if there is a leader',
   'elections.token':
     'The fencing token, which increases with each leader. The leader sends it in `if-match`',
   'elections.value': 'The value that the candidate publishes',
@@ -260,7 +262,10 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'jobs.subject': 'The ID of a tenant, or the record that expires. Absent for deployment-wide jobs',
   'leases.keys': 'The keys that are attached to the lease',
   'leases.id': 'The ID of the lease, a 64-bit integer encoded as a string',
-  'locks.lease': "The ID of the holder's lease",
+  'locks.lease':
+    "The ID of the holder's lease. In a request, an unused ID of your choice, which makes the request safe to repeat",
+  'locks.queue':
+    'The waiting clients, starting with the next holder. In a request with `lease`, `true` joins them and returns 202 if the lock is held',
   'locks.token':
     'The fencing token, which increases with each holder. The holder sends it in `if-match` and `kv-fence`',
   'plan.code': 'The error code that the request would return',

@@ -55,16 +55,9 @@ import {
 } from './leases.ts';
 import { list, listQuery } from './list/list.ts';
 import { observe, proclaim, proclaimBody } from './locks/elections.ts';
+import { joinLock } from './locks/join.ts';
 import { listLocks, locksQuery } from './locks/lock-list.ts';
-import {
-  acquireLock,
-  campaignBody,
-  lockBody,
-  lockName,
-  readLock,
-  release,
-  renew,
-} from './locks/locks.ts';
+import { campaignBody, lockBody, lockName, readLock, release, renew } from './locks/locks.ts';
 import { overview } from './overview/overview.ts';
 import { migrate } from './transfer/migration.ts';
 import { restoreQuery, restoreTenant, takeSnapshot, uploadOf } from './transfer/snapshot.ts';
@@ -268,10 +261,10 @@ export const routes: readonly Route[] = [
   }),
   route('POST', '/v1/locks/{+name}', 'caller', {
     body: lockBody,
-    responses: { 200: json(responseSchemas.held) },
+    responses: { 200: json(responseSchemas.held), 202: json(responseSchemas.queued) },
     finishes: true,
     serve: ({ call, pathParam, body: { owner: value, ...body } }) =>
-      acquireLock(call, lockName(pathParam), 'owner', { ...body, value }),
+      joinLock(call, lockName(pathParam), 'owner', { ...body, value }),
   }),
   route('DELETE', '/v1/locks/{+name}', 'caller', releaseSpec),
   route('POST', '/v1/locks/{+name}/renew', 'caller', renewalSpec),
@@ -289,10 +282,10 @@ export const routes: readonly Route[] = [
   route('DELETE', '/v1/elections/{+name}', 'caller', releaseSpec),
   route('POST', '/v1/elections/{+name}/campaign', 'caller', {
     body: campaignBody,
-    responses: { 200: json(responseSchemas.held) },
+    responses: { 200: json(responseSchemas.held), 202: json(responseSchemas.queued) },
     finishes: true,
     serve: ({ call, pathParam, body: { value, ...body } }) =>
-      acquireLock(call, lockName(pathParam), 'value', { ...body, value }),
+      joinLock(call, lockName(pathParam), 'value', { ...body, value }),
   }),
   route('POST', '/v1/elections/{+name}/renew', 'caller', renewalSpec),
   route('GET', '/v1/elections/{+name}/observe', 'caller', {

@@ -7,13 +7,11 @@ import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf'
 import type { EtcdErrorName } from '../../../api/errors.ts';
 import { checkNewTxn } from '../../../api/etcd/checks.ts';
 import {
-  type Compare,
   type DeleteRangeRequest,
   RangeRequestSchema,
   RangeResponseSchema,
   type RequestOp,
   RequestOpSchema,
-  Compare_CompareResult as Result,
   type TxnRequest,
   TxnRequestSchema,
   type TxnResponse,
@@ -22,10 +20,11 @@ import {
 import { type IdempotencyMark, prepareRange, prepareWrite } from '../../../group/prepare.ts';
 import { percentEncoded } from '../../http/path.ts';
 import { percentDecode } from '../../http/query.ts';
-import { type Prefix, prefixOf } from '../../locks/keys.ts';
+import { noneBefore, type Prefix, prefixOf } from '../../locks/keys.ts';
 import { type Call, type GroupResponse, sendRequest } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { compareOf, deleteOp } from '../../txn-parts.ts';
+import { preferredKey } from '../locks/preferences.ts';
 
 export type WriteOp =
   | { readonly case: 'deleteRange'; readonly value: DeleteRangeRequest }
@@ -94,7 +93,7 @@ export async function fenceFor(
   const fence = fenceOf(call.request);
   if (fence === null) return null;
   const { prefix, token } = fence;
-  const key = await keyOfToken(call, fence);
+  const key = preferredKey(call.request, prefix) ?? (await keyOfToken(call, fence));
   // A retried write may have succeeded while the lock was held. The state machine then returns the
   // stored result.
   if (key === null && idempotency === null) throw fencedOut(fence, {});
@@ -128,11 +127,6 @@ async function keyOfToken(call: Call, { prefix, token }: Fence): Promise<Uint8Ar
     withoutCount: true,
   });
   return data.message.kvs[0]?.key ?? null;
-}
-
-/** Waiting clients have keys too; the oldest key holds the lock. */
-function noneBefore({ key, rangeEnd }: Prefix, token: bigint): Compare {
-  return compareOf(key, 'createRevision', token - 1n, { result: Result.GREATER, rangeEnd });
 }
 
 function operationOf(op: WriteOp): RequestOp {

@@ -26,7 +26,8 @@ import {
 } from '../../routing/call.ts';
 import { matches, readCondition } from '../../routing/preconditions.ts';
 import { Refusal, storeRefusal } from '../../routing/problems.ts';
-import { ttlField } from '../leases.ts';
+import { keyText } from '../keys/item.ts';
+import { grantBody, ttlField } from '../leases.ts';
 
 /** The JSON field that contains the value of the holder's key. */
 export type ValueName = 'owner' | 'value';
@@ -47,14 +48,19 @@ const waitField = v.pipe(
   ),
 );
 export const valueField = v.pipe(v.string(), v.maxLength(valueMax));
-const common = { ttl: v.optional(ttlField, ttlSeconds), wait: v.optional(waitField, 0) };
+const common = {
+  ttl: v.optional(ttlField, ttlSeconds),
+  wait: v.optional(waitField, 0),
+  lease: grantBody.entries.id,
+  queue: v.optional(v.boolean(), false),
+};
 const optionalValue = v.optional(valueField, '');
 
 export const lockBody = v.optional(v.strictObject({ ...common, owner: optionalValue }), {});
 export const campaignBody = v.optional(v.strictObject({ ...common, value: optionalValue }), {});
 
 /** `value` is stored in the holder's key. */
-interface AcquireOptions {
+export interface AcquireOptions {
   readonly ttl: number;
   readonly wait: number;
   readonly value: string;
@@ -194,22 +200,23 @@ export function lockLost(detail: string, headers: Readonly<Record<string, string
   return new Refusal('lock-lost', detail, { headers });
 }
 
-async function heldRefusal(
+export async function heldRefusal(
   call: Call,
   { kv, headers }: Holder,
   valueName: ValueName,
+  extras: object = {},
 ): Promise<Refusal> {
   const holding = kv === null ? null : await describe(call, kv, valueName);
   const left = holding?.expires_in ?? 1;
   const retryAfter = String(Math.min(retryMaxSeconds, Math.max(1, left)));
-  return new Refusal(
-    'lock-held',
-    'another client holds the lock; retry later, or increase `wait`',
-    {
-      headers: { ...headers, 'retry-after': retryAfter },
-      extras: { holder: holding },
-    },
-  );
+  const detail =
+    kv?.lease === 0n
+      ? `the key ${keyText(kv.key).key.slice(0, 200)} has no lease, and blocks the lock until it is deleted`
+      : 'another client holds the lock; retry later, or increase `wait`';
+  return new Refusal('lock-held', detail, {
+    headers: { ...headers, 'retry-after': retryAfter },
+    extras: { ...extras, holder: holding },
+  });
 }
 
 /** `expires_in` is null if the holder's key has no lease. */

@@ -13,6 +13,7 @@ import { type ResponseStream, streamResponse } from '../../http/response-stream.
 import { type Call, safeNumber } from '../../routing/call.ts';
 import { eventId, laterRevision, type QueryOf } from '../../routing/params.ts';
 import { problem, problemOf, Refusal, storeRefusal } from '../../routing/problems.ts';
+import { waiterOf } from '../locks/preferences.ts';
 import { changesOf, jsonFields, specOf, type watchQuery } from './watch-events.ts';
 
 /** A member has to accept the watch within this time. */
@@ -28,6 +29,7 @@ export function serveWatch(call: Call, query: QueryOf<typeof watchQuery>): Promi
   if (oldDateProblem) throw new Refusal('misconfigured', oldDateProblem);
   const byHeader = eventId(request.headers.get('last-event-id'), 'Last-Event-ID');
   const spec = specOf(query, laterRevision(byHeader, query.lastEventId));
+  const waiter = waiterOf(call, spec.key);
   const session = new WatchSession({
     env,
     tenant,
@@ -35,7 +37,8 @@ export function serveWatch(call: Call, query: QueryOf<typeof watchQuery>): Promi
     endOnOverflow: true,
     requireQuorum: true,
     preferNearest: query.via !== 'leader',
-    mayShare: keepBatch !== null,
+    mayShare: keepBatch !== null && !waiter,
+    waiter,
   });
   session.watch(slot, spec);
   session.locate(slot);
