@@ -422,6 +422,7 @@ export function openStore(
   return Object.defineProperties(store, {
     cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(storeEnv)}/${create}/${tenant}`] },
     deployment: { value: { fetch: asRemote(serveDeployment) } },
+    waitUntil: { value: keepGoing },
   });
 }
 

@@ -154,7 +154,8 @@ async function retry(
   let isUncertain = false;
   for (let failures = 0; ; ) {
     if (signal?.aborted) throw abortedBy(signal, isUncertain);
-    const waitMs = (calls.settings.breaker ?? true) ? calls.breaker.waitMs(permit) : 0;
+    const hasBreaker = (calls.settings.breaker ?? true) && !apiRequest.isFinal;
+    const waitMs = hasBreaker ? calls.breaker.waitMs(permit) : 0;
     if (waitMs > 0) {
       if (failures === 0 || nowMs() + waitMs >= untilMs)
         throw errorOf({
@@ -178,6 +179,7 @@ async function retry(
     const failsOver = canFailOver(calls, failure, failures + 1);
     calls.breaker.count(permit, isAborted || failsOver ? null : isOutage(failure));
     if (failure.outcome === 'unknown') isUncertain = true;
+    if (isUncertain) apiRequest.onUnknown?.();
     const isUnknown = isUncertain && !definitiveCodes.test(failure.code);
     // A caller that retries on `retryable` must not write twice.
     const error = errorOf(

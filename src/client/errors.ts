@@ -16,6 +16,8 @@ export type ClientCode =
   | 'queue-full'
   /** A key, value or option is invalid, or a stored value cannot be parsed. */
   | 'invalid-value'
+  /** `remember` lost its claim on the key before it could store the result. */
+  | 'claim-lost'
   /** The tenant holds older data than this client has seen, for example after a restore. */
   | 'history-replaced';
 

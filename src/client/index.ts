@@ -20,10 +20,21 @@ import {
 import type { Key } from './item.ts';
 import { callNames, Keys, rangeNames } from './keys.ts';
 import { Leases } from './lease.ts';
-import { acquire, Election, type ElectOptions, type Lock, type LockOptions } from './lock.ts';
+import {
+  acquire,
+  acquireHandle,
+  Election,
+  type ElectOptions,
+  heldLock,
+  type Lock,
+  type LockHandle,
+  type LockOptions,
+  type ManualLock,
+} from './lock.ts';
 import { type Me, me } from './me.ts';
 import { type ConnectOptions, callsTo, type Service } from './options.ts';
 import { defined, type Range, type ReadOptions, type WatchOptions } from './query.ts';
+import { type RememberOptions, remember, type Work } from './remember.ts';
 import { type Change, watch } from './watch.ts';
 
 export class Client extends Keys {
@@ -98,6 +109,26 @@ export class Client extends Keys {
     }
   }
 
+  /** Acquires a lock that outlives this request. Nothing renews it, so it expires after `ttl`. */
+  acquireLock(name: string, options: LockOptions = {}): Promise<LockHandle> {
+    this.calls.settings.checkOptions('acquireLock', options, 'ttl wait owner signal');
+    return acquireHandle(this.calls, name, options);
+  }
+
+  /** Returns the lock for a handle from `acquireLock`, without sending a request. */
+  heldLock(handle: LockHandle): ManualLock {
+    return heldLock(this.calls, handle);
+  }
+
+  /**
+   * Returns the JSON result that the key remembers. If there is none, one caller runs `work` while the
+   * others wait. The work runs again if it throws, or if its caller dies or loses its claim.
+   */
+  remember<T>(key: Key, work: Work<T>, options: RememberOptions = {}): Promise<T> {
+    this.calls.settings.checkOptions('remember', options, 'ttl claimTtl signal');
+    return remember(this.calls, key, work, options);
+  }
+
   /** Lists the current locks and elections, with their holders and waiters. */
   locks(options: CallOptions & { readonly prefix?: Key } = {}): Promise<readonly HeldLock[]> {
     this.calls.settings.checkOptions('locks', options, `prefix ${callNames}`);
@@ -164,10 +195,11 @@ export type {
 } from './keys.ts';
 export type { Lease, Leases } from './lease.ts';
 export type { List, ListOptions } from './list.ts';
-export type { Election, ElectOptions, Lock, LockOptions } from './lock.ts';
+export type { Election, ElectOptions, Lock, LockHandle, LockOptions, ManualLock } from './lock.ts';
 export type { Me } from './me.ts';
 export type { ConnectOptions, Service } from './options.ts';
 export type { Moment, Range, ReadOptions, WatchOptions } from './query.ts';
+export type { RememberOptions } from './remember.ts';
 export type { Schema } from './schema.ts';
 export type { Duration } from './time.ts';
 export type {

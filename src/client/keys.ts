@@ -115,7 +115,7 @@ const compactionsMax = 3;
 /**
  * The service closes the connection on a larger body, often before its error response can be read.
  */
-const valueBytesMax = 1.5 * 1024 * 1024;
+export const valueBytesMax = 1.5 * 1024 * 1024;
 const txnBytesMax = 4 * 1024 * 1024;
 /** The longest backoff after a conflict with another writer. */
 const conflictPauseMaxMs = 1_000;
@@ -479,7 +479,7 @@ async function editable(item: Item, as: 'json' | 'text', schema?: Schema<unknown
   throw invalid(`${item.key} contains a number that JavaScript would round; use as: 'text'`);
 }
 
-function refuseLarge(body: string | Uint8Array, bytesMax: number, code: string): void {
+export function refuseLarge(body: string | Uint8Array, bytesMax: number, code: string): void {
   const size = sizeOf(body);
   if (size <= bytesMax) return;
   const message = `${code}: ${size} bytes exceed the limit of ${bytesMax} bytes`;

@@ -6,7 +6,6 @@
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
 import { type LeaseState, leases } from './directory.ts';
 import { isCode, QuorateError } from './errors.ts';
-import type { Shape } from './shape.ts';
 import { after, backoffMs, type Duration, nowMs, onAbort, pause, secondsOf } from './time.ts';
 
 export interface Renewal {
@@ -15,6 +14,15 @@ export interface Renewal {
   /** How much longer the lease is certain to last; 0 or less once it may have expired. */
   leftMs(): number;
   stop(): void;
+}
+
+/** Sends one renewal, and returns the granted TTL in milliseconds. */
+export type Renew = (limits: Pick<ApiRequest, 'single' | 'options'>) => Promise<number>;
+
+export function renewalOf(calls: Calls, id: string): Renew {
+  const request = { method: 'POST', path: `/v1/leases/${id}/keepalive`, kind: 'read' } as const;
+  return async (limits) =>
+    (await calls.json<WireLease>({ ...request, shape: leaseShape, ...limits })).ttl * 1_000;
 }
 
 /**
@@ -27,7 +35,7 @@ export interface Renewal {
 export async function keepRenewing(
   calls: Calls,
   name: string,
-  request: Pick<ApiRequest, 'path' | 'headers'> & { readonly shape: Shape },
+  send: Renew,
   ttlMs: number,
   sinceMs: number,
   until?: AbortSignal,
@@ -39,17 +47,8 @@ export async function keepRenewing(
   let expiresMs = 0;
   let clear = () => {};
 
-  /** Returns the granted TTL in milliseconds. A lock's response calls it `expires_in`. */
-  const renew = async () => {
-    const granted = await calls.json<{ readonly expires_in?: number; readonly ttl: number }>({
-      ...request,
-      method: 'POST',
-      kind: 'read',
-      single: true,
-      options: { signal, timeout: `${Math.max(1, ttlMs / 3)}ms` },
-    });
-    return (granted.expires_in ?? granted.ttl) * 1_000;
-  };
+  const renew = () =>
+    send({ single: true, options: { signal, timeout: `${Math.max(1, ttlMs / 3)}ms` } });
   const stop = () => {
     clear();
     unsubscribe();
@@ -57,7 +56,8 @@ export async function keepRenewing(
   };
   const lose = (cause?: unknown) => {
     const message = `${name} was not renewed in time and may have expired`;
-    const error = new QuorateError({ code: 'lock-lost', message, cause });
+    const code = name.startsWith('claim') ? 'claim-lost' : 'lock-lost';
+    const error = new QuorateError({ code, message, cause });
     expiresMs = 0;
     stop();
     lostController.abort(error);
@@ -85,7 +85,10 @@ export async function keepRenewing(
       } catch (error) {
         if (signal.aborted) return;
         // These codes mean that the lease has expired. All others may be transient.
-        if (!(error instanceof QuorateError) || /^(lease-not-found|lock-lost)$/.test(error.code))
+        if (
+          !(error instanceof QuorateError) ||
+          /^(lease-not-found|lock-lost|claim-lost)$/.test(error.code)
+        )
           return lose(error);
         emit({ type: 'lease', state: 'late', name, error });
         failures += 1;
@@ -122,10 +125,15 @@ export async function grantLease(calls: Calls, ttl: Duration, options: CallOptio
     shape: leaseShape,
     options,
   });
-  const request = { path: `/v1/leases/${id}/keepalive`, shape: leaseShape };
   return {
     id,
-    renewal: await keepRenewing(calls, `lease ${id}`, request, seconds * 1_000, sinceMs),
+    renewal: await keepRenewing(
+      calls,
+      `lease ${id}`,
+      renewalOf(calls, id),
+      seconds * 1_000,
+      sinceMs,
+    ),
   };
 }
 
@@ -149,11 +157,12 @@ export async function revokeLease(
   limits: Pick<ApiRequest, 'single' | 'options'>,
 ) {
   try {
-    // Safe to retry like a read: a revoked lease stays revoked.
+    // Safe to retry: a revoked lease stays revoked.
     await calls.json({
       method: 'DELETE',
       path: `/v1/leases/${id}`,
-      kind: 'read',
+      kind: 'once',
+      isFinal: true,
       shape: { revision: 'number' },
       ...limits,
     });

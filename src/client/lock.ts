@@ -3,12 +3,15 @@
  * holder's writes: once the lock is lost, the service rejects them, however late they arrive.
  */
 import type { CallOptions, Calls } from './calls.ts';
-import { invalid, QuorateError } from './errors.ts';
+import { invalid } from './errors.ts';
 import { inPath, type Key } from './item.ts';
+import type { Contender } from './join.ts';
 import { Keys } from './keys.ts';
-import { keepRenewing, type Renewal, stopRenewing } from './lease.ts';
-import { whenFirst } from './queue.ts';
-import { backoffMs, cancellable, type Duration, msOf, nowMs, pause, secondsOf } from './time.ts';
+import { keepRenewing, type Renew, type Renewal, revokeLease, stopRenewing } from './lease.ts';
+import { type Turn, whenFirst } from './queue.ts';
+import { matchesShape } from './shape.ts';
+import { cancellable, type Duration, msOf, nowMs, secondsOf } from './time.ts';
+import { stayAlive } from './wait-until.ts';
 
 export interface LockOptions {
   /** Time until the lock expires if its holder crashes. Default: `30s`. */
@@ -21,22 +24,52 @@ export interface LockOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A held lock. Its writes fail with `fenced-out` once it is lost. */
-export class Lock extends Keys {
+/** Identifies a held lock. It is plain data, so it can be stored or sent as JSON. */
+export interface LockHandle {
+  readonly name: string;
+  readonly token: number;
+  readonly lease: string;
+}
+
+/** Long enough for an attempt that gets no response, an election, and another attempt. */
+const releaseMaxMs = 15_000;
+/** A lock that nothing renews starts with at most this much of its TTL used up. */
+const handleAgeMaxMs = 1_000;
+
+class FencedKeys extends Keys {
   readonly name: string;
   /**
    * The fencing token, which increases with each holder. Another system can use it to reject an
    * earlier holder.
    */
   readonly token: number;
-  private readonly path: string;
-  private readonly renewal: Renewal;
+  protected readonly lease: string;
 
-  constructor(calls: Calls, path: string, name: string, token: number, renewal: Renewal) {
-    super(calls, { 'kv-fence': `${encodeURIComponent(name)}=${token}` });
-    this.path = path;
+  constructor(calls: Calls, { name, token, lease }: LockHandle) {
+    // The lease saves the service from looking up the holder's key.
+    super(calls, {
+      'kv-fence': `${encodeURIComponent(name)}=${token}`,
+      prefer: `lock-lease=${lease}`,
+    });
     this.name = name;
     this.token = token;
+    this.lease = lease;
+  }
+
+  /** The service treats every key under `NAME/` as a client that is waiting for the lock. */
+  protected override mayWrite(key: Key): void {
+    if (String(key).startsWith(`${this.name}/`))
+      throw invalid(`cannot write ${key}: keys under ${this.name}/ are reserved for the lock`);
+  }
+}
+
+/** A held lock. Its writes fail with `fenced-out` once it is lost. */
+export class Lock extends FencedKeys {
+  private readonly renewal: Renewal;
+  private readonly onReleased = stayAlive(this.calls);
+
+  constructor(calls: Calls, handle: LockHandle, renewal: Renewal) {
+    super(calls, handle);
     this.renewal = renewal;
   }
 
@@ -50,26 +83,34 @@ export class Lock extends Keys {
     return !this.signal.aborted && this.renewal.leftMs() > 0;
   }
 
-  /** The service treats every key under `NAME/` as a client that is waiting for the lock. */
-  protected override mayWrite(key: Key): void {
-    if (String(key).startsWith(`${this.name}/`))
-      throw invalid(`cannot write ${key}: keys under ${this.name}/ are reserved for the lock`);
-  }
-
   /** Releases the lock. If the service is unreachable, the lock expires after its `ttl` instead. */
   async release(): Promise<void> {
-    // Tokens are never reused, so a retry cannot release another client's lock.
-    await this.calls
-      .json({
-        method: 'DELETE',
-        path: this.path,
-        headers: { 'if-match': `"${this.token}"` },
-        kind: 'read',
-        shape: { revision: 'number' },
-        ...stopRenewing(this.renewal, responseTimeoutMs),
-      })
-      .catch(() => {});
+    const limits = stopRenewing(this.renewal, releaseMaxMs);
+    await revokeLease(this.calls, this.lease, limits).catch(() => {});
+    this.onReleased();
   }
+}
+
+/** A lock that its holder renews and releases itself. Its writes fail with `fenced-out` once it is lost. */
+export class ManualLock extends FencedKeys {
+  /** Restarts the lock's `ttl`. Throws `lock-lost` if the lock has expired or was released. */
+  async renew(options: CallOptions = {}): Promise<void> {
+    this.calls.settings.checkOptions('renew', options, 'timeout signal');
+    await lockRenewal(this.calls, pathOf('locks', this.name), this.token)({ options });
+  }
+
+  /** Releases the lock, unless it is already gone. Throws if the service is unreachable. */
+  release(options: CallOptions = {}): Promise<void> {
+    this.calls.settings.checkOptions('release', options, 'timeout signal');
+    return revokeLease(this.calls, this.lease, { options });
+  }
+}
+
+export function heldLock(calls: Calls, handle: LockHandle): ManualLock {
+  const shape = { name: 'string', token: 'number', lease: 'string' };
+  if (matchesShape(handle, shape) && /^-?\d+$/.test(handle.lease))
+    return new ManualLock(calls, handle);
+  throw invalid('heldLock() needs the handle that acquireLock() returned');
 }
 
 export interface WireAcquisition {
@@ -77,75 +118,55 @@ export interface WireAcquisition {
   readonly expires_in: number;
 }
 
-/**
- * A GET of a held lock returns the same fields plus `held`, and must not be mistaken for an
- * acquisition.
- */
-const acquisitionShape = { token: 'number', expires_in: 'number', held: 'undefined' };
+const pathOf = (kind: Contender['kind'], name: string) => `/v1/${kind}/${inPath(name, 'a name')}`;
 
-/** The longest time for which the service keeps a waiting request open. */
-const waitMaxMs = 30_000;
-const responseTimeoutMs = 5_000;
-
-/** Acquires a lock, or wins an election. In an election, `owner` is the candidate's value. */
-export async function acquire(
-  calls: Calls,
-  kind: 'locks' | 'elections',
-  name: string,
-  { ttl = '30s', wait, owner = '', signal }: LockOptions,
-): Promise<Lock> {
-  const path = `/v1/${kind}/${inPath(name, 'a name')}`;
-  const untilMs = nowMs() + (wait === undefined ? Infinity : msOf(wait));
-  const fields = { [kind === 'locks' ? 'owner' : 'value']: owner, ttl: secondsOf(ttl) };
-  const hold = async (token: number, ttlMs: number, sinceMs: number) => {
-    const headers = { 'if-match': `"${token}"` };
-    const request = { path: `${path}/renew`, headers, shape: acquisitionShape };
-    const renewal = await keepRenewing(calls, `lock ${name}`, request, ttlMs, sinceMs, signal);
-    return new Lock(calls, path, name, token, renewal);
-  };
-  /**
-   * This client queues with a key of its own. If it cannot, it lets the service wait on its behalf.
-   */
-  let queues = true;
-  for (let failures = 1; ; failures++) {
-    const waitMs = queues ? 0 : Math.max(0, Math.min(waitMaxMs, untilMs - nowMs()));
-    const sentMs = nowMs();
-    try {
-      const acquired = await calls.json<WireAcquisition>({
-        method: 'POST',
-        path: kind === 'locks' ? path : `${path}/campaign`,
-        body: JSON.stringify({ ...fields, wait: Math.floor(waitMs / 1_000) }),
-        kind: 'write',
-        shape: acquisitionShape,
-        options: { signal, timeout: `${waitMs + responseTimeoutMs}ms` },
-        single: true,
-      });
-      return await hold(acquired.token, acquired.expires_in * 1_000, sentMs);
-    } catch (error) {
-      // If the response to an acquisition was lost, the lock is released when its TTL expires.
-      if (!isTransient(error) || nowMs() + 100 >= untilMs) throw error;
-      if (error.code === 'lock-held') {
-        failures = 0;
-        if (queues)
-          try {
-            return await whenFirst(calls, { name, owner, ttl, untilMs, signal }, (token) =>
-              hold(token, msOf(ttl), -Infinity),
-            );
-          } catch (queueError) {
-            if (signal?.aborted) throw queueError;
-            if (nowMs() + 100 >= untilMs) throw error;
-            queues = isTransient(queueError);
-          }
-      }
-      await pause(Math.min(backoffMs(Math.max(1, failures)), untilMs - nowMs()), signal);
-    }
-  }
+function lockRenewal(calls: Calls, path: string, token: number): Renew {
+  const headers = { 'if-match': `"${token}"` };
+  // After a redirect, a GET of a held lock returns the same fields plus `held`.
+  const shape = { token: 'number', expires_in: 'number', held: 'undefined' };
+  const request = { method: 'POST', path: `${path}/renew`, kind: 'read', headers, shape } as const;
+  return async (limits) =>
+    (await calls.json<WireAcquisition>({ ...request, ...limits })).expires_in * 1_000;
 }
 
-/** These codes are not always marked as retryable, but a request for a lock can be repeated after them. */
-function isTransient(error: unknown): error is QuorateError {
-  if (!(error instanceof QuorateError)) return false;
-  return error.retryable || /^(lock-lost|commit-timeout|circuit-open)$/.test(error.code);
+/** Acquires a lock, or wins an election. In an election, `owner` is the candidate's value. */
+export function acquire(calls: Calls, kind: Contender['kind'], name: string, options: LockOptions) {
+  return contend(calls, kind, name, options, async (handle, renew, { ttlMs, sinceMs }) => {
+    const renewal = await keepRenewing(
+      calls,
+      `lock ${name}`,
+      renew,
+      ttlMs,
+      sinceMs,
+      options.signal,
+    );
+    return new Lock(calls, handle, renewal);
+  });
+}
+
+export function acquireHandle(calls: Calls, name: string, options: LockOptions) {
+  return contend(calls, 'locks', name, options, async (handle, renew, { sinceMs }) => {
+    if (nowMs() - sinceMs > handleAgeMaxMs) await renew({ options: { signal: options.signal } });
+    return handle;
+  });
+}
+
+async function contend<T>(
+  calls: Calls,
+  kind: Contender['kind'],
+  name: string,
+  { ttl = '30s', wait, owner = '', signal }: LockOptions,
+  hold: (handle: LockHandle, renew: Renew, turn: Turn) => Promise<T>,
+): Promise<T> {
+  const path = pathOf(kind, name);
+  const untilMs = nowMs() + (wait === undefined ? Infinity : msOf(wait));
+  const [random = 0n] = crypto.getRandomValues(new BigUint64Array(1));
+  // The last twelve bits tell the list of locks whether this is an election (router/locks/kind.ts).
+  const lease = String(((random >> 13n) << 12n) | (kind === 'locks' ? 0x10cn : 0xe1en));
+  const contender = { kind, name, path, owner, ttl: secondsOf(ttl), lease };
+  return whenFirst(calls, contender, untilMs, signal, (turn) =>
+    hold({ name, token: turn.token, lease }, lockRenewal(calls, path, turn.token), turn),
+  );
 }
 
 export interface ElectOptions {

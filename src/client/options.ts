@@ -34,6 +34,11 @@ export interface ConnectOptions {
   readonly after?: number | string | null | undefined;
   /** A Worker's `request.cf`, from which the service behind a binding chooses the nearest replica. */
   readonly cf?: unknown;
+  /**
+   * Lets work under a lock or in `remember` finish after a Worker's client has disconnected. Pass
+   * `(work) => ctx.waitUntil(work)`. A store from `openStore` does not need it.
+   */
+  readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   /** Receives events about retries, queueing, watches and leases, for logs and metrics. */
   readonly onEvent?: EventHandler | undefined;
 }
@@ -44,7 +49,7 @@ export type Service = string | URL | readonly (string | URL)[] | Binding;
 export function callsTo(service: Service, options: ConnectOptions): Calls {
   const { token, tenant, timeout = '30s', attemptTimeout = '5s' } = options;
   const known =
-    'token tenant timeout attemptTimeout concurrency queue breaker consistency after cf onEvent';
+    'token tenant timeout attemptTimeout concurrency queue breaker consistency after cf waitUntil onEvent';
   checkOptions('connect', options, known);
   // A binding is a Proxy, so checking it for a `fetch` property does not work.
   const isUrls = typeof service === 'string' || service instanceof URL || Array.isArray(service);

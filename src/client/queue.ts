@@ -1,74 +1,163 @@
 /**
- * Waits in a lock's queue as etcd's clients do, by creating a key under the lock's name. The
- * creator of the oldest such key holds the lock. A client keeps its position for as long as its
- * lease is alive, across lost connections and however long the other clients hold the lock.
+ * Waits in a lock's queue as etcd's clients do, with a key under the lock's name. The creator of the
+ * oldest such key holds the lock. A waiter asks the service to delete its key if it disconnects, because
+ * a Worker's request that is canceled cannot do that. If it is still alive, it queues again.
  */
 import type { Calls } from './calls.ts';
+import { abortedBy, deadline, within } from './deadline.ts';
 import { QuorateError } from './errors.ts';
+import { amended, isOutOfSubrequests } from './failures.ts';
+import { type Contender, join, keyOf, lockHeld } from './join.ts';
 import { Keys } from './keys.ts';
-import { grantLease, revokeLease, stopRenewing } from './lease.ts';
-import { after, backoffMs, childOf, type Duration, nowMs, onAbort, pause } from './time.ts';
+import { keepRenewing, renewalOf, revokeLease } from './lease.ts';
+import { after, backoffMs, childOf, nowMs, onAbort, pause } from './time.ts';
+import { outlive, stayAlive } from './wait-until.ts';
+import { warnOnce } from './warn.ts';
 import { watch } from './watch.ts';
 
-interface QueueRequest {
-  readonly name: string;
-  readonly owner: string;
-  readonly ttl: Duration;
-  readonly untilMs: number;
-  readonly signal: AbortSignal | undefined;
+/** The lock is held for at least `ttlMs` from `sinceMs`. */
+export interface Turn {
+  readonly token: number;
+  readonly ttlMs: number;
+  readonly sinceMs: number;
+}
+
+/** With less time left, a client does not queue. */
+const waitMinMs = 100;
+/** However short the wait, a request whose outcome is unknown is repeated for this long. */
+const settleMs = 10_000;
+/** After an abort, the caller waits this long for the lease to be revoked. */
+const abortMs = 1_000;
+
+/** Calls `hold` once this client holds the lock. Revokes the lease before it throws. */
+export async function whenFirst<T>(
+  calls: Calls,
+  contender: Contender,
+  untilMs: number,
+  signal: AbortSignal | undefined,
+  hold: (turn: Turn) => Promise<T>,
+): Promise<T> {
+  const settleUntilMs = nowMs() + Math.min(settleMs, calls.settings.timeoutMs);
+  let [hasLease, hasQueued, isUncertain] = [false, false, false];
+  let inFlight: Promise<unknown> | undefined;
+  for (let failures = 1; ; failures++) {
+    const end = stayAlive(calls);
+    const sinceMs = nowMs();
+    const queue = untilMs - sinceMs > waitMinMs;
+    try {
+      if (signal?.aborted) throw abortedBy(signal, false);
+      // An abort does not cancel the request, which could then arrive after the revocation.
+      const joining = join(calls, contender, queue, () => (hasLease = true));
+      const settle = () => (inFlight = undefined);
+      inFlight = joining.then(settle, settle);
+      const { token, expires_in } = await within({ signal, [deadline]: Infinity }, joining);
+      const lease = { ttlMs: expires_in * 1_000, sinceMs };
+      isUncertain = false;
+      hasQueued ||= !token;
+      const turn = token
+        ? { token, ...lease }
+        : await waitInQueue(calls, contender, lease, untilMs, signal, end);
+      if (turn && !signal?.aborted) return await outlive(calls, hold(turn));
+      if (!queue && !signal?.aborted) throw lockHeld(null);
+      // The next request follows soon, because nothing renews the lease until then.
+      failures = Math.min(failures, 3);
+      await outlive(calls, pause(Math.min(backoffMs(failures), untilMs - nowMs()), signal));
+    } catch (error) {
+      const failure = error instanceof QuorateError ? error : undefined;
+      isUncertain ||= failure?.outcome === 'unknown' || !!inFlight;
+      const isHeld = failure?.code === 'lock-held';
+      const limitMs = isUncertain && !isHeld ? Math.max(untilMs, settleUntilMs) : untilMs;
+      const mayRetry =
+        failure && isTransient(failure) && !isOutOfSubrequests(failure, calls.settings.binding);
+      if (!mayRetry || nowMs() + waitMinMs >= limitMs) {
+        const hasLeft =
+          !(hasLease || inFlight) || (await leave(calls, contender, inFlight, signal));
+        if (mayRetry && hasQueued && !isHeld) throw lockHeld(null);
+        if (hasLeft || !isUncertain || !failure) throw error;
+        throw new QuorateError(amended(failure, { outcome: 'unknown' }));
+      }
+      await pause(Math.min(backoffMs(failures), limitMs - nowMs()), signal);
+    } finally {
+      end();
+    }
+  }
+}
+
+/** These codes are not always marked as retryable, but a request for a lock can be repeated after them. */
+function isTransient({ retryable, code, status, outcome }: QuorateError): boolean {
+  if (outcome === 'unknown' && (status >= 500 || /^(unreachable|no-answer)$/.test(code)))
+    return true;
+  return retryable || /^(lock-lost|lease-not-found|circuit-open)$/.test(code);
+}
+
+/** Returns whether the lease is known to be revoked. Otherwise the clients behind wait until it expires. */
+function leave(
+  calls: Calls,
+  { lease }: Contender,
+  inFlight?: Promise<unknown>,
+  signal?: AbortSignal,
+) {
+  const revoke = () => revokeLease(calls, lease, { options: { timeout: '5s' } });
+  const left = outlive(calls, Promise.all([revoke(), inFlight?.then(revoke)]));
+  const limits = { [deadline]: signal?.aborted ? nowMs() + abortMs : Infinity };
+  return within(limits, left).then(Boolean, () => false);
 }
 
 /**
- * Calls `use` with the lock's token once this client is first in the queue. Leaves the queue if it
- * throws.
+ * Returns nothing if the wait ends without the lock, or if the key is gone. Calls `onWatching` once the
+ * service would notice a disconnect.
  */
-export async function whenFirst<T>(
+async function waitInQueue(
   calls: Calls,
-  { name, owner, ttl, untilMs, signal }: QueueRequest,
-  use: (token: number) => Promise<T>,
-): Promise<T> {
-  const controller = childOf(signal);
-  const abort = () => controller.abort();
-  const clear = after(untilMs - nowMs(), abort);
+  contender: Contender,
+  { ttlMs, sinceMs }: Omit<Turn, 'token'>,
+  untilMs: number,
+  outer: AbortSignal | undefined,
+  onWatching: () => void,
+): Promise<Turn | undefined> {
+  const { name, lease } = contender;
+  const renewal = await keepRenewing(
+    calls,
+    `lease ${lease}`,
+    renewalOf(calls, lease),
+    ttlMs,
+    sinceMs,
+    outer,
+  );
+  const stop = childOf(renewal.signal);
+  const { signal } = stop;
+  onAbort(
+    signal,
+    after(untilMs - nowMs(), () => stop.abort()),
+  );
   try {
-    const limits = { signal: controller.signal };
-    const { id: lease, renewal } = await grantLease(calls, ttl, limits);
-    onAbort(renewal.signal, abort);
-    try {
-      const keys = new Keys(calls);
-      const ownKey = `${name}/${BigInt(lease).toString(16)}`;
-      const { revision: token } = await keys.put(ownKey, owner, {
-        lease,
-        ifRevision: 0,
-        ...limits,
-      });
-      for (let failures = 0; ; ) {
-        try {
-          const list = await keys.list({ prefix: `${name}/` }, { keysOnly: true, ...limits });
-          const earlier = list.items.filter(({ createRevision }) => createRevision < token);
-          // Each client waits for the one before it, so that a release wakes one client.
-          const [last] = earlier.sort((a, b) => b.createRevision - a.createRevision);
-          if (!last) return await use(token);
-          const range = { key: last.keyBytes, from: list.revision + 1, only: 'delete' } as const;
-          for await (const _ of watch(calls, { ...range, ...limits })) break;
-          failures = 0;
-        } catch (error) {
-          const isTransient =
-            error instanceof QuorateError && (error.retryable || error.code === 'compacted');
-          if (!isTransient || controller.signal.aborted) throw error;
-          failures += 1;
-          await pause(backoffMs(failures), controller.signal);
-        }
+    const prefix = `${name}/`;
+    const { items, revision } = await new Keys(calls).list({ prefix }, { keysOnly: true, signal });
+    const token = items.find(({ key }) => key === keyOf(contender))?.createRevision;
+    if (!token) return undefined;
+    const earlier = items.filter(({ createRevision }) => createRevision < token);
+    const stray = earlier.find((item) => !item.lease);
+    if (stray)
+      warnOnce(
+        `the key ${stray.key} has no lease, and blocks the lock ${name} until it is deleted`,
+      );
+    const ahead = new Set(earlier.map(({ key }) => key));
+    const range = { prefix, from: revision + 1, only: 'delete', signal } as const;
+    const prefer = `lock-lease=${lease}, lock-waiter=${token}`;
+    // Deletions arrive in order, so a client whose key outlasts all older ones needs no confirmation.
+    if (ahead.size > 0)
+      for await (const { events } of watch(calls, range, { prefer, seen: onWatching })) {
+        if (events.some(({ key }) => key === keyOf(contender))) return undefined;
+        for (const { key } of events) ahead.delete(key);
+        if (ahead.size === 0) break;
       }
-    } catch (error) {
-      // Otherwise the clients behind this one would wait until the lease expires.
-      await revokeLease(calls, lease, stopRenewing(renewal, 5_000)).catch(() => {});
-      throw renewal.signal.reason ?? error;
-    } finally {
-      renewal.stop();
-    }
+    if (ahead.size === 0) return { token, ttlMs, sinceMs: nowMs() + renewal.leftMs() - ttlMs };
+  } catch (error) {
+    // A client that cannot watch keeps repeating its request, which reports any lasting error.
+    if (!(error instanceof QuorateError)) throw error;
   } finally {
-    clear();
-    abort();
+    stop.abort();
+    renewal.stop();
   }
+  return undefined;
 }

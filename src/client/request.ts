@@ -30,6 +30,7 @@ export interface Settings {
   readonly concurrency?: number | undefined;
   readonly queue?: number | undefined;
   readonly breaker?: boolean | undefined;
+  readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   readonly emit: EventHandler;
   /** Warns if `options` has a field that is not in `known`, a list of names separated by spaces. */
   readonly checkOptions: (method: string, options: object, known: string) => void;
@@ -42,8 +43,8 @@ export interface ApiRequest {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array | ReadableStream | undefined;
   /**
-   * A `once` request is a write with an idempotency key, which takes effect once however often it
-   * is sent.
+   * A `once` request is a write that takes effect once however often it is sent, by its nature or
+   * through an idempotency key.
    */
   readonly kind: 'read' | 'write' | 'once';
   readonly options?: CallOptions | undefined;
@@ -57,6 +58,10 @@ export interface ApiRequest {
    * schedule their own retries.
    */
   readonly single?: boolean;
+  /** Ends something that other clients wait for, so it is sent even while the circuit is open. */
+  readonly isFinal?: boolean;
+  /** Called if an attempt has failed, but may have taken effect. */
+  readonly onUnknown?: () => void;
   /** If the response is larger than this, it is not read, and the call returns undefined. */
   readonly bytesMax?: number | undefined;
   /** Accepts a 204 response, for which the call returns undefined. */

@@ -29,6 +29,7 @@ export async function openStream(
   options: Range & WatchOptions,
   from: number | undefined,
   controller: AbortController,
+  prefer?: string,
 ): Promise<AsyncGenerator<Message, void, undefined>> {
   const query = queryOf({ from, only: options.only, prev: options.previous || undefined });
   const clear = after(idleTimeoutMs, () => controller.abort());
@@ -36,7 +37,7 @@ export async function openStream(
     method: 'GET',
     path: `/v1/watch?${rangeQuery(options)}${query && `&${query}`}`,
     kind: 'read',
-    headers: { accept: 'text/event-stream' },
+    headers: { accept: 'text/event-stream', ...(prefer && { prefer }) },
   } as const;
   const { body } = await calls.open(request, controller.signal, /event-stream/).finally(clear);
   if (body === null) throw connectionLost();

@@ -33,6 +33,8 @@ export interface Change {
 export interface WatchHooks {
   /** A revision that the tenant is known to have reached. */
   readonly known?: number;
+  /** The Prefer header, which a browser's shared socket cannot send. */
+  readonly prefer?: string;
   /** Called for each message, including keep-alives. */
   readonly seen?: () => void;
   readonly lost?: (error: QuorateError) => void;
@@ -69,7 +71,7 @@ async function* changes(
         await refuseReplaced(calls, request, known, { options, single: true });
       const messages =
         (await openShared(calls, request, from, controller.signal)) ??
-        (await openStream(calls, request, from, controller));
+        (await openStream(calls, request, from, controller, hooks.prefer));
       base = calls.base;
       emit({ type: 'watch', state: 'open', revision: last });
       // One check of the session's tenant covers all events of this connection.

@@ -393,9 +393,8 @@ describe('a lock', () => {
   });
 
   test('keeps its position in the queue for as long as the holder works', async () => {
-    const other = { ...item, key: 'l/1', create_revision: 5, mod_revision: 5 };
+    const other = { ...item, key: 'l/1', lease: '1', create_revision: 5, mod_revision: 5 };
     const own = { ...item, key: 'l/7', create_revision: 8, mod_revision: 8 };
-    let holders = [other, own];
     let sendEvent = (_: string) => {};
     const stream = () => {
       const start = (to: ReadableStreamDefaultController) => {
@@ -406,12 +405,13 @@ describe('a lock', () => {
     };
     const service: Responder = (request) => {
       if (request.path.startsWith('/v1/watch')) return stream();
-      if (request.method === 'PUT') return json({ revision: 8, created: true })(request);
-      if (request.path.startsWith('/v1/leases')) return json({ id: '7', ttl: 30 })(request);
+      if (request.path.startsWith('/v1/leases'))
+        return json({ id: '7', ttl: 30, revision: 11 })(request);
       if (request.method === 'GET')
-        return json({ items: holders, next_cursor: null, revision: 9 })(request);
-      const isTaken = request.method === 'POST' && request.path.startsWith('/v1/locks/l?');
-      return isTaken ? problem(409, 'lock-held', { retryable: true })(request) : held(request);
+        return json({ items: [other, own], next_cursor: null, revision: 9 })(request);
+      if (!request.body) return held(request);
+      own.key = `l/${BigInt(JSON.parse(request.body).lease).toString(16)}`;
+      return json({ expires_in: 30 }, 202)(request);
     };
     const { db, sent } = fakeService([service]);
     const locked = db.withLock('l', ({ token }) => token);
@@ -419,13 +419,12 @@ describe('a lock', () => {
       await pass(10_000);
       sendEvent(': ping\n\n');
     }
-    holders = [own];
     const gone = { revision: 10, events: [{ type: 'delete', key: 'l/1', mod_revision: 10 }] };
     sendEvent(`id: 10\nevent: change\ndata: ${JSON.stringify(gone)}\n\n`);
     expect(await settled(locked)).toBe(8);
     const count = (text: string) => sent.filter(({ path }) => path.startsWith(text)).length;
-    expect([count('/v1/kv/l/'), count('/v1/locks/l?'), count('/v1/watch')]).toEqual([1, 2, 1]);
-    expect(count('/v1/leases/7/keepalive')).toBeGreaterThan(50);
+    expect([count('/v1/locks/l?'), count('/v1/watch')]).toEqual([1, 1]);
+    expect(count('/v1/leases/')).toBeGreaterThan(50);
   });
 
   test('retries its release if the response was lost', async () => {

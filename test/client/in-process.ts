@@ -19,6 +19,7 @@ export interface TestConnection {
   readonly events: ClientEvent[];
   /** The method and path of each request. */
   readonly requests: string[];
+  fetch(url: string, init?: RequestInit): Promise<Response>;
   /** Compacts the history, for which the library has no method. */
   compact(revision: number): Promise<void>;
   /** Breaks every open response, as when a proxy restarts. */
@@ -65,7 +66,7 @@ export function inProcess(options: ConnectOptions = {}): TestConnection {
     );
   };
   const db = connect({ fetch }, { onEvent: (event) => events.push(event), ...options });
-  return Object.assign(connection, { db });
+  return Object.assign(connection, { db, fetch });
 }
 
 export async function until(description: string, condition: () => boolean): Promise<void> {

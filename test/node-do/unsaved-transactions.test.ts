@@ -8,7 +8,7 @@ import {
   slidingWindow,
   tokenBucket,
 } from '../../src/client/entries/rate-limit.ts';
-import { connect, QuorateError } from '../../src/client/index.ts';
+import { connect, type LockHandle, QuorateError } from '../../src/client/index.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
@@ -100,7 +100,7 @@ describe('adopting rules 18', () => {
     expect((rowsOf(group) - before) / 200).toBeLessThan(4);
   });
 
-  it('a tenant with only gets, puts, locks and single increments can still be rolled back', async () => {
+  it('a tenant with only gets, puts, REST locks and single increments can still be rolled back', async () => {
     const { fleet, group, db, run } = await start();
     const { revision } = await run(db.put('a', '1', { ttl: '1h' }));
     await run(db.put('a', '2', { ttl: '1h', ifRevision: revision }));
@@ -108,8 +108,11 @@ describe('adopting rules 18', () => {
     await run(db.touch('b', { ttl: '2h' }));
     await run(db.increment('n', { ttl: '1h', once: true }));
     await run(db.delete('a'));
-    await run(db.withLock('job', (lock) => lock.put('c', '1', { ttl: '1h' })));
-    await run(db.withLock('job', (lock) => lock.increment('n')));
+    await run(fleet.request('POST', '/v1/locks/job', {}));
+    const lock = db.heldLock((await run(db.locks()))[0] as LockHandle);
+    await run(lock.put('c', '1', { ttl: '1h' }));
+    await run(lock.increment('n'));
+    await run(db.remember('r', () => 1, { ttl: '1h' }));
     await run(fleet.request('PUT', '/admin/tenants/acme', {}));
     expect(machineAt(group, 1).rulesVersion).toBe(17);
     expect(machineAt(fleet.group('_system'), 1).rulesVersion).toBeLessThan(18);

@@ -46,6 +46,14 @@ export async function until(condition: () => unknown): Promise<void> {
   while (!condition()) await scheduler.wait(5);
 }
 
+/** Returns a function with which any program can make the current caller's visitor disconnect. */
+export function disconnector(): () => void {
+  const invocation = current.getStore() as Invocation;
+  return () => {
+    invocation.isLeaving = true;
+  };
+}
+
 /** Makes `send` one of the current caller's calls, at which a fault can strike. */
 export async function call<T>(send: () => Promise<T>): Promise<T> {
   const invocation = current.getStore();

@@ -1,0 +1,90 @@
+/** The request that acquires a lock or enters its queue. It names the lease, so it can be repeated. */
+import type { Calls } from './calls.ts';
+import { isCode, QuorateError } from './errors.ts';
+import { Keys } from './keys.ts';
+import { renewalOf } from './lease.ts';
+
+export interface Contender {
+  readonly kind: 'locks' | 'elections';
+  readonly name: string;
+  readonly path: string;
+  readonly owner: string;
+  readonly ttl: number;
+  readonly lease: string;
+}
+
+export interface Joined {
+  /** Absent if the client has to wait for its turn. */
+  readonly token?: number;
+  readonly expires_in: number;
+}
+
+const options = { timeout: '5s' } as const;
+const post = { method: 'POST', kind: 'write', single: true, options } as const;
+
+export const keyOf = ({ name, lease }: Contender) => `${name}/${BigInt(lease).toString(16)}`;
+
+export function lockHeld(holder: object | null): QuorateError {
+  const message = 'lock-held: another client holds the lock; retry later, or increase `wait`';
+  const details = { holder };
+  return new QuorateError({ code: 'lock-held', status: 409, retryable: true, message, details });
+}
+
+/** Without `queue`, throws `lock-held` if the lock is held. Calls `onLease` if the lease may exist. */
+export async function join(
+  calls: Calls,
+  contender: Contender,
+  queue: boolean,
+  onLease: () => void,
+) {
+  const { kind, path, owner, ttl, lease } = contender;
+  try {
+    const joined = await calls.json<Joined>({
+      ...post,
+      path: kind === 'locks' ? path : `${path}/campaign`,
+      body: JSON.stringify({ [kind === 'locks' ? 'owner' : 'value']: owner, ttl, lease, queue }),
+      // After a redirect, a GET of a held lock returns the same fields plus `held`.
+      shape: { expires_in: 'number', held: 'undefined' },
+    });
+    onLease();
+    return joined;
+  } catch (error) {
+    if (!(error instanceof QuorateError)) throw error;
+    // A revocation would get no further than this redirect or login page.
+    if (error.code === 'not-quorate' && error.status < 400) throw error;
+    if (error.outcome === 'unknown' || error.details.lease) onLease();
+    if (!error.message.startsWith('bad-request: lease')) throw error;
+    return joinInSteps(calls, contender, queue, onLease);
+  }
+}
+
+/** For servers before 0.6.0, which reject the field `lease`. */
+async function joinInSteps(
+  calls: Calls,
+  contender: Contender,
+  queue: boolean,
+  onLease: () => void,
+) {
+  const { path, owner, ttl, lease } = contender;
+  const ownToken = async () => {
+    type State = { held: boolean; token: number; lease: string };
+    const { held, ...holder } = await calls.read<State>(path, { held: 'boolean' }, options);
+    if (held && holder.lease !== lease && !queue) throw lockHeld(holder);
+    return holder.lease === lease ? { token: holder.token } : {};
+  };
+  if (!queue) await ownToken();
+  onLease();
+  const body = JSON.stringify({ id: lease, ttl });
+  const expires_in = await calls
+    .json<{ ttl: number }>({ ...post, path: '/v1/leases', body, shape: { ttl: 'number' } })
+    .then(
+      (granted) => granted.ttl,
+      async (error) => {
+        if (!isCode(error, 'lease-exists')) throw error;
+        return (await renewalOf(calls, lease)({ options })) / 1_000;
+      },
+    );
+  // A repeated put keeps the key's create revision, and therefore its position.
+  await new Keys(calls).put(keyOf(contender), owner, { lease, ...options });
+  return { expires_in, ...(await ownToken()) } as Joined;
+}

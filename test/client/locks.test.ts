@@ -1,0 +1,281 @@
+/** Locks whose clients disconnect, lose responses, or continue in another request. */
+import { describe, expect, test, vi } from 'vitest';
+import { defaultTenant } from '../../src/api/member.ts';
+import type { Client } from '../../src/client/index.ts';
+import { anonymous } from '../../src/group/credentials.ts';
+import { WatchSession } from '../../src/group/watch/session.ts';
+import { attachmentOf } from '../../src/node-do/watch/attachments.ts';
+import { problem } from './fake.ts';
+import { inProcess, type TestConnection } from './in-process.ts';
+import { intercepted, losing } from './intercept.ts';
+
+const owners = async (db: Client) =>
+  (await db.list({ prefix: 'l/' })).items
+    .toSorted((a, b) => a.createRevision - b.createRevision)
+    .map((item) => item.text());
+
+const post = ({ fetch }: TestConnection, body: object) =>
+  fetch('http://a/v1/locks/l', { method: 'POST', body: JSON.stringify(body) });
+
+/** Queues without the library. Returns a function that disconnects, and waits until the member has noticed. */
+async function rawWaiter(service: TestConnection, lease: string, headers: object = {}) {
+  const joined = await post(service, { lease, queue: true, owner: lease });
+  expect(joined.status).toBe(202);
+  const prefer = `lock-lease=${lease}, lock-waiter=${joined.headers.get('kv-revision')}`;
+  const { body, status } = await service.fetch('http://a/v1/watch?prefix=l/', {
+    headers: { prefer, ...headers },
+  });
+  expect(status).toBe(200);
+  return async () => {
+    await body?.cancel();
+    await expect.poll(() => service.group.sizes?.watches).toBe(0);
+    await service.db.put('later', '');
+  };
+}
+
+describe('a waiter that disconnects', () => {
+  test.each([false, true])('leaves the queue (the member hibernates: %s)', async (hibernates) => {
+    const service = inProcess();
+    await service.db.acquireLock('l', { owner: 'holder' });
+    const disconnect = await rawWaiter(service, '7');
+    if (hibernates) service.group.hibernate();
+    await disconnect();
+    await expect.poll(() => owners(service.db)).toEqual(['holder']);
+  });
+
+  test('stays unless it has asked to leave', async () => {
+    const service = inProcess();
+    await service.db.acquireLock('l', { owner: 'holder' });
+    await (await rawWaiter(service, '7', { prefer: '' }))();
+    expect(await owners(service.db)).toEqual(['holder', '7']);
+  });
+
+  test('stays if the credentials of its watch cannot write', async () => {
+    const service = inProcess();
+    await service.db.acquireLock('l', { owner: 'holder' });
+    const body = JSON.stringify({ name: 'reader', scope: 'read' });
+    const created = await service.fetch('http://a/v1/tokens', { method: 'POST', body });
+    const { token } = (await created.json()) as { token: string };
+    await (await rawWaiter(service, '7', { authorization: `Bearer ${token}` }))();
+    expect(await owners(service.db)).toEqual(['holder', '7']);
+  });
+
+  test('stays once it holds the lock, even if its removal was already on the way', async () => {
+    const service = inProcess();
+    const { db, group } = service;
+    const holder = db.heldLock(await db.acquireLock('l'));
+    const disconnect = await rawWaiter(service, '7');
+    const [leave] = group.wires.flatMap(
+      ({ end }) => attachmentOf(end)?.watches[0]?.watch?.waiter?.leave ?? [],
+    );
+    await holder.release();
+    await disconnect();
+    await group.apply(leave?.op.value as Uint8Array);
+    expect(await owners(db)).toEqual(['7']);
+  });
+
+  test('queues again if it is alive, while the others keep their order', async () => {
+    const service = inProcess();
+    const { db, group } = service;
+    const holder = db.heldLock(await db.acquireLock('l', { owner: 'holder' }));
+    const link = new AbortController();
+    const flaky = intercepted(service, async (request, send) => {
+      const response = await send();
+      if (request !== 'GET /v1/watch' || link.signal.aborted) return response;
+      return new Response(response.body?.pipeThrough(new TransformStream(), link), response);
+    });
+    const order: string[] = [];
+    const waiting: Promise<unknown>[] = [];
+    for (const [owner, client] of Object.entries({ a: flaky, b: db, c: db })) {
+      waiting.push(client.withLock('l', () => order.push(owner), { owner }));
+      await expect.poll(() => group.sizes?.watches).toBe(waiting.length);
+    }
+    link.abort();
+    await expect.poll(() => owners(db)).toEqual(['holder', 'b', 'c', 'a']);
+    expect(order).toEqual([]);
+    await holder.release();
+    await Promise.all(waiting);
+    expect(order).toEqual(['b', 'c', 'a']);
+  });
+});
+
+test('a waiter whose key is deleted together with the older ones acquires the lock anew', async () => {
+  const { db, group } = inProcess();
+  await db.acquireLock('l');
+  const token = db.withLock('l', (lock) => lock.token);
+  await expect.poll(() => group.sizes?.watches).toBe(1);
+  const { revision } = await db.delete({ prefix: 'l/' });
+  expect(await token).toBeGreaterThan(revision);
+});
+
+test('a waiter that cannot watch still gets the lock', async () => {
+  const service = inProcess();
+  const holder = service.db.heldLock(await service.db.acquireLock('l'));
+  const db = intercepted(service, async (request, send) =>
+    request === 'GET /v1/watch'
+      ? holder.release().then(() => new Response('', { status: 403 }))
+      : send(),
+  );
+  expect(await db.withLock('l', () => 'held')).toBe('held');
+});
+
+test('lock-held after a wait names the holder, or the key that blocks the lock', async () => {
+  const { db } = inProcess();
+  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
+  await db.acquireLock('l', { owner: 'me' });
+  await expect(db.acquireLock('l', { wait: '200ms' })).rejects.toMatchObject({
+    details: { holder: { owner: 'me' } },
+  });
+  expect(warn).not.toHaveBeenCalled();
+  await db.put('blocked/data', '');
+  await expect(db.acquireLock('blocked', { wait: '0s' })).rejects.toThrow(
+    'blocked/data has no lease',
+  );
+  const waiting = db.acquireLock('blocked');
+  await expect.poll(() => warn.mock.calls.join()).toContain('blocked/data has no lease');
+  await db.delete('blocked/data');
+  await waiting;
+  warn.mockRestore();
+});
+
+describe('repeated requests', () => {
+  const uses = {
+    lock: (db) => db.withLock('l', () => {}),
+    'try-lock': (db) => db.withLock('l', () => {}, { wait: '0s' }),
+    async election(db) {
+      for await (const _ of db.elect('l', 'me')) break;
+    },
+    handle: async (db) => db.heldLock(await db.acquireLock('l')).release(),
+    lease: async (db) => (await db.leases.grant('1m')).end(),
+  } satisfies Record<string, (db: Client) => Promise<void>>;
+
+  describe.each(Object.entries(uses))('a %s leaves nothing behind', (_, use) => {
+    test.each([1, 2])('if response %i is lost', async (number) => {
+      const service = inProcess();
+      await use(intercepted(service, losing(number)));
+      expect(await service.db.leases.list()).toEqual([]);
+    });
+
+    test('if the leader crashes during the release', async () => {
+      const service = inProcess();
+      const crashes = [problem(504, 'commit-timeout', { outcome: 'unknown' }) as () => Response];
+      await use(
+        intercepted(service, async (request, send) =>
+          ((request.startsWith('DELETE') && crashes.pop()) || send)(),
+        ),
+      );
+      expect([crashes, await service.db.leases.list()]).toEqual([[], []]);
+    });
+  });
+
+  test('a release is sent while the circuit is open', async () => {
+    const service = inProcess();
+    const db = intercepted(service, (request, send) =>
+      request.startsWith('PUT') ? Promise.reject(new Error('lost')) : send(),
+    );
+    await db.withLock('l', async () => {
+      const put = () => db.put('a', '').catch(({ code }) => code);
+      await expect.poll(put, { interval: 1 }).toBe('circuit-open');
+    });
+    expect(await owners(service.db)).toEqual([]);
+  });
+
+  test('an aborted acquisition is undone, even if it arrives after the first revocation', async () => {
+    const service = inProcess();
+    const stop = new AbortController();
+    const revoked = Promise.withResolvers<void>();
+    const kept: Promise<unknown>[] = [];
+    const db = intercepted(
+      service,
+      (request, send) => {
+        stop.abort();
+        return request.startsWith('POST')
+          ? revoked.promise.then(send)
+          : send().finally(revoked.resolve);
+      },
+      { waitUntil: (work) => kept.push(work) },
+    );
+    await expect(db.acquireLock('l', { signal: stop.signal })).rejects.toMatchObject({
+      code: 'aborted',
+    });
+    await Promise.all(kept);
+    expect(await service.db.list({ prefix: 'l/' })).toMatchObject({ items: [], revision: 3 });
+  });
+
+  test('of concurrent try-locks one wins, and the others leave no lease', async () => {
+    const { db } = inProcess();
+    const tries = await Promise.allSettled(
+      [1, 2, 3].map(() => db.acquireLock('l', { wait: '0s' })),
+    );
+    expect(tries.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+    expect(await db.leases.list()).toHaveLength(1);
+  });
+
+  test.each([{ queue: true }, { lease: '7', wait: 1 }, { lease: '0' }])(
+    '%j is refused',
+    async (body) => {
+      expect((await post(inProcess(), body)).status).toBe(400);
+    },
+  );
+});
+
+test('a handle survives JSON, and cannot affect a later holder', async () => {
+  const { db } = inProcess();
+  const lock = db.heldLock(JSON.parse(JSON.stringify(await db.acquireLock('l', { ttl: '1h' }))));
+  await lock.put('a', 'first');
+  await lock.renew();
+  await lock.release();
+  const next = await db.acquireLock('l', { owner: 'next' });
+  await lock.release();
+  await expect(lock.renew()).rejects.toMatchObject({ code: 'lock-lost' });
+  for (const former of [lock, db.heldLock({ ...next, token: lock.token })])
+    await expect(former.put('a', 'late')).rejects.toMatchObject({ code: 'fenced-out' });
+  expect([await owners(db), (await db.get('a'))?.text()]).toEqual([['next'], 'first']);
+  expect(() => db.heldLock({ name: 'l' } as never)).toThrow('needs the handle');
+});
+
+test('a fenced write needs no read, and a waiter no request when its turn comes', async () => {
+  const { db, group, requests } = inProcess();
+  const holder = db.heldLock(await db.acquireLock('l'));
+  const next = db.withLock('l', () => requests.at(-1), { ttl: '1h' });
+  await expect.poll(() => group.sizes?.watches).toBe(1);
+  const sent: unknown[] = [];
+  group.beforeRequest = ({ request }) => void sent.push(request.op.case);
+  await holder.put('a', '');
+  expect(sent).toEqual(['command']);
+  await holder.release();
+  expect(await next).toMatch(/^DELETE/);
+});
+
+test('a lock adopts rules 18, and a similar transaction does not', async () => {
+  const { db, group } = inProcess();
+  const rules = () => group.host.member.status().rules?.applied;
+  const lease = await db.leases.grant('1m');
+  const count = { type: 'list', prefix: 'a/', count_only: true } as const;
+  const then = [{ type: 'put', key: 'a/b', value: '', lease: lease.id }, count] as const;
+  await db.txn({ then });
+  await lease.end();
+  expect(rules()).toBeLessThan(18);
+  await db.withLock('l', () => {});
+  await expect.poll(rules).toBe(18);
+});
+
+test("a waiter in a watch's own request does not reach the member", async () => {
+  const { group } = inProcess();
+  const session = new WatchSession({
+    env: group.env,
+    tenant: defaultTenant,
+    credentials: anonymous,
+  });
+  const spec = {
+    key: Uint8Array.of(1),
+    rangeEnd: new Uint8Array(),
+    from: 0n,
+    waiter: { token: 2n },
+  };
+  session.watch(0, spec);
+  await session.next();
+  const watches = group.wires.flatMap(({ end }) => attachmentOf(end)?.watches ?? []);
+  session.close();
+  expect(watches.map(({ watch }) => watch?.waiter)).toEqual([undefined]);
+});
