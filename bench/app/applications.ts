@@ -42,6 +42,11 @@ export const applications = {
     classes: { VISITORS: 'Visitor', SESSIONS: 'Session' },
     tenants: {},
   },
+  plainLock: {
+    bundle: await bundleFile('bench/app/plain-lock.worker.ts'),
+    classes: { LOCKS: 'Locks' },
+    tenants: {},
+  },
   operations: onQuorate(operationsBundle),
 } satisfies Record<string, Application>;
 

@@ -1,12 +1,13 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [prices]
- * By default, it runs all parts but the last.
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [locks] [prices]
+ * By default, it runs all parts but the last two.
  */
 import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
 import {
+  locks,
   measureNewTenantBytes,
   measurePrice,
   reads,
@@ -108,6 +109,10 @@ const parts: Record<string, () => Promise<void>> = {
       },
     );
   },
+  locks: () =>
+    printTable(['Workload', ...billHeadings], locks, async (workload) =>
+      billCells(await measurePrice(workload)),
+    ),
   async prices() {
     const cellsOf = async (workload: Workload) => billCells(await measurePrice(workload));
     const monthly = [...billHeadings, 'Dollars per month'];
@@ -127,4 +132,5 @@ if (!chosen.every((name) => Object.hasOwn(parts, name))) {
 console.log("All figures are emulated in virtual time. None was measured on Cloudflare's network.");
 console.log("Requests share no calls, which is openStore's default, unless a row says otherwise.");
 for (const [name, run] of Object.entries(parts))
-  if (chosen.length === 0 ? name !== 'prices' : chosen.includes(name)) await run();
+  if (chosen.length === 0 ? !['locks', 'prices'].includes(name) : chosen.includes(name))
+    await run();

@@ -35,6 +35,9 @@ const operations = {
   fixedWindow: check(fixedWindow(rate)),
   slidingWindow: check(slidingWindow(rate)),
   tokenBucket: check(tokenBucket(rate)),
+  lock: (db, n) => db.withLock(`locks/${n}`, (lock) => lock.put('key', n)),
+  rememberMiss: (db, n) => db.remember(`results/${n}`, () => session, { ttl: '1m' }),
+  rememberHit: (db) => db.remember('result', () => session, { ttl: '5h' }),
 } satisfies Record<string, (db: Client, n: number) => Promise<unknown>>;
 
 export type Operation = keyof typeof operations;

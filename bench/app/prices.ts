@@ -7,7 +7,7 @@ import type { Operation } from './operations.worker.ts';
 
 export interface Workload extends Load {
   readonly name: string;
-  readonly operation: Operation | 'scrape';
+  readonly operation: Operation | 'scrape' | 'plainLock';
   /** Otherwise, the operations start at random times. */
   readonly isEvenlySpaced?: boolean;
   /** The tenant's settings. */
@@ -34,6 +34,16 @@ export const sessionsAndLimits: readonly Workload[] = [
   { name: '10 checks a second, `fixedWindow`', operation: 'fixedWindow', ...busy },
   { name: 'The same with `slidingWindow`', operation: 'slidingWindow', ...busy },
   { name: 'The same with `tokenBucket`', operation: 'tokenBucket', ...busy },
+];
+
+const steady = { perSecond: 1, count: 400, runInSeconds: 100 };
+
+export const locks: readonly Workload[] = [
+  { name: 'A lock every second', operation: 'lock', ...steady },
+  { name: '20 locks a second', operation: 'lock', perSecond: 20, count: 1_200 },
+  { name: 'A lock on one plain Durable Object', operation: 'plainLock', ...steady },
+  { name: '`remember`, a miss every second', operation: 'rememberMiss', ...steady },
+  { name: '`remember`, a hit every second', operation: 'rememberHit', ...steady },
 ];
 
 const inAsia = { perSecond: 10, count: 1_200, runInSeconds: 60, origin: 'apac' } as const;
@@ -64,11 +74,13 @@ export const scrapes: readonly Workload[] = [
 /** All operations go through one isolate. */
 export function measurePrice(workload: Workload): Promise<Bill> {
   const { operation, perSecond, count, isEvenlySpaced, settings, origin = 'weur' } = workload;
-  return withSite(applications.operations, async (site) => {
+  const isPlain = operation === 'plainLock';
+  return withSite(isPlain ? applications.plainLock : applications.operations, async (site) => {
     const { world } = site;
-    await site.operate('PUT', '/v1/kv/key', {});
+    if (!isPlain) await site.operate('PUT', '/v1/kv/key', {});
     if (settings) await site.operate('PATCH', '/admin/tenants/default', settings);
     const isolate = site.newIsolate(origin);
+    if (operation === 'rememberHit') await world.settle(isolate('/rememberHit/0'));
     async function run(n: number): Promise<void> {
       const atMs = ((isEvenlySpaced ? n : world.random() * count) * 1_000) / perSecond;
       await new Promise<void>((resolve) => world.schedule(atMs, resolve));

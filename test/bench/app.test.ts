@@ -11,7 +11,7 @@ import {
   measureSteadyLoad,
 } from '../../bench/app/measurements.ts';
 import { EmulatedObject } from '../../bench/app/object.ts';
-import { measurePrice, sessionsAndLimits, writes } from '../../bench/app/prices.ts';
+import { locks, measurePrice, sessionsAndLimits, writes } from '../../bench/app/prices.ts';
 import { expectSuccess, Visitors } from '../../bench/app/visitors.ts';
 import { median } from '../../bench/support/statistics.ts';
 
@@ -85,7 +85,7 @@ it('finds the rate at which a shared object saturates', async () => {
   expect(rate).toBeLessThan(525);
 });
 
-it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4)])(
+it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4), ...locks.slice(2, 3)])(
   'the manual has the price of $operation',
   async (workload) => {
     const page = readFileSync('docs/reference/costs.md', 'utf8');
