@@ -58,7 +58,7 @@ function runNightly(then: string) {
     writeFileSync(join(cwd, name), script, { mode: 0o755 });
   }
   const env = { PATH: `${cwd}:${process.env.PATH}`, TEST_SEED: '7' };
-  const { status, stdout } = spawnSync('.ci/nightly', { cwd, env, encoding: 'utf8' });
+  const { status, stdout } = spawnSync(join(cwd, '.ci/nightly'), { cwd, env, encoding: 'utf8' });
   return { status, stdout, calls: readFileSync(join(cwd, 'calls'), 'utf8').split('\n') };
 }
 
