@@ -1,6 +1,6 @@
 // @module-tag long
 /** Members that return after a recovery has given up their group (consensus rule 23). */
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { type GroupStatus, newestOf } from '../../src/group/status.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { type Operator, scenario } from './lost-majority.ts';
@@ -21,57 +21,6 @@ async function readThrough(run: Operator, slot: number) {
   return run.read('default', slot).finally(heal);
 }
 
-scenario('a restarted node checks before its first response', { nodes: 3 }, async (run) => {
-  await recoverWithoutOthers(run);
-  run.block((_, from) => from.slot === 1);
-  run.start(2, 3);
-  expect(await readThrough(run, 2)).toBe(503);
-  expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
-  for (const site of [1, 2, 3]) expect(await run.read('default', site)).toBe(2);
-});
-
-scenario('members stop once a partition heals, but not before', { nodes: 3 }, async (run) => {
-  await recoverWithoutOthers(run);
-  const heal = run.block((_, from, to) => (from.site === 1) !== (to.site === 1));
-  run.start(2, 3);
-  for (const site of [2, 3]) await readThrough(run, site);
-  expect(await run.read('default', 2)).toBe(1);
-  heal();
-  await run.send('PUT', '/v1/kv/k', 3, { site: 2 });
-  await run.fleet.sleep(5_000);
-  expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
-});
-
-scenario('idle members stop, and only an operator erases them', { nodes: 3 }, async (run) => {
-  const group = await recoverWithoutOthers(run);
-  run.start(2, 3);
-  await run.fleet.sleep(hour);
-  run.start(2, 3);
-  expect((await run.send('PUT', '/v1/members', { voters: [1, 2, 3] })).status).not.toBe(200);
-  expect((await run.send('POST', '/v1/recover', { place: 2, group })).status).toBe(412);
-  expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
-  for (const place of [2, 3]) await run.ok('POST', '/v1/recover', { place, group, successor: 1 });
-  expect(run.states('default')).toEqual(['running', 'empty', 'empty']);
-  await run.ok('PUT', '/v1/members', { voters: [1, 2, 3] });
-  await run.fleet.sleep(2_000);
-  run.stop(1);
-  expect(await run.read('default')).toBe(2);
-});
-
-scenario('a tenant grows past its stopped members', { nodes: 3 }, async (run) => {
-  await run.create('acme');
-  run.stop(2, 3);
-  await run.recover('acme');
-  await run.put('acme', 2);
-  run.start(2, 3);
-  await run.fleet.sleep(10 * minute);
-  for (const size of [1, 3]) await run.ok('PATCH', '/admin/tenants/acme', { size });
-  await run.fleet.sleep(minute);
-  expect(run.states('acme').sort()).toEqual(['running', 'stopped', 'stopped']);
-  run.stop(1);
-  expect(await run.read('acme')).toBe(2);
-});
-
 /** Recovers `acme` from member 1, and lets the members 7 and 8 return. */
 async function recoverOnCloudflare(run: Operator) {
   await run.create('acme');
@@ -85,20 +34,79 @@ async function recoverOnCloudflare(run: Operator) {
   expect(run.states('acme', [7, 8])).toEqual(['stopped', 'stopped']);
 }
 
-scenario('a purge erases stopped members on Cloudflare', { nodes: 0 }, async (run) => {
-  await recoverOnCloudflare(run);
-  await run.ok('DELETE', '/admin/tenants/acme?purge=1');
-  expect(run.states('acme', [7, 8])).toEqual(['empty', 'empty']);
-});
+describe('rule 23: a member stops on proof that its group was given up', () => {
+  scenario('a restarted node checks before its first response', { nodes: 3 }, async (run) => {
+    await recoverWithoutOthers(run);
+    run.block((_, from) => from.slot === 1);
+    run.start(2, 3);
+    expect(await readThrough(run, 2)).toBe(503);
+    expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
+    for (const site of [1, 2, 3]) expect(await run.read('default', site)).toBe(2);
+  });
 
-scenario('a stopped member takes over if the new group is lost', { nodes: 0 }, async (run) => {
-  await recoverOnCloudflare(run);
-  const heal = run.block((id, from, to) => id === 'acme' && [from.slot, to.slot].includes(1));
-  await run.recover('acme', 7);
-  heal();
-  await run.fleet.sleep(hour);
-  expect(run.states('acme', [1, 7, 8])).toEqual(['stopped', 'running', 'stopped']);
-  expect(await run.read('acme')).toBe(1);
+  scenario('members stop once a partition heals, but not before', { nodes: 3 }, async (run) => {
+    await recoverWithoutOthers(run);
+    const heal = run.block((_, from, to) => (from.site === 1) !== (to.site === 1));
+    run.start(2, 3);
+    for (const site of [2, 3]) await readThrough(run, site);
+    expect(await run.read('default', 2)).toBe(1);
+    heal();
+    await run.send('PUT', '/v1/kv/k', 3, { site: 2 });
+    await run.fleet.sleep(5_000);
+    expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
+  });
+
+  scenario('idle members stop, and only an operator erases them', { nodes: 3 }, async (run) => {
+    const group = await recoverWithoutOthers(run);
+    run.start(2, 3);
+    await run.fleet.sleep(hour);
+    run.start(2, 3);
+    expect((await run.send('PUT', '/v1/members', { voters: [1, 2, 3] })).status).not.toBe(200);
+    expect((await run.send('POST', '/v1/recover', { place: 2, group })).status).toBe(412);
+    expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
+    for (const place of [2, 3]) await run.ok('POST', '/v1/recover', { place, group, successor: 1 });
+    expect(run.states('default')).toEqual(['running', 'empty', 'empty']);
+    await run.ok('PUT', '/v1/members', { voters: [1, 2, 3] });
+    await run.fleet.sleep(2_000);
+    run.stop(1);
+    expect(await run.read('default')).toBe(2);
+  });
+
+  scenario('a tenant grows past its stopped members', { nodes: 3 }, async (run) => {
+    await run.create('acme');
+    run.stop(2, 3);
+    await run.recover('acme');
+    await run.put('acme', 2);
+    run.start(2, 3);
+    await run.fleet.sleep(10 * minute);
+    for (const size of [1, 3]) await run.ok('PATCH', '/admin/tenants/acme', { size });
+    await run.fleet.sleep(minute);
+    expect(run.states('acme').sort()).toEqual(['running', 'stopped', 'stopped']);
+    run.stop(1);
+    expect(await run.read('acme')).toBe(2);
+  });
+
+  scenario('a purge erases stopped members on Cloudflare', { nodes: 0 }, async (run) => {
+    await recoverOnCloudflare(run);
+    await run.ok('DELETE', '/admin/tenants/acme?purge=1');
+    expect(run.states('acme', [7, 8])).toEqual(['empty', 'empty']);
+  });
+
+  scenario('a stopped member takes over if the new group is lost', { nodes: 0 }, async (run) => {
+    await recoverOnCloudflare(run);
+    const heal = run.block((id, from, to) => id === 'acme' && [from.slot, to.slot].includes(1));
+    await run.recover('acme', 7);
+    heal();
+    await run.fleet.sleep(hour);
+    expect(run.states('acme', [1, 7, 8])).toEqual(['stopped', 'running', 'stopped']);
+    expect(await run.read('acme')).toBe(1);
+  });
+
+  test('a longer log does not make a member of the old group the newest', () => {
+    const old = { born: true, groupId: 'a', commitIndex: 90 };
+    const recovered = { born: true, groupId: 'b', commitIndex: 9, givenUp: ['a'] };
+    expect(newestOf({ members: [old, recovered] } as unknown as GroupStatus)).toBe(recovered);
+  });
 });
 
 for (const nodes of [0, 3])
@@ -112,9 +120,3 @@ for (const nodes of [0, 3])
     await run.ok('GET', '/admin/tenants/acme');
     await run.create('next');
   });
-
-test('a longer log does not make a member of the old group the newest', () => {
-  const old = { born: true, groupId: 'a', commitIndex: 90 };
-  const recovered = { born: true, groupId: 'b', commitIndex: 9, givenUp: ['a'] };
-  expect(newestOf({ members: [old, recovered] } as unknown as GroupStatus)).toBe(recovered);
-});

@@ -51,7 +51,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a longer log does not make a member of the old group the newest',
   },
   {
-    rule: 23,
     bug: 'a rebuild begins although a majority responds',
     within: 'chooseSurvivors',
     find: '2 * survivors.length > nodes.length',
@@ -59,7 +58,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a rebuild does not begin if a majority responds',
   },
   {
-    rule: 23,
     bug: "a rebuild begins during another node's rebuild",
     within: 'chooseSurvivors',
     find: 'isTaken ||',
@@ -67,7 +65,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'only one of two survivors rebuilds',
   },
   {
-    rule: 23,
     bug: 'a rebuild uses the oldest copy',
     within: 'findCopies',
     find: 'termOf(b) - termOf(a) || b.lastIndex - a.lastIndex',
@@ -75,7 +72,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a rebuild uses the newest copy',
   },
   {
-    rule: 23,
     bug: 'a rebuild ignores a member that is slow to respond',
     within: 'rebuildGroup',
     find: 'if (silent)',
@@ -83,7 +79,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a rebuild uses the newest copy',
   },
   {
-    rule: 23,
     bug: 'a rebuild reopens a deleted tenant',
     within: 'rebuildGroup',
     find: '!recovery && !newest.isDeleted',
@@ -91,7 +86,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a rebuild reopens no deleted tenant',
   },
   {
-    rule: 23,
     bug: 'a lost tenant starts empty during a rebuild',
     within: 'isAcceptedByMajority',
     find: '!list.rebuiltBy',
@@ -99,7 +93,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a tenant without a copy never starts empty',
   },
   {
-    rule: 23,
     bug: 'a lost tenant starts empty after a rebuild',
     within: 'markAsLost',
     find: '[...empty, ...founding]',
@@ -107,7 +100,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a tenant without a copy never starts empty',
   },
   {
-    rule: 23,
     bug: 'a group ignores the changes of a recovered registry',
     within: 'finishChange',
     find: 'isOverruled &&',
@@ -115,7 +107,6 @@ export const recoveryMutants: readonly Mutant[] = [
     foundBy: 'a change takes effect although the registry has lost earlier ones',
   },
   {
-    rule: 23,
     bug: '--force-new-cluster acts at every start',
     within: 'useForceFlag',
     find: 'existsSync(recordIn(dataDirectory))',
