@@ -31,8 +31,10 @@ export class Operator extends BaseOperator {
   }
 
   /** Returns the value, or else the status. */
-  async read(name: string, site = this.anyRouter()) {
-    const { json, status } = await this.send('GET', `/t/${name}/v1/kv/k`, undefined, { site });
+  async read(name: string, site = this.anyRouter(), query = '') {
+    const { json, status } = await this.send('GET', `/t/${name}/v1/kv/k${query}`, undefined, {
+      site,
+    });
     return status === 200 ? Number(json.value) : status;
   }
 

@@ -16,14 +16,15 @@ async function recoverWithoutOthers(run: Operator) {
 }
 
 /** Sends the request to one member, as a router does that knows it as the leader. */
-async function readThrough(run: Operator, slot: number) {
+async function readThrough(run: Operator, slot: number, query = '') {
   const heal = run.block((id, from, to) => id === 'default' && !from.slot && to.slot !== slot);
-  return run.read('default', slot).finally(heal);
+  return run.read('default', slot, query).finally(heal);
 }
 
 /** Recovers `acme` from member 1, and lets the members 7 and 8 return. */
 async function recoverOnCloudflare(run: Operator) {
-  await run.create('acme');
+  // An implicit tenant has no record that lists its slots.
+  await run.put('acme', 1);
   await run.ok('PUT', '/t/acme/v1/members', { voters: [1, 7, 8] });
   await run.fleet.sleep(hour);
   const heal = run.block((_, from, to) => from.slot > 5 || to.slot > 5);
@@ -39,7 +40,7 @@ describe('rule 23: a member stops on proof that its group was given up', () => {
     await recoverWithoutOthers(run);
     run.block((_, from) => from.slot === 1);
     run.start(2, 3);
-    expect(await readThrough(run, 2)).toBe(503);
+    expect(await readThrough(run, 2, '?consistency=serializable')).toBe(503);
     expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
     for (const site of [1, 2, 3]) expect(await run.read('default', site)).toBe(2);
   });
