@@ -282,6 +282,7 @@ const ownSecret = 'store.ts';
 const storeEnvOf = perEnv((env: QuorateEnv) => ({
   ...withConfig(env, { apiToken: ownSecret, hasApiToken: true }),
   ticketSecret: configOf(env).apiToken,
+  isEmbedded: true,
 }));
 const tickEnvOf = perEnv((env: QuorateEnv) => ({ ...storeEnvOf(env), batchesPerTick: true }));
 

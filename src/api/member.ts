@@ -7,6 +7,9 @@
 import type { ActiveMinute } from './activity.ts';
 import type { ConversionStatus } from './conversion.ts';
 
+/** On `memberPaths.watch`: the socket's first WatchAsk in base64. Members before 0.6.0 ignore it. */
+export const firstAskHeader = 'quorate-first-ask';
+
 export const memberPaths = {
   /** Router to member: MemberRequest -> MemberReply (member.proto). */
   client: 'http://member/client',

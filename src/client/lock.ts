@@ -8,7 +8,7 @@ import { inPath, type Key } from './item.ts';
 import type { Contender } from './join.ts';
 import { Keys } from './keys.ts';
 import { keepRenewing, type Renew, type Renewal, revokeLease, stopRenewing } from './lease.ts';
-import { type Turn, whenFirst } from './queue.ts';
+import { releaseMaxMs, type Turn, whenFirst } from './queue.ts';
 import { matchesShape } from './shape.ts';
 import { cancellable, type Duration, msOf, nowMs, secondsOf } from './time.ts';
 import { stayAlive } from './wait-until.ts';
@@ -31,8 +31,6 @@ export interface LockHandle {
   readonly lease: string;
 }
 
-/** Long enough for an attempt that gets no response, an election, and another attempt. */
-const releaseMaxMs = 15_000;
 /** A lock that nothing renews starts with at most this much of its TTL used up. */
 const handleAgeMaxMs = 1_000;
 

@@ -26,8 +26,10 @@ export interface Turn {
 const waitMinMs = 100;
 /** However short the wait, a request whose outcome is unknown is repeated for this long. */
 const settleMs = 10_000;
-/** After an abort, the caller waits this long for the lease to be revoked. */
-const abortMs = 1_000;
+/** How long a caller that gives up waits for its lease to be revoked. */
+const leaveMs = { aborted: 1_000, failed: 5_000 };
+/** Long enough for an attempt that gets no response, an election, and another attempt. */
+export const releaseMaxMs = 15_000;
 
 /** Calls `hold` once this client holds the lock. Revokes the lease before it throws. */
 export async function whenFirst<T>(
@@ -97,9 +99,9 @@ function leave(
   inFlight?: Promise<unknown>,
   signal?: AbortSignal,
 ) {
-  const revoke = () => revokeLease(calls, lease, { options: { timeout: '5s' } });
+  const revoke = () => revokeLease(calls, lease, { options: { timeout: `${releaseMaxMs}ms` } });
   const left = outlive(calls, Promise.all([revoke(), inFlight?.then(revoke)]));
-  const limits = { [deadline]: signal?.aborted ? nowMs() + abortMs : Infinity };
+  const limits = { [deadline]: nowMs() + leaveMs[signal?.aborted ? 'aborted' : 'failed'] };
   return within(limits, left).then(Boolean, () => false);
 }
 

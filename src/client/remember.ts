@@ -30,6 +30,12 @@ export type Work<T> = (claim: { readonly signal: AbortSignal }) => T | Promise<T
 
 /** How often a caller that cannot watch tries to claim the key. */
 const pollMs = 1_000;
+/**
+ * With `openStore`, a watch keeps a request running for 30 s after its visitor has left. After a long
+ * wait, a pause without one lets the runtime end the request before it begins work that it cannot finish.
+ */
+const longWaitMs = 5_000;
+const unwatchedMs = 500;
 
 export async function remember<T>(
   calls: Calls,
@@ -38,11 +44,13 @@ export async function remember<T>(
   { ttl, claimTtl = '30s', signal }: RememberOptions,
 ): Promise<T> {
   if (!msOf(claimTtl) || !msOf(ttl ?? claimTtl)) throw invalid('ttl and claimTtl must be above 0');
+  const sinceMs = nowMs();
   let item = await new Keys(calls).get(key, { signal });
   for (let revision = item?.revision ?? 0; ; ) {
     if (item && !stateOf(item).done)
       item = await nextResult(calls, key, revision, msOf(claimTtl), signal);
     if (item) return stateOf(item).value as T;
+    if (calls.settings.binding && nowMs() - sinceMs > longWaitMs) await pause(unwatchedMs, signal);
     const claim = new Claim(calls, key, claimTtl);
     const end = stayAlive(calls);
     try {

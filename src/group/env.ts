@@ -14,6 +14,8 @@ export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
   readonly routerRegion?: RouterRegion | undefined;
   /** Only requests of the same tick share a call, so none depends on another invocation. */
   readonly batchesPerTick?: boolean;
+  /** The router runs in the application's own request, and is not told when that is canceled. */
+  readonly isEmbedded?: boolean;
   /** The trace of the request that this env serves, if it is traced or may be logged. */
   readonly trace?: RequestTracer;
 }

@@ -4,6 +4,7 @@
  */
 
 import { DurableObject } from 'cloudflare:workers';
+import { base64Decode } from '@bufbuild/protobuf/wire';
 import { configureClock, dateMs, SteadyClock, setBackMs, steadyMs } from '../api/clock.ts';
 import { Link } from '../api/cluster/link.ts';
 import { registerMember } from '../api/cluster/local-members.ts';
@@ -34,6 +35,7 @@ import {
 } from '../api/location-hints.ts';
 import {
   type FoundingVerdict,
+  firstAskHeader,
   lagHeader,
   type MemberName,
   type MemberStatus,
@@ -280,8 +282,11 @@ export class RaftNode extends DurableObject<RaftNodeEnv> {
     if (request.headers.get('upgrade') !== 'websocket') return new Response(null, { status: 426 });
     const [client, server] = Object.values(new WebSocketPair()) as [WebSocket, WebSocket];
     this.ctx.acceptWebSocket(server);
-    if (this.member.onWatch(this.socketOf(server)))
+    if (this.member.onWatch(this.socketOf(server))) {
+      const ask = request.headers.get(firstAskHeader);
+      if (ask) void this.member.onWatchMessage(this.socketOf(server), base64Decode(ask));
       return new Response(null, { status: 101, webSocket: client });
+    }
     server.close(closeCode.again, 'not a member of a group');
     return new Response(null, { status: this.member.isGone ? 410 : 503 });
   }

@@ -1,11 +1,12 @@
 /** Locks whose clients disconnect, lose responses, or continue in another request. */
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { defaultTenant } from '../../src/api/member.ts';
-import type { Client } from '../../src/client/index.ts';
+import { type Client, connect } from '../../src/client/index.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { WatchSession } from '../../src/group/watch/session.ts';
 import { attachmentOf } from '../../src/node-do/watch/attachments.ts';
-import { problem } from './fake.ts';
+import { createRouter } from '../../src/router/app.ts';
+import { fakeTime, problem } from './fake.ts';
 import { inProcess, type TestConnection } from './in-process.ts';
 import { intercepted, losing } from './intercept.ts';
 
@@ -202,6 +203,27 @@ describe('repeated requests', () => {
     expect(await service.db.list({ prefix: 'l/' })).toMatchObject({ items: [], revision: 3 });
   });
 
+  test('an aborted acquisition is undone, even if the first revocations get no response', async () => {
+    const stop = new AbortController();
+    const kept: Promise<unknown>[] = [];
+    let isRevoked = false;
+    fakeTime();
+    onTestFinished(() => void vi.useRealTimers());
+    const electedMs = performance.now() + 2_000;
+    const fetch = async (_: string, init?: RequestInit) => {
+      stop.abort();
+      if (init?.method === 'POST') return Response.json({ token: 2, expires_in: 30 });
+      if (performance.now() < electedMs) await new Promise(() => {});
+      isRevoked = true;
+      return Response.json({ revision: 3 });
+    };
+    const db = connect({ fetch }, { waitUntil: (work) => kept.push(work) });
+    const failure = db.acquireLock('l', { signal: stop.signal }).catch(({ code }) => code);
+    await vi.runAllTimersAsync();
+    await Promise.all(kept);
+    expect([await failure, isRevoked]).toEqual(['aborted', true]);
+  });
+
   test('of concurrent try-locks one wins, and the others leave no lease', async () => {
     const { db } = inProcess();
     const tries = await Promise.allSettled(
@@ -217,6 +239,31 @@ describe('repeated requests', () => {
       expect((await post(inProcess(), body)).status).toBe(400);
     },
   );
+});
+
+test('a token that is limited to a prefix can wait, write and release', async () => {
+  const service = inProcess();
+  const body = JSON.stringify({ name: 'app', scope: 'write', prefixes: ['app/'] });
+  const created = await service.fetch('http://a/v1/tokens', { method: 'POST', body });
+  expect(created.ok).toBe(true);
+  const db = connect({ fetch: service.fetch }, { token: Object(await created.json()).token });
+  await Promise.all([1, 2].map(() => db.withLock('app/l', (lock) => lock.put('app/a', ''))));
+  expect(await service.db.leases.list()).toEqual([]);
+  expect(await db.remember('app/b', () => 1)).toBe(1);
+});
+
+test('the router finishes a release even if its client disconnects', async () => {
+  const { db, group } = inProcess();
+  const { lease } = await db.acquireLock('l');
+  const kept: Promise<unknown>[] = [];
+  const ctx = { waitUntil: (work: Promise<unknown>) => kept.push(work) };
+  await createRouter().request(
+    `/v1/leases/${lease}`,
+    { method: 'DELETE' },
+    group.env,
+    ctx as never,
+  );
+  expect(await Promise.all(kept)).toContainEqual(expect.any(Response));
 });
 
 test('a handle survives JSON, and cannot affect a later holder', async () => {

@@ -9,11 +9,17 @@
  */
 
 import { create, toBinary } from '@bufbuild/protobuf';
+import { base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs, jitteredBackoffMs, sleep, steadyDelay, steadyMs } from '../../api/clock.ts';
 import type { AuthCaller } from '../../api/gen/member_pb.js';
-import { type LockWaiter, type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
+import {
+  type LockWaiter,
+  type WatchAsk,
+  WatchAskSchema,
+  type WatchCreate,
+} from '../../api/gen/watch_pb.js';
 import { isReplicaSlot } from '../../api/location-hints.ts';
-import type { TenantId } from '../../api/member.ts';
+import { firstAskHeader, type TenantId } from '../../api/member.ts';
 import type { Subrequests } from '../../api/subrequests.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';
 import type { Credentials } from '../credentials.ts';
@@ -24,7 +30,13 @@ import { hasLeader } from '../leader.ts';
 import { avoidMember, watchSlot } from '../nearest.ts';
 import { isOutOfSubrequests } from '../platform-errors.ts';
 import { type GroupView, type MemberView, tickMs, viewOf } from './liveness.ts';
-import { type OpenedSocket, openFirst, openMemberSocket, openSocketAt } from './member-socket.ts';
+import {
+  abandon,
+  type OpenedSocket,
+  openFirst,
+  openMemberSocket,
+  openSocketAt,
+} from './member-socket.ts';
 import { PingedSocket } from './pinged-socket.ts';
 import { Probes } from './probes.ts';
 import { identifyWatcher } from './watcher.ts';
@@ -76,6 +88,12 @@ const retryMaxMs = 2_000;
  * another router.
  */
 const failuresMax = 100;
+/** A waiter that has lost its visitor ends this soon, or gets the lock with 20 s left to run. */
+const parkEveryTicks = 9;
+/** Long enough for the members to confirm that the sockets are closed. */
+const parkMs = 500;
+/** A member that opens the socket even later removes the waiter, which then queues again. */
+const parkWithinMs = 60_000;
 
 export class MemberConnection implements Connection {
   private readonly options: ConnectionOptions;
@@ -107,6 +125,7 @@ export class MemberConnection implements Connection {
    * then.
    */
   private caller: AuthCaller | null = null;
+  private waiterWatch: WatchCreate | null = null;
 
   constructor(options: ConnectionOptions, listener: SocketListener) {
     const env = { ...options.env, subrequests: this.failWhenSubrequestsExhausted() };
@@ -130,17 +149,18 @@ export class MemberConnection implements Connection {
   }
 
   send(request: WatchAsk['ask'], stream = 0): void {
-    if (request.case === 'create' && this.caller) request.value.caller = this.caller;
-    // This also drops a waiter that a client has sent, whose credentials the member would trust.
-    if (request.case === 'create') request.value.waiter = this.options.waiter;
+    if (request.case === 'create') {
+      if (this.caller) request.value.caller = this.caller;
+      // This also drops a waiter that a client has sent, whose credentials the member would trust.
+      request.value.waiter = this.options.waiter;
+      if (this.options.waiter) this.waiterWatch = request.value;
+    }
     const { socket } = this;
     if (!socket) return;
     // These must not see an older state than the client has seen at the leader.
     const linearizable =
       (request.case === 'create' || request.case === 'progress') && this.mayLag(socket);
-    socket.send(
-      toBinary(WatchAskSchema, create(WatchAskSchema, { ask: request, stream, linearizable })),
-    );
+    socket.send(encodeAsk(request, stream, linearizable));
   }
 
   leave(): void {
@@ -268,6 +288,27 @@ export class MemberConnection implements Connection {
     this.listener.lost();
   }
 
+  /**
+   * Lets the runtime end a waiter's request if its visitor has left, which any accepted socket prevents
+   * for 30 s. Meanwhile a silent watch on a socket that is not accepted yet keeps the waiter's position.
+   */
+  private async park(): Promise<void> {
+    const { socket, waiterWatch } = this;
+    const { env, tenant } = this.options;
+    if (!socket || !waiterWatch || !env.isEmbedded) return;
+    const value = { ...waiterWatch, slot: 1, from: 0n, noPut: true, noDelete: true };
+    const cancel = { case: 'cancel', value: value.slot } as const;
+    const headers = { [firstAskHeader]: base64Encode(encodeAsk({ case: 'create', value })) };
+    const next = await openSocketAt(env, tenant, socket.member.slot, parkWithinMs, headers);
+    if (!next || this.socket !== socket) return abandon(next?.socket, encodeAsk(cancel));
+    this.isOpening = true;
+    this.handleDisconnect();
+    this.probes.close();
+    await sleep(parkMs);
+    this.attachSocket(next);
+    this.send(cancel);
+  }
+
   private tick(): void {
     const { credentials, requireLeader } = this.options;
     if (dateMs() >= (credentials.untilMs ?? Number.POSITIVE_INFINITY)) {
@@ -282,6 +323,7 @@ export class MemberConnection implements Connection {
     if (this.socket) this.check(this.socket);
     if (this.options.requireQuorum) void this.endWithoutQuorum();
     this.endIfStranded();
+    if (this.ticks % parkEveryTicks === 0) void this.park();
   }
 
   /** The client may reach the group through another router. */
@@ -338,6 +380,9 @@ export class MemberConnection implements Connection {
     this.handleDisconnect();
   }
 }
+
+const encodeAsk = (ask: WatchAsk['ask'], stream = 0, linearizable = false) =>
+  toBinary(WatchAskSchema, create(WatchAskSchema, { ask, stream, linearizable }));
 
 /** Makes later requests and watches skip `slot` and look for the leader elsewhere. */
 function avoid(tenant: TenantId, slot: number, instead: number | undefined): void {

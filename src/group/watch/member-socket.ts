@@ -95,11 +95,12 @@ export async function openSocketAt(
   tenant: TenantId,
   slot: number,
   withinMs: number,
+  headers: Readonly<Record<string, string>> = {},
 ): Promise<OpenedSocket | null> {
   const request = new AbortController();
   const open = async () =>
     memberStub(env, tenant, slot).fetch(memberPaths.watch, {
-      headers: { upgrade: 'websocket' },
+      headers: { ...headers, upgrade: 'websocket' },
       signal: request.signal,
     });
   const opening = open();
@@ -116,7 +117,8 @@ export async function openSocketAt(
   }
 }
 
-function abandon(socket: WebSocket | null | undefined): void {
+export function abandon(socket: WebSocket | null | undefined, last?: Uint8Array): void {
   socket?.accept();
+  if (last) socket?.send(last);
   socket?.close(1000, 'the connection is no longer needed');
 }

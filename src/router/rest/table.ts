@@ -241,6 +241,7 @@ export const routes: readonly Route[] = [
   }),
   route('DELETE', '/v1/leases/{id}', 'caller', {
     responses: { 200: json(responseSchemas.revision) },
+    finishes: true,
     serve: ({ call, pathParam }) => revokeLease(call, leaseIdOf(pathParam)),
   }),
   route('POST', '/v1/leases/{id}/keepalive', 'caller', {

@@ -60,5 +60,6 @@ export async function elect(caller: Caller, args: Args) {
 }
 
 export function remember(caller: Caller, args: Args) {
+  if (args.isLeaving) leaving.push(disconnector());
   return clientOf(caller, args).remember(args.name, () => work(args), { claimTtl: args.ttl });
 }

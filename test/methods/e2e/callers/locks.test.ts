@@ -1,6 +1,7 @@
 // @module-tag long
 /** Locks, elections and `remember` in a Worker, while their callers fail and leaders crash. */
 import { randomUUID } from 'node:crypto';
+import { setTimeout } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { atEachCall, faultKinds, type Rig, startRig } from '../../../support/callers/rig.ts';
 import { waits } from '../../../support/waits.ts';
@@ -75,8 +76,7 @@ describe.each(['store', 'binding'] as const)('via %s', (via) => {
     const name = randomUUID();
     const holder = await hold(name);
     const args = { name, ttl: '1h' };
-    // An embedded store's socket keeps its request running for as long as `waitUntil` would.
-    const options = { via, waitUntilMs: via === 'store' ? 100 : waits.job };
+    const options = { via, waitUntilMs: waits.job };
     const visits = [1, 2, 3].map(() => rig.run('lock', { ...args, isLeaving: true }, options));
     await expect.poll(watchCount).toBe(3);
     const patient = rig.run('lock', { ...args, owner: 'patient' }, { via });
@@ -94,6 +94,29 @@ describe.each(['store', 'binding'] as const)('via %s', (via) => {
     await patient;
     expect((await traceOf(name)).owners).toEqual(['patient']);
   });
+});
+
+it('with openStore, a long wait ends abandoned requests, and the others keep their order', async () => {
+  const [name, key] = [randomUUID(), randomUUID()];
+  const holder = await hold(name);
+  await rig.db.put(key, { claim: '0'.repeat(32) });
+  const options = { via: 'store', waitUntilMs: waits.job } as const;
+  const runs = [rig.run('remember', { name: key, ttl: '1h', isLeaving: true }, options)];
+  for (const owner of ['a', 'b', 'gone']) {
+    runs.push(rig.run('lock', { name, owner, ttl: '1h', isLeaving: owner === 'gone' }, options));
+    await expect.poll(watchCount).toBe(runs.length);
+  }
+  const connected = (await queueOf(name)).filter((item) => item.text() !== 'gone');
+  await rig.run('giveUp');
+  // After 30 s, the runtime would end the request anyway.
+  await expect.poll(() => queueOf(name), { timeout: 28_000, interval: 250 }).toEqual(connected);
+  await rig.db.delete(key);
+  await holder.release();
+  await Promise.all(runs);
+  await expect.poll(watchCount).toBe(0);
+  expect((await traceOf(name)).owners).toEqual([...'ab']);
+  await setTimeout(1_000);
+  expect(await rig.db.get(key)).toBeNull();
 });
 
 it("waiters keep their order across a leader's crash", async () => {
