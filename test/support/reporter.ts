@@ -97,7 +97,8 @@ export class QuietReporter extends DefaultReporter {
 /** A line for each failed test, so that you can start on it before a long run ends. */
 function failuresOf(file: TestModule): string[] {
   return [...file.children.allTests('failed')].map(
-    (test) => `  ${test.name}: ${test.result().errors?.[0]?.message.slice(0, 200)}\n`,
+    (test) =>
+      `  ${test.name}: ${test.result().errors?.[0]?.message.split('\n')[0]?.slice(0, 200)}\n`,
   );
 }
 

@@ -57,10 +57,18 @@ function runNightly(then: string) {
     const script = `#!/bin/sh\necho $LONG_TESTS ${name} "$@" >>calls\n${then}`;
     writeFileSync(join(cwd, name), script, { mode: 0o755 });
   }
-  const env = { PATH: `${cwd}:${process.env.PATH}`, TEST_SEED: '7' };
-  const { status, stdout } = spawnSync(join(cwd, '.ci/nightly'), { cwd, env, encoding: 'utf8' });
+  const env = { PATH: `${cwd}:${process.env.PATH}`, TEST_SEED: '7', TMPDIR: cwd };
+  // In its own process group, a stand-in can signal the whole script, as Ctrl-C does.
+  const options = { cwd, env, encoding: 'utf8', detached: true } as const;
+  const { status, stdout } = spawnSync(join(cwd, '.ci/nightly'), options);
   return { status, stdout, calls: readFileSync(join(cwd, 'calls'), 'utf8').split('\n') };
 }
+
+const replaysIn = (stdout: string) =>
+  stdout
+    .split('== to replay the failures\n')[1]
+    ?.match(/^[^#].*/gm)
+    ?.toSorted();
 
 it('.ci/nightly runs all tests without a filter', { tags: 'linux' }, () => {
   const { status, calls } = runNightly('');
@@ -73,15 +81,33 @@ it('.ci/nightly continues after failures, and ends with their replay commands', 
 }, () => {
   const { status, stdout } = runNightly(`case "$*" in
     test) exit 1 ;;
-    *'--first 7 '*--nodes) printf '  replay: seed %s\\n' 8 9; exit 1 ;;
+    *'--first 7 '*--nodes) printf '  replay: seed %s\\n' 8 9 8; exit 1 ;;
   esac`);
   expect(status).toBe(1);
-  expect(stdout.split('== to replay the failures\n')[1]?.match(/^[^#].*/gm)).toEqual([
+  expect(replaysIn(stdout)).toEqual([
     'env TEST_SEED=7 LONG_TESTS=true npm test',
     'seed 8',
     'seed 9',
   ]);
 });
+
+it.for(['INT', 'TERM'])(
+  '.ci/nightly stops at SIG%s, and lists the failures so far',
+  { tags: 'linux' },
+  (signal) => {
+    const { status, stdout, calls } = runNightly(`case "$*" in
+    test) exit 1 ;;
+    *--regressions*)
+      echo 'replay: seed 8'
+      until grep -qr 'seed 8' tmp.*; do sleep 0.1; done
+      trap 'exit 1' INT
+      kill -${signal} 0 ;;
+  esac`);
+    expect(status).not.toBe(0);
+    expect(calls.at(-2)).toContain('--regressions');
+    expect(replaysIn(stdout)).toEqual(['env TEST_SEED=7 LONG_TESTS=true npm test', 'seed 8']);
+  },
+);
 
 it('.ci/programs runs every test with real programs that .ci/run does not', () => {
   const [, exclusions] =
