@@ -261,8 +261,9 @@ async function load({ settings, prefix, entry }: Source, limits: CallOptions) {
     // A later request has succeeded meanwhile.
     if (sentMs < (entry.latest?.confirmedMs ?? 0)) return;
     // A request that timed out in a frozen process reveals nothing about the service.
-    const isOwnFault = beat.stalled() || isOutOfSubrequests(error, settings.binding);
-    entry.outage = isOwnFault ? undefined : { error, atMs: nowFor(entry) };
+    if (beat.stalled()) entry.outage = undefined;
+    else if (!isOutOfSubrequests(error, settings.binding))
+      entry.outage = { error, atMs: nowFor(entry) };
     if (entry.latest) settings.emit({ type: 'config', state: 'stale', prefix, error });
     return error;
   } finally {

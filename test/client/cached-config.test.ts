@@ -112,6 +112,22 @@ test('keeps the values during an outage, in which only the first call waits', as
   expect(await flags()).toMatchObject({ ageMs: 0, error: null });
 });
 
+test('a request without subrequests does not make others wait during an outage', async () => {
+  const { service, flags, settle } = await setUp();
+  await flags();
+  service.fault = status(503);
+  nowMs += 60_000;
+  await flags({}, { timeout: '50ms' });
+  service.fault = () => Promise.reject(new Error('Too many subrequests.'));
+  nowMs += 5_000;
+  await flags();
+  await settle();
+  service.urls.length = 0;
+  service.fault = status(503);
+  expect(await flags({}, { timeout: '50ms' })).toMatchObject({ error: { status: 503 } });
+  expect(service.urls).toEqual([]);
+});
+
 test.each([401, 403])('drops the values after a %i, even in the background', async (code) => {
   const { service, flags, settle } = await setUp();
   await flags();

@@ -176,6 +176,20 @@ describe('openStore', () => {
     expect(valuesOf(await rig.runTogether(runs))).toEqual(runs.map(() => 'value'));
   });
 
+  it.for(['reset', 'subrequests'] as const)(
+    'finishes creating a tenant after a %s fault in its first caller',
+    { tags: 'nightly' },
+    (kind) =>
+      atEachCall(kind, async (fault) => {
+        const tenant = `${kind}-${fault.when}-${fault.call}`;
+        const first = await rig.run('countIn', tenant, { fault });
+        const outcome = first.value ? 'applied' : (first.error?.outcome ?? 'unknown');
+        const { value } = await rig.run('countIn', tenant);
+        expect(versionsAfter[outcome as keyof typeof versionsAfter]).toContain(Number(value) - 1);
+        return first;
+      }),
+  );
+
   it('never sends the write of an object that is reset before its commit', async () => {
     for (let microtasks = 0; microtasks <= 200; microtasks += 10) {
       const job = randomUUID();

@@ -174,3 +174,9 @@ function holdBatch(): void {
     await gather?.call(this, batch);
   };
 }
+
+/** Increments a key of a tenant that may not exist yet. Returns the new value. */
+export const countIn = (_: Caller, tenant: string) =>
+  openStore(env, tenant, { create: true })
+    .increment('count', { timeout })
+    .then(({ value }) => value);
