@@ -159,7 +159,7 @@ function inWorker(share: Share, onResult: (result: Result) => void): Promise<voi
 
 async function printVerdict(report: Report): Promise<void> {
   console.log(report.leastText());
-  if (report.isShort) process.exitCode = 1;
+  if (report.isShort || report.seeds === 0) process.exitCode = 1;
   const [worst] = report.failures;
   if (!worst) return;
   process.exitCode = 1;

@@ -23,7 +23,10 @@ it('every test file belongs to a Vitest project', () => {
   const elsewhere = new Set(find(unitFiles.exclude.filter((glob) => glob.startsWith('test/'))));
   const units = find(unitFiles.include).filter((file) => !elsewhere.has(file));
   const included = [...units, ...find(Object.values(projectFiles).flat())];
-  const all = find(['{bench,examples,scripts,src,test}/**/*.{test,spec}.*']);
+  const all = find([
+    '*.{test,spec}.*',
+    '{bench,deploy,docs,examples,scripts,src,test}/**/*.{test,spec}.*',
+  ]);
   expect(all.length).toBeGreaterThan(0);
   expect([...included, example].toSorted()).toEqual(all.toSorted());
   expect(commandsOf('test/methods/e2e/package.test.ts')).toContain('tests of examples/backend');
@@ -106,6 +109,17 @@ it.for(['INT', 'TERM'])(
     expect(status).not.toBe(0);
     expect(calls.at(-2)).toContain('--regressions');
     expect(replaysIn(stdout)).toEqual(['env TEST_SEED=7 LONG_TESTS=true npm test', 'seed 8']);
+  },
+);
+
+it.for(['sim', 'sim/deployment'])(
+  'test/%s fails if it had no time for any seed',
+  { tags: 'nightly' },
+  (folder) => {
+    const args = [join(root, 'test', folder, 'main.ts'), '--minutes', '0.00001'];
+    const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    expect(stdout).toMatch(/^0 seeds/m);
+    expect(status).toBe(1);
   },
 );
 

@@ -70,4 +70,4 @@ for (; count < seedsMax && minutes() < minutesMax; count += 1) {
   }
 }
 console.log(`${count} seeds in ${minutes().toFixed(1)} minutes, ${failures} failed`);
-process.exitCode = failures === 0 ? 0 : 1;
+process.exitCode = count > 0 && failures === 0 ? 0 : 1;
