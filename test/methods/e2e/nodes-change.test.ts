@@ -4,11 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
+import { slotsPath } from '../../../src/api/cluster/nodes.ts';
 import { nodeOptionsOf } from '../../../src/cli/cluster-flags.ts';
 import { type Cluster, readCluster } from '../../../src/serving/cluster-file.ts';
 import { joinCluster } from '../../../src/serving/founding.ts';
 import type { NodeOptions } from '../../../src/serving/node-options.ts';
-import { sendWithProof } from '../../../src/serving/peer-http.ts';
+import { nodesOf, sendWithProof } from '../../../src/serving/peer-http.ts';
 import { optionsForNodes, withNodes } from '../../support/nodes.ts';
 import { type Server, startServer, withServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
@@ -217,6 +218,10 @@ it('a lost node is removed, and a new node replaces it in all tenants', {
     await untilReady(joined);
     await fill(joined, 'new');
     await expectEverywhere([first, second, joined], 'new');
+    // A purge finds the copies on a node through this list.
+    const { url, headers } = nodesOf(readCluster(joined.dataDir) as Cluster).at(-1) ?? {};
+    const noted = await fetch(`${url}${slotsPath}default`, { headers: { ...headers } });
+    expect(await noted.json()).toEqual([{ tenant: 'default', place: 1004, suffix: '' }]);
     // The cluster survives one more failure.
     await second.kill9();
     await untilServed(joined, 'new');
