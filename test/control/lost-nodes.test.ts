@@ -6,7 +6,7 @@ import { defaultTenant, systemTenant } from '../../src/api/member.ts';
 import { shrinkToSlot } from '../../src/control/members/group-move.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { membersOf } from '../sim/deployment/members.ts';
-import { joinNode, requestRemoval, retireNode } from '../sim/deployment/nodes.ts';
+import { addNode, joinNode, requestRemoval, retireNode } from '../sim/deployment/nodes.ts';
 import { holdsData, peerUrlOf } from '../sim/deployment/sites.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -183,6 +183,16 @@ scenario('a node that never started is removed after `default` was replaced', 3,
   }
   await requestRemoval(run, 4);
   await run.expectSettled();
+});
+
+scenario('a node is listed once if a deleted `default` has moved onto it', 3, async (run) => {
+  await addNode(run, () => run.ok('POST', '/admin/tenants/default/replace', {}));
+  await run.fleet.sleep(minute);
+  await retireNode(run, 3);
+  await run.fleet.sleep(minute);
+  await run.ok('POST', '/admin/tenants/default/undelete', { id: 'default', replace: true });
+  const { json } = await run.insist('POST', '/v3/cluster/member/list', { linearizable: true });
+  expect(json.members).toHaveLength(3);
 });
 
 scenario('a node keeps its ID if the `default` that it was added to returns', 3, async (run) => {

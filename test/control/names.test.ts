@@ -90,7 +90,9 @@ describe('rule 19: a name has at most one open group', () => {
     const { id, router } = await createOld(site);
     site.group(id).refuse = () => true;
     await site.must('DELETE', path);
-    expect(JSON.stringify(await site.restore())).toContain('the name acme is not free yet');
+    expect(JSON.stringify(await site.restore({ revive: ['acme'] }))).toContain(
+      'the name acme is not free yet',
+    );
     expect((await site.call('DELETE', '/admin/restore')).status).toBe(503);
     site.group(id).refuse = () => false;
     await site.restore();

@@ -110,8 +110,11 @@ export async function reachTarget(
       await recordDamagedCopies(context, id, damagedMembers(group.status));
       const planner = state.move.reason === 'replicas' ? planReplicas : planVoters;
       const plan = await planner(env, id, target, state, view);
-      const addsNode = representsNodes(env, id, view.leader) && hasNewNode(env, id, view, plan);
-      if (addsNode && (await startMembers(context, id)).hasChanged) continue;
+      // An undeleted `default` is resized, and may still list a node's member as unstarted.
+      const endsResize = plan.move.reason === 'size' && plan.move.phase === 'cleaning';
+      const checksRoster =
+        representsNodes(env, id, view.leader) && (endsResize || hasNewNode(env, id, view, plan));
+      if (checksRoster && (await startMembers(context, id)).hasChanged) continue;
       if (progressOf(plan) !== progressOf(state)) {
         const move = { ...plan.move, progressed_at: new Date(dateMs()).toISOString() };
         state = { move, placement: plan.placement };

@@ -52,7 +52,7 @@ export async function wipeSlots(
 }
 
 /**
- * Also wipes the slots that each node lists, because a recovery or a change of members can leave a copy that no
+ * Also wipes the slots that each node lists, because changes of members can leave a copy that no
  * slot points to. Call it only for a purge that the registry has recorded.
  */
 export async function wipeAllCopies(context: ControlContext, tenant: Tenant, used: number[]) {

@@ -107,14 +107,14 @@ export const deploymentMutants: readonly Mutant[] = [
     within: 'wipeAllCopies',
     find: 'listed[at] === null',
     replace: 'false',
-    foundBy: 'purge after a recovery',
+    foundBy: 'a purge is unfinished while a node that may have a copy is down',
   },
   {
     bug: 'with lost nodes, a purge only follows pointers',
     within: 'wipeAllCopies',
     find: 'slots ?? []',
     replace: '[]',
-    foundBy: 'purge after a recovery',
+    foundBy: 'a purge erases a former member whose witnesses have all left',
   },
   {
     bug: 'with lost nodes, a restore revives a purged tenant',

@@ -51,7 +51,7 @@ test.for([
   'repair while two nodes are down',
   'resize while a node is down',
   'recovery of a tenant',
-  'purge after a recovery',
+  'purge of copies on lost nodes',
   'recovery of default',
   'node added while default is replaced',
   'restore of a lost deployment',

@@ -2,7 +2,7 @@
  * The histories of `--nodes`, in which nodes stay down and an operator has to act. Each checks the cluster while its
  * nodes are still down, and ends with all listed nodes running.
  */
-import { nodeList, slotOfJoined } from '../../../src/api/cluster/node-list.ts';
+import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/api/cluster/node-list.ts';
 import { foundingSlots } from '../../../src/api/limits.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../../src/api/member.ts';
 import { desiredVoters } from '../../../src/control/placement.ts';
@@ -29,7 +29,7 @@ export const losses = {
   'repair while two nodes are down': { weight: 3, run: repair },
   'resize while a node is down': { weight: 3, run: resizeAroundNode },
   'recovery of a tenant': { weight: 3, run: recoverTenant },
-  'purge after a recovery': { weight: 2, run: purgeRecovered },
+  'purge of copies on lost nodes': { weight: 2, run: purgeLostCopies },
   'recovery of default': { weight: 1, run: recoverDefault },
   'node added while default is replaced': { weight: 2, run: addWhileReplacing },
   'restore of a lost deployment': {
@@ -83,7 +83,7 @@ function stop(run: Run, nodes: readonly number[]): void {
 async function endOutage(run: Run, name: string, returns = run.chance(0.5)): Promise<void> {
   const { fleet, random } = run;
   const down = fleet.sites.filter((node) => fleet.down.has(node));
-  if (returns) await fleet.sleep(random.pick([minute, 3 * hour, 50 * hour]));
+  if (returns) await fleet.sleep(random.pick([minute, 3 * hour, (run.isLong ? 50 : 3) * hour]));
   for (const node of down) await (returns ? startNode(run, node) : retireNode(run, node));
   await throughEveryRouter(run, name);
   await growTo(run, 3);
@@ -160,8 +160,8 @@ async function resizeAroundNode(run: Run, name: string): Promise<void> {
   await endOutage(run, name);
 }
 
-/** Chooses the voters by hand, loses the newest two nodes with two of them, and recovers the third. */
-async function loseQuorum(run: Run, name: string): Promise<string> {
+/** Chooses the voters by hand, and loses those on the newest one or two nodes. Losing two takes a recovery. */
+async function loseVoters(run: Run, name: string, count: number): Promise<string> {
   const { fleet, random } = run;
   await growTo(run, 5);
   const id = await prepare(run, name, 3);
@@ -187,9 +187,9 @@ async function loseQuorum(run: Run, name: string): Promise<string> {
   await fleet.sleep(minute);
   await during(run, members(run, group, run.chance(0.5) ? [place] : [], 'peers'), async () => {
     await write(run, name);
-    stop(run, doomed);
+    stop(run, doomed.slice(-count));
   });
-  await recover(run, name, id, place);
+  if (count > 1) await recover(run, name, id, place);
   await write(run, name);
   if (canMove(run, id)) {
     await setVoters(fleet.routers.filter((node) => node !== fleet.siteOf(id, place)).slice(0, 2));
@@ -206,14 +206,21 @@ async function recover(run: Run, name: string, id: string, place: number): Promi
 }
 
 async function recoverTenant(run: Run, name: string): Promise<void> {
-  await loseQuorum(run, name);
+  await loseVoters(run, name, 2);
   await endOutage(run, name, !run.isLong || run.chance(0.7));
   await prepare(run, name, 3);
 }
 
 /** `act` checks the stored rows if the purge reports success. */
-async function purgeRecovered(run: Run, name: string): Promise<void> {
-  const id = await loseQuorum(run, name);
+async function purgeLostCopies(run: Run, name: string): Promise<void> {
+  const id = await loseVoters(run, name, run.isLong ? run.random.integer(1, 2) : 1);
+  if (canMove(run, id)) {
+    // These members start from a snapshot, so they never see the removal of a lost one.
+    for (let count = 0; count < 15; count += 1) await write(run, name);
+    const voters = run.fleet.routers.slice(0, 3).map((node) => spareSlotsAt(node).at(-1));
+    await run.insist('PUT', `/t/${name}/v1/members`, { voters });
+    await run.fleet.sleep(minute);
+  }
   const purge = () => act(run, name, 'free', 'DELETE', `${pathOf(name)}?purge=1`);
   if (run.isLong && run.chance(0.5)) await endOutage(run, name, true);
   await purge();
