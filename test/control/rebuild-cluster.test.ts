@@ -159,23 +159,135 @@ scenario('a rebuild finishes although its node keeps crashing', { nodes: 5 }, as
   for (const name of ['default', 'acme']) expect(await run.read(name)).toBe(1);
 });
 
+const pathOf = (name: string) => `/admin/tenants/${name}`;
+
+/** Keeps changes from the registry's member on node 1, until the returned function is called. */
+async function holdRegistryBack(run: Operator) {
+  const heal = run.block(
+    (id, from, to) =>
+      id === '_system' && [from, to].some(({ site, slot }) => slot > 0 && site === 1),
+  );
+  await run.send('GET', '/admin/tenants');
+  return heal;
+}
+
+async function rebuildWithout(run: Operator, lostChanges: () => Promise<void>) {
+  const heal = await holdRegistryBack(run);
+  await lostChanges();
+  await run.fleet.sleep(2_000);
+  run.stop(2, 3);
+  heal();
+  await rebuild(run, 1);
+}
+
+async function suspendAndResume(run: Operator, name: string) {
+  for (const state of ['suspended', 'active']) await run.ok('PATCH', pathOf(name), { state });
+}
+
 scenario(
-  'a change takes effect although the registry has lost earlier ones',
+  'tenants change and grow although the registry has lost changes',
+  { nodes: 3 },
+  async (run) => {
+    for (const name of ['acme', 'same', 'deleted', 'purged']) await run.create(name);
+    await rebuildWithout(run, async () => {
+      for (const quota_bytes of [50e6, 60e6])
+        await run.ok('PATCH', pathOf('acme'), { quota_bytes });
+      for (const name of ['same', 'deleted']) await suspendAndResume(run, name);
+      for (const path of ['deleted', 'purged?purge=1']) await run.ok('DELETE', pathOf(path));
+    });
+    await run.ok('PATCH', pathOf('acme'), { state: 'suspended' });
+    expect(await run.read('acme')).toBe(403);
+    expect(run.output).toMatch(/Tenant deleted: unavailable.*delete it again/);
+    expect(run.output).toMatch(/Tenant purged: unavailable.*purge it again/);
+    for (const path of ['deleted', 'purged?purge=1']) await run.ok('DELETE', pathOf(path));
+    await run.ok('POST', pathOf('deleted/undelete'), { id: 'deleted' });
+    expect(await run.read('deleted')).toBe(1);
+    await run.add(2);
+    await run.expectSettled();
+  },
+);
+
+for (const hasRecord of [true, false])
+  scenario(
+    `a replacement outlives the registry's loss of it (record: ${hasRecord})`,
+    { nodes: 3 },
+    async (run) => {
+      await run.create('acme');
+      if (hasRecord) await suspendAndResume(run, 'default');
+      await rebuildWithout(run, async () => {
+        for (const name of ['acme', 'default']) {
+          await run.ok('POST', pathOf(`${name}/replace`), {});
+          await run.insist('PUT', `/t/${name}/v1/kv/k`, 2);
+        }
+      });
+      await run.fleet.sleep(minute);
+      for (const name of ['acme', 'default']) expect(await run.read(name), run.output).toBe(2);
+      await run.add(2);
+      await run.expectSettled();
+    },
+  );
+
+scenario(
+  'a registry that was recovered alone overrules newer settings',
+  { nodes: 0 },
+  async (run) => {
+    const names = ['deleted', 'replaced', 'resized'];
+    for (const name of names) await run.create(name);
+    const heal = run.block((id, from, to) => id === '_system' && [from.slot, to.slot].includes(3));
+    for (const name of names) await suspendAndResume(run, name);
+    run.block(
+      (id, from, to) => id === '_system' && [from, to].some(({ slot }) => slot === 1 || slot === 2),
+    );
+    heal();
+    await run.recover('_system', 3);
+    const responses = [
+      await run.send('DELETE', pathOf('deleted')),
+      await run.send('POST', pathOf('replaced/replace'), {}),
+      await run.send('PATCH', pathOf('resized'), { size: 5 }),
+    ];
+    expect(responses.map(({ status }) => status)).toEqual([200, 200, 200]);
+    expect(await run.read('deleted')).toBeGreaterThan(400);
+  },
+);
+
+scenario(
+  'a tenant grows back if the nodes were lost during its resize',
   { nodes: 3 },
   async (run) => {
     await run.create('acme');
-    const heal = run.block(
-      (id, from, to) =>
-        id === '_system' && [from, to].some(({ site, slot }) => slot > 0 && site === 1),
-    );
-    await run.send('GET', '/admin/tenants');
-    for (const quota_bytes of [50e6, 60e6])
-      await run.ok('PATCH', '/admin/tenants/acme', { quota_bytes });
-    await run.fleet.sleep(2_000);
+    const resize = run.send('PATCH', pathOf('acme'), { size: 1 });
+    await run.fleet.sleep(30);
     run.stop(2, 3);
-    heal();
+    await resize;
     await rebuild(run, 1);
-    await run.ok('PATCH', '/admin/tenants/acme', { state: 'suspended' });
-    expect(await run.read('acme')).toBe(403);
+    await run.add(2);
+    await run.expectSettled();
   },
 );
+
+scenario('tenants without a copy return from their backups', { nodes: 3 }, async (run) => {
+  await run.create('acme');
+  await run.ok('POST', '/admin/backups');
+  await run.fleet.sleep(10 * minute);
+  const files = run.fleet.bucket.names('');
+  const restore = (name: string) => {
+    const backup = files.find((file) => file.startsWith(`${name}/`) && file.endsWith('.snapshot'));
+    return run.ok('POST', pathOf(`${name}/restore`), { backup, replace: name === 'default' });
+  };
+  const erase = (id: string) => {
+    for (const slot of run.fleet.group(id).slots) run.fleet.group(id).wipe(slot);
+  };
+  run.stop(2, 3);
+  for (const id of ['default', 'acme']) erase(id);
+  await rebuild(run, 1);
+  for (const name of ['default', 'acme']) expect(await run.read(name)).toBe(503);
+  await run.ok('DELETE', pathOf('acme?purge=1'));
+  await restore('acme');
+  erase('default');
+  run.start(1);
+  await restore('default');
+  await run.add(2);
+  await run.expectSettled();
+  run.stop(1);
+  for (const name of ['default', 'acme']) expect(await run.read(name)).toBe(1);
+});

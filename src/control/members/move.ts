@@ -21,7 +21,7 @@ import { reportOfLeader } from '../rows/reports.ts';
 import { readGroupMove, withoutGroupMove } from './group-move.ts';
 import { nextPollMs, reachTarget, startMove } from './loop.ts';
 import { type MovePlan, type MoveState, unique } from './plan.ts';
-import { applySettings, disableLocalReads } from './settings.ts';
+import { applyRecord, disableLocalReads } from './settings.ts';
 
 type MovingRecord = TenantRecord & { readonly tenant: { readonly move: Move } };
 
@@ -78,9 +78,9 @@ export async function continueMove(
   initial: MovingRecord,
 ): Promise<TenantRecord> {
   // From here on, the group refuses the changes of a step that works for an older revision.
-  await applySettings(context, initial.tenant, initial.placement);
-  await disableLocalReads(context, initial.tenant);
-  let record = await takeOverGroupMove(context, initial);
+  const applied = await applyRecord(context, initial);
+  await disableLocalReads(context, applied.tenant);
+  let record = await takeOverGroupMove(context, applied);
   const { id, revision, size, regions, replicas, move } = record.tenant;
   const save = async ({ move, placement }: MoveState, { learners }: MovePlan) => {
     // Version 0.2.0 would remove an operator's learners from a record with both a move and this mark.

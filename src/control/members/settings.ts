@@ -20,7 +20,8 @@ import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.t
 import { Unfinished } from '../jobs/job.ts';
 import { leaderStatus, Refused, submit } from '../membership.ts';
 import { type ControlContext, operatorName } from '../registry.ts';
-import { envFor, type Placement, type Tenant } from '../rows/record.ts';
+import { envFor, type Placement, type Tenant, type TenantRecord } from '../rows/record.ts';
+import { writeRecord } from '../rows/records.ts';
 
 const states: Readonly<Record<Tenant['state'], State>> = {
   creating: State.ACTIVE,
@@ -47,10 +48,7 @@ export function settingsOf(context: ControlContext, tenant: Tenant, placement?: 
   });
 }
 
-/**
- * Returns the revision of the group's settings, and whether it is open and has kept other settings. If this
- * throws Unfinished, the group may or may not have the settings.
- */
+/** Returns the revision of the group's settings. If this throws Unfinished, the group may or may not have the new ones. */
 export async function applySettings(
   context: ControlContext,
   tenant: Tenant,
@@ -58,15 +56,31 @@ export async function applySettings(
 ) {
   const value = settingsOf(context, tenant, placement);
   const current = await send({ ...context, env: envFor(context.env, tenant) }, tenant.id, value);
-  const { state, quotaBytes, requestsPerSecond, history } = current;
-  const isSame = equals(TenantSettingsSchema, value, {
-    ...value,
-    state,
-    quotaBytes,
-    requestsPerSecond,
-    history,
-  });
-  return { revision: Number(current.revision), isOverruled: !isSame && state !== State.DELETED };
+  // A group that has ignored its deletion must not count as closed.
+  if (value.state === State.DELETED && current.state !== State.DELETED)
+    throw new Unfinished(`${tenant.id} has newer settings than its record`);
+  return { revision: Number(current.revision) };
+}
+
+/**
+ * Applies a stored record's settings, and returns the record. A recovered registry may lack changes that the group
+ * has, so the record overtakes the group's revision if necessary, but never to reopen the group. If the record is
+ * merely outdated, that throws Conflict.
+ */
+export async function applyRecord<Stored extends TenantRecord>(
+  context: ControlContext,
+  record: Stored,
+): Promise<Stored> {
+  const { tenant, placement } = record;
+  const value = settingsOf(context, tenant, placement);
+  const current = await send({ ...context, env: envFor(context.env, tenant) }, tenant.id, value);
+  const { revision, state, quotaBytes, requestsPerSecond, history } = current;
+  const kept = { ...value, revision, state, quotaBytes, requestsPerSecond, history };
+  const staysClosed =
+    state === State.DELETED && !(value.state === state && revision > value.revision);
+  if (staysClosed || equals(TenantSettingsSchema, value, kept)) return record;
+  const ahead = { ...record, tenant: { ...tenant, revision: Number(revision) + 1 } };
+  return applyRecord(context, { ...ahead, ...(await writeRecord(context, record, ahead)) });
 }
 
 /** The group has refused local reads, for a reason that the operator has to resolve. */
@@ -142,9 +156,5 @@ async function send(context: ControlContext, id: TenantId, value: TenantSettings
   const request = prepareTenantChange({ case: 'applySettings', value });
   const response = await submit(context, id, { ...request, repeatable: true } as PreparedRequest);
   const { result } = fromBinary(TenantChangedSchema, response);
-  const current = result.case === 'settings' ? result.value : value;
-  // A group that has ignored its deletion must not count as closed.
-  if (value.state === State.DELETED && current.state !== State.DELETED)
-    throw new Unfinished(`${id} has newer settings than its record`);
-  return current;
+  return result.case === 'settings' ? result.value : value;
 }

@@ -31,7 +31,7 @@ import type { ControlEnv } from '../env.ts';
 import { changeNodes, withoutNode } from '../nodes/change.ts';
 import { readSizes } from '../nodes/sizes.ts';
 import { forEachTenant, tenantsOf } from '../nodes/tenants.ts';
-import { findCopies, rebuildGroup } from './group.ts';
+import { findCopies, rebuildGroup, recordMissedReplacement } from './group.ts';
 
 /** Nodes that start together need time to find each other. */
 const silenceMs = 10_000;
@@ -147,6 +147,12 @@ async function rebuildAll(env: ControlEnv, results: Map<TenantId, boolean>): Pro
   };
   await rebuild(systemTenant, 'The registry');
   const sizes = await readSizes(context());
+  // Only the group that has a name is recovered, so the names come first.
+  for (const [id, { record }] of sizes)
+    if (record && !results.has(id) && (await recordMissedReplacement(context(), record)))
+      return console.log(
+        `Tenant ${record.tenant.name}: recorded a replacement that the registry had lost`,
+      );
   const ids = new Set([...((await tenantsOf(env)) ?? []), ...slots.keys(), ...sizes.keys()]);
   const errors: string[] = [];
   await forEachTenant([...ids], groupsAtOnce, async (id) => {

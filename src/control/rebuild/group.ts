@@ -4,12 +4,14 @@ import { furtherSlots, isOnRemovedNode } from '../../api/cluster/node-list.ts';
 import { BirthQuestionSchema } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
 import {
+  defaultTenant,
   isDefaultId,
   lostGroup,
   type MemberStatus,
   memberPaths,
   systemTenant,
   type TenantId,
+  withHistory,
   withMetrics,
 } from '../../api/member.ts';
 import { operator } from '../../group/credentials.ts';
@@ -20,23 +22,31 @@ import {
   type GroupStatus,
   hasDeletionTombstone,
   queryTransitively,
+  replacedBy,
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { rememberSize } from '../nodes/sizes.ts';
 import type { ControlContext } from '../registry.ts';
-import { hasServed } from '../rows/record.ts';
+import { readAnyRecord } from '../rows/implicit.ts';
+import { deletedKey, hasServed, type TenantRecord } from '../rows/record.ts';
+import { readRecord } from '../rows/records.ts';
 import type { SizeSource } from '../rows/wanted-voters.ts';
+import { TenantError } from '../tenants/errors.ts';
 import { finishRecovery, prepareRecovery } from '../tenants/recovery.ts';
+import { swap } from '../tenants/replace.ts';
+import { reserveSuccessor, successorOf } from '../tenants/successor.ts';
 import { dismissSurvivors } from '../tenants/survivors.ts';
 
-const available = (text: string) => ({ isAvailable: true, text });
 const unavailable = (reason: string) => ({ isAvailable: false, text: `unavailable: ${reason}` });
 
 /** `noted` are the slots that the nodes have listed. `newest` is meaningful only if all copies are of one group. */
 export async function findCopies(env: ControlEnv, id: TenantId, noted: readonly number[] = []) {
   const first = new Set([...foundingSlots, ...furtherSlots(env), ...noted]);
-  const found = await queryTransitively(env, id, [...first], { [withMetrics]: '1' });
+  const found = await queryTransitively(env, id, [...first], {
+    [withMetrics]: '1',
+    [withHistory]: '1',
+  });
   const members = found.filter(({ place }) => !isOnRemovedNode(env, id, place));
   const copies = currentMembers(members);
   const termOf = ({ metrics }: MemberStatus) => metrics?.lastTerm ?? 0;
@@ -45,6 +55,38 @@ export async function findCopies(env: ControlEnv, id: TenantId, noted: readonly 
     .filter(({ lastIndex }) => lastIndex > 0)
     .sort((a, b) => termOf(b) - termOf(a) || b.lastIndex - a.lastIndex);
   return { status: { tenant: id, leader: null, members }, copies, newest };
+}
+
+/** Whether the group was closed or purged by a change that the recovered registry lacks. */
+function hasMissedClosure(record: TenantRecord, { members }: GroupStatus, newest?: MemberStatus) {
+  if (record.tenant.deleted_at || !hasServed(record)) return false;
+  if (!newest) return members.some(hasDeletionTombstone);
+  return newest.isDeleted && (newest.settingsRevision ?? 0) > record.tenant.revision;
+}
+
+/** Records a replacement that only the groups know of, and returns whether there was one. */
+export async function recordMissedReplacement(context: ControlContext, record: TenantRecord) {
+  const { tenant } = record;
+  const { status, newest } = await findCopies(context.env, tenant.id);
+  const id = replacedBy(status);
+  if (!id || !hasMissedClosure(record, status, newest)) return false;
+  const successor =
+    (await readRecord(context, deletedKey(id))) ??
+    (await reserveSuccessor(context, { ...successorOf(tenant), id }));
+  if (successor.tenant.state !== 'deleted') return false;
+  const replaced = { id: tenant.id, revision: newest?.revision ?? 0, was_empty: !newest };
+  // With the group's revision, a successor that leads back to it is not followed again.
+  const closed = {
+    ...record,
+    tenant: { ...tenant, revision: newest?.settingsRevision ?? tenant.revision },
+  };
+  try {
+    await swap(context, closed, successor, { reason: 'replace' }, replaced);
+    return true;
+  } catch (error) {
+    if (error instanceof TenantError) return false;
+    throw error;
+  }
 }
 
 /** Returns null if there is no such tenant. Throws if it has to be repeated. */
@@ -60,7 +102,15 @@ export async function rebuildGroup(
   const silent = status.members.find((member) => 'error' in member && !member.damage);
   if (silent)
     throw new Unfinished(`member ${silent.place} does not respond, and may be the newest`);
-  if (!newest) return markAsLost(context, status, source);
+  const { record } = source;
+  const missed =
+    record && !record.replacement && hasMissedClosure(record, status, newest)
+      ? unavailable(
+          `the registry has lost its deletion; ${newest ? 'delete it again, and undelete it if you need it' : 'purge it again'}`,
+        )
+      : null;
+  const available = (text: string) => missed ?? { isAvailable: true, text };
+  if (!newest) return missed ?? markAsLost(context, status, source);
   if (copies.some(({ groupId }) => groupId !== newest.groupId))
     return unavailable('earlier recoveries have left two groups; choose one with POST /v1/recover');
   const hasMajority = ({ voters, jointVoters = [voters] }: MemberStatus) =>
@@ -106,7 +156,9 @@ async function markAsLost(
 ) {
   const { record, isImplicit, target } = source;
   const hasTrace = members.some((slot) => 'error' in slot || slot.isLost || slot.voters.length > 0);
-  const exists = record ? hasServed(record) : isImplicit || target || hasTrace;
+  const isUsedDefault =
+    tenant === defaultTenant && (await readAnyRecord(context, tenant))?.tenant.id === tenant;
+  const exists = record ? hasServed(record) : isImplicit || isUsedDefault || target || hasTrace;
   if (!exists || members.some(hasDeletionTombstone)) return null;
   const nowhere = { groupId: lostGroup.id, members: {} };
   const empty = currentMembers(members);

@@ -15,7 +15,7 @@ import { votersOf } from '../../api/usage.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';
 import { voterMoveOf, withMove } from '../members/move.ts';
-import { applySettings, disableLocalReads } from '../members/settings.ts';
+import { applyRecord, disableLocalReads } from '../members/settings.ts';
 import { type ControlContext, retryOnConflict } from '../registry.ts';
 import { lacksLocalReads } from '../rows/attention.ts';
 import { placementOf, regionsToRegrow, type Tenant, type TenantRecord } from '../rows/record.ts';
@@ -57,14 +57,13 @@ export async function changeTenant(
     return save(context, before, tenant, patch);
   });
   if (record.due === null) return { tenant: record.tenant, isFinished: true };
-  const { tenant, placement } = record;
+  const { tenant } = record;
   if (tenant.move === undefined || isAwaited(record, patch))
     return tryStep(context, record, finishChange);
   // The job moves the members. Other settings take effect now, without waiting for the move.
   const { move: _, ...settled } = tenant;
   const apply = async () => {
-    await applySettings(context, tenant, placement);
-    await disableLocalReads(context, tenant);
+    await disableLocalReads(context, (await applyRecord(context, record)).tenant);
     return settled;
   };
   const { isFinished } = await tryStep(context, record, apply);

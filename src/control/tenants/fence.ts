@@ -7,8 +7,8 @@ import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.t
 import { causeOf } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { settingsOf } from '../members/settings.ts';
-import type { ControlContext } from '../registry.ts';
+import { applyRecord, settingsOf } from '../members/settings.ts';
+import { Conflict, type ControlContext } from '../registry.ts';
 import type { Tenant, TenantRecord } from '../rows/record.ts';
 import { TenantError } from './errors.ts';
 
@@ -16,13 +16,14 @@ export type Replaced = NonNullable<Tenant['replaced']>;
 
 /**
  * Closes the group with the settings revision after the record's. Throws TenantError if the group refuses,
- * and Unfinished if the outcome is unknown.
+ * Conflict if the record has changed, and Unfinished if the outcome is unknown.
  */
 export async function fence(
   context: ControlContext,
-  { tenant, placement }: TenantRecord,
+  record: TenantRecord,
   ifEmpty: boolean,
 ): Promise<Replaced> {
+  const { tenant, placement } = record;
   const closed: Tenant = { ...tenant, state: 'deleted', revision: tenant.revision + 1 };
   const value = { settings: settingsOf(context, closed, placement), ifEmpty };
   const { header, result } = await send(context, tenant, { case: 'fence', value });
@@ -33,6 +34,7 @@ export async function fence(
     const reason = 'it has leases, users or API tokens, or keys were written to it';
     throw new TenantError('exists', `${tenant.name} is not empty: ${reason}`, tenant);
   }
+  if ((await applyRecord(context, record)) !== record) throw new Conflict();
   throw new Unfinished(`${tenant.name} has newer settings than its record`);
 }
 

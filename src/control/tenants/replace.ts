@@ -176,11 +176,12 @@ async function cancel(context: ControlContext, record: TenantRecord): Promise<vo
   await tryStep(context, await writeRecord(context, record, open), finishChange);
 }
 
-async function swap(
+/** Steps 4 and 5. The old group must be closed. */
+export async function swap(
   context: ControlContext,
   record: TenantRecord,
   successor: TenantRecord,
-  { reason }: Replacement,
+  { reason }: Pick<Replacement, 'reason'>,
   replaced: Replaced,
 ): Promise<OperationResult> {
   const { name, revision } = record.tenant;

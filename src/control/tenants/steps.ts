@@ -14,6 +14,7 @@ import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
 import { moveGroup } from '../members/group-move.ts';
 import { continueMove, isMoving, lacksReplicas, withMove } from '../members/move.ts';
 import {
+  applyRecord,
   applySettings,
   disableLocalReads,
   enableLocalReads,
@@ -82,20 +83,14 @@ export async function finishCreation(
 }
 
 /** Gives the group the settings and the members of the record. The result has a `move` until it is over. */
-export async function finishChange(context: ControlContext, record: TenantRecord): Promise<Tenant> {
-  const moving = withNeededMove(context, record);
+export async function finishChange(context: ControlContext, stored: TenantRecord): Promise<Tenant> {
+  const moving = withNeededMove(context, stored);
   if (isMoving(moving)) {
     const moved = await continueMove(context, moving);
     return isMoving(moved) || moved.due === null ? moved.tenant : finishSettings(context, moved);
   }
-  const { tenant, placement } = record;
-  const { revision, isOverruled } = await applySettings(context, tenant, placement);
-  // A recovered registry may lack changes that the group has. If this record is merely outdated, the write fails.
-  if (isOverruled && !record.replacement) {
-    const ahead = { ...record, tenant: { ...tenant, revision: revision + 1 } };
-    return finishChange(context, await writeRecord(context, record, ahead));
-  }
-  await disableLocalReads(context, tenant);
+  const record = await applyRecord(context, stored);
+  await disableLocalReads(context, record.tenant);
   if (record.isResizing) await resizeOnNodes(context, record);
   return finishSettings(context, record);
 }
@@ -138,14 +133,15 @@ export async function finishDeletion(
   const purgeAt = Date.parse(tenant.purge_at ?? tenant.created_at);
   const isDue = dateMs() >= purgeAt && (await agreedTime(context)) >= purgeAt;
   if (isDue) return finishPurge(context, await beginPurge(context, record));
-  await applySettings(context, tenant, record.placement).catch((error) => {
+  const closed = await applyRecord(context, record).catch((error) => {
     // A closed tenant that never had a group, or has lost it, gets no new one.
     const hasNoGroup = error instanceof Refused && error.reason === 'TenantDeleted';
     if (!(hasNoGroup && isClosed(record))) throw error;
+    return record;
   });
   const due = dueKey(lacksMembers(record) ? jobTimeMs() : purgeAt, tenant.id);
-  await writeRecord(context, record, { ...record, due, closedRevision: tenant.revision });
-  return tenant;
+  await writeRecord(context, closed, { ...closed, due, closedRevision: closed.tenant.revision });
+  return closed.tenant;
 }
 
 /** Whether the tenant was created while a node was down, and has not grown since. */
@@ -172,9 +168,8 @@ export async function closeGroup(
   record: TenantRecord,
 ): Promise<TenantRecord> {
   if (isClosed(record)) return record;
-  const { tenant, placement } = record;
-  await applySettings(withPartOfDeadline(context), tenant, placement);
-  return writeRecord(context, record, { ...record, closedRevision: tenant.revision });
+  const closed = await applyRecord(withPartOfDeadline(context), record);
+  return writeRecord(context, closed, { ...closed, closedRevision: closed.tenant.revision });
 }
 
 /** From now on the tenant cannot be undeleted. Only a purge that the operator requested is audited. */

@@ -101,10 +101,10 @@ export const recoveryMutants: readonly Mutant[] = [
   },
   {
     bug: 'a group ignores the changes of a recovered registry',
-    within: 'finishChange',
-    find: 'isOverruled &&',
-    replace: 'false &&',
-    foundBy: 'a change takes effect although the registry has lost earlier ones',
+    within: 'applyRecord',
+    find: 'staysClosed ||',
+    replace: 'true ||',
+    foundBy: 'tenants change and grow although the registry has lost changes',
   },
   {
     bug: '--force-new-cluster acts at every start',
