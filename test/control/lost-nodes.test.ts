@@ -2,8 +2,9 @@
 /** Nodes that stay down, and the copies that they leave behind, in a simulated cluster. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
-import { defaultTenant, systemTenant } from '../../src/api/member.ts';
+import { defaultTenant, systemTenant, type TenantId } from '../../src/api/member.ts';
 import { shrinkToSlot } from '../../src/control/members/group-move.ts';
+import { wipeSlots } from '../../src/control/members/slots.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { membersOf } from '../sim/deployment/members.ts';
 import { addNode, joinNode, requestRemoval, retireNode } from '../sim/deployment/nodes.ts';
@@ -239,6 +240,10 @@ test('a restore completes on a cluster that has replaced a node', async () => {
     await run.send('GET', '/v1/kv/k').then(() => fleet.sleep(10_000));
     await run.add();
     await retireNode(run, 1);
+    // As after the purge of a tenant without a quorum, no founding slot points to this tombstone.
+    await fleet.inRouter(2, (env) =>
+      wipeSlots({ env, deadline: startDeadline(null, steadyMs()) }, 'acme' as TenantId, [1004]),
+    );
     await run.ok('POST', '/admin/restore', {});
     await fleet.sleep(30 * minute);
     return run.ok('GET', '/admin/restore');

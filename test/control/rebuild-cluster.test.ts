@@ -3,6 +3,7 @@
 import { expect } from 'vitest';
 import { nodeList } from '../../src/api/cluster/node-list.ts';
 import { beginRebuild, finishRebuild } from '../../src/control/rebuild/cluster.ts';
+import { peerUrlOf } from '../sim/deployment/sites.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { type Operator, scenario } from './lost-majority.ts';
 
@@ -289,5 +290,25 @@ scenario('tenants without a copy return from their backups', { nodes: 3 }, async
   await run.add(2);
   await run.expectSettled();
   run.stop(1);
+  // A router's first request for a reused name has to be retried.
+  for (const site of run.fleet.routers) await run.read('acme', site);
   for (const name of ['default', 'acme']) expect(await run.read(name)).toBe(1);
 });
+
+scenario(
+  'a purged `default` and a pending node do not hinder a rebuilt cluster',
+  { nodes: 3 },
+  async (run) => {
+    await run.ok('DELETE', pathOf('default?purge=1'));
+    await run.insist('PUT', '/v1/kv/k', 2);
+    await run.insist('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
+    await run.fleet.sleep(2_000);
+    run.stop(2, 3);
+    await rebuild(run, 1);
+    await run.add(2);
+    await run.expectSettled();
+    run.start(...run.fleet.sites);
+    run.stop(1);
+    expect(await run.read('default')).toBe(2);
+  },
+);

@@ -19,7 +19,7 @@ import { operator } from '../../group/credentials.ts';
 import type { GroupRequest, GroupResult } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { submit } from '../membership.ts';
+import { Refused, submit } from '../membership.ts';
 import type { ControlContext } from '../registry.ts';
 
 type Change = MessageInitShape<typeof ClusterSchema>;
@@ -36,6 +36,22 @@ export function requestMemberList({ env, tenant, deadline }: Target): Promise<Gr
   const listing = { case: 'list', value: create(MemberListRequestSchema) } as const;
   const op = { case: 'cluster', value: create(ClusterSchema, { request: listing }) } as const;
   return sendToGroup({ env, tenant, deadline, credentials: operator, kind: 'read', op });
+}
+
+/** Removes the members whose nodes a rebuild has dropped before they joined, which block `member add`. Throws Unfinished. */
+export async function dropUnjoinedMembers(context: ControlContext, tenant: TenantId) {
+  const members = await listedMembers({ ...context, tenant });
+  const { nodes } = nodeList(context.env) as NodeList;
+  for (const { ID, name, peerURLs } of members ?? []) {
+    if (name !== '' || nodes.some(({ url }) => peerURLs.includes(url))) continue;
+    const value = create(ClusterSchema, { request: { case: 'remove', value: { ID } } });
+    await submit(context, tenant, { kind: 'write', op: { case: 'cluster', value } }).catch(
+      (error) => {
+        // etcd's quorum check must not hold up the rebuild.
+        if (!(error instanceof Refused && error.reason === 'MemberNotEnoughStarted')) throw error;
+      },
+    );
+  }
 }
 
 /** `member add` creates a member without a slot. This assigns one, once the node has joined. Throws Unfinished. */

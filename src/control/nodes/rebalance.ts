@@ -29,7 +29,7 @@ import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
 import { forgetSize, readSizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
-import { renewTombstones } from './standing.ts';
+import { renewTombstones, spreadTombstones } from './standing.ts';
 import { tenantsOf } from './tenants.ts';
 
 const changeWithinMs = 15_000;
@@ -178,6 +178,7 @@ async function rebalanceTenant(
   if (isDefaultId(tenant) && nodeList(env)?.nodes.some(({ leaving }) => leaving)) return;
   const status = started?.hasChanged ? await groupStatus(env, tenant) : before;
   requireAllReachable(await balanceGroup({ env, deadline }, status, source));
+  if (source?.record) await spreadTombstones({ env, deadline }, source.record);
   // Voters that share a node can leave only after the new one has been promoted.
   if (started?.hasUnstarted && newestOf(status)?.learners.length)
     throw new Unfinished(`a new member of ${defaultTenant} is still copying its data`);

@@ -3,7 +3,13 @@
  * and with OPEN_TENANTS they take any name for one. Tombstones cannot stop them: a name in a jurisdiction has none,
  * and a node that leaves the cluster takes its tombstones with it.
  */
-import { haveNodesChanged } from '../../api/cluster/node-list.ts';
+import {
+  furtherSlots,
+  haveNodesChanged,
+  isOnRemovedNode,
+  onePerNode,
+} from '../../api/cluster/node-list.ts';
+import { foundingSlots } from '../../api/limits.ts';
 import {
   defaultTenant,
   type FoundingVerdict,
@@ -11,6 +17,7 @@ import {
   type TenantId,
   tenantPattern,
 } from '../../api/member.ts';
+import { queryTransitively } from '../../group/status.ts';
 import { duePrefix, Unfinished } from '../jobs/job.ts';
 import { wipeSlots } from '../members/slots.ts';
 import {
@@ -33,9 +40,28 @@ export async function renewTombstones(context: ControlContext, id: TenantId): Pr
   if ((await standingOf(context, id)) === 'forgotten') await writeTombstones(context, id);
 }
 
-export async function writeTombstones(context: ControlContext, id: TenantId): Promise<void> {
+/**
+ * Routers look up a name's present tenant only after they have found a tombstone of its purged first one. A rebuild
+ * leaves the founding slots on too few nodes for that. Throws like `renewTombstones`.
+ */
+export async function spreadTombstones(context: ControlContext, { tenant }: TenantRecord) {
+  const { env } = context;
+  const id = tenant.name as TenantId;
+  if (id === tenant.id || onePerNode(env, id, foundingSlots).length >= 3) return;
+  if ((await standingOf(context, id)) !== 'forgotten') return;
+  const slots = await queryTransitively(env, id, [...foundingSlots, ...furtherSlots(env)], {});
+  // A missing record is no reason to erase a copy.
+  if (slots.every((slot) => ('born' in slot ? !slot.born : isOnRemovedNode(env, id, slot.place))))
+    await writeTombstones(context, id, furtherSlots(env));
+}
+
+export async function writeTombstones(
+  context: ControlContext,
+  id: TenantId,
+  further?: readonly number[],
+): Promise<void> {
   // A restore may be about to bring the tenant back.
-  if (!isRunning(await readRestore(context))) await wipeSlots(context, id);
+  if (!isRunning(await readRestore(context))) await wipeSlots(context, id, further);
 }
 
 /** Throws Unfinished and RegistryError. */

@@ -26,6 +26,7 @@ import {
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
+import { dropUnjoinedMembers } from '../members/roster.ts';
 import { rememberSize } from '../nodes/sizes.ts';
 import type { ControlContext } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
@@ -118,13 +119,14 @@ export async function rebuildGroup(
       (half) => 2 * copies.filter(({ place }) => half.includes(place)).length > half.length,
     );
   const recovery = await prepareRecovery(env, id, status);
-  const resendSettings = async () => {
+  const finish = async () => {
+    if (isDefaultId(id) && !newest.isDeleted) await dropUnjoinedMembers(context, id);
     const warning = recovery && id !== systemTenant && (await finishRecovery(env, recovery));
     if (warning) throw new Unfinished('the registry is unavailable');
   };
   if (hasMajority(newest)) {
     // An interrupted attempt may have recovered it.
-    if (newest.givenUp) await resendSettings();
+    if (newest.givenUp) await finish();
     return available('has a quorum');
   }
   if (recovery?.isConfirmed === false) throw new Unfinished('the registry is unavailable');
@@ -139,7 +141,7 @@ export async function rebuildGroup(
   const body = JSON.stringify({ ...request, isQuorumLost: !copies.some(hasMajority) });
   await post(context, id, newest.place, memberPaths.recover, body);
   const kept = await dismissSurvivors(env, status, { ...request, successor: newest.place });
-  await resendSettings();
+  await finish();
   const notes = kept.map(
     ({ place, detail }) => `; member ${place} of group ${request.group} keeps its data (${detail})`,
   );

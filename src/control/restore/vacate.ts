@@ -8,11 +8,12 @@
  * crash at any point, either the group is intact or nothing is left of it.
  */
 
-import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
+import { furtherSlots, isOnRemovedNode } from '../../api/cluster/node-list.ts';
 import { type Occupant, RestoreReply_Outcome as Outcome } from '../../api/gen/backup_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
 import { sendStep } from '../../group/snapshot/write.ts';
+import { hasDeletionTombstone, memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { shrinkToSlot } from '../members/group-move.ts';
 import { requireLeader } from '../membership.ts';
@@ -56,7 +57,12 @@ export async function vacate(
   id: TenantId,
   beforeShrinking: (members: number) => Promise<void>,
 ): Promise<'vacant' | 'used'> {
-  const known = new Set<number>();
+  const { env } = context;
+  // A purge can leave tombstones that no founding slot points to.
+  const further = await Promise.all(
+    furtherSlots(env).map((slot) => memberStatus(env, id, slot, {})),
+  );
+  const known = new Set(further.filter(hasDeletionTombstone).map(({ place }) => place));
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     const occupants = await inspectAwake(context, id, known);
     if (isUsed(occupants)) return 'used';
