@@ -162,12 +162,12 @@ describe('rule 19: a name has at most one open group', () => {
     await expectOneHistory(site, router);
   });
 
-  it('a group that ignores its deletion is not closed', async () => {
+  it('a deletion closes a group whose settings are newer than its record', async () => {
     const acme = await Acme.create({ size: 1 });
     await acme.patch({ requests_per_second: 100 });
     await acme.rewrite('tenants/acme', (stored) => ({ ...stored, revision: 1 }));
-    expect((await acme.request('DELETE', path))?.status).toBe(202);
-    expect((await acme.request('PUT', path))?.json.detail).toContain('newer settings');
+    expect((await acme.request('DELETE', path))?.status).toBe(200);
+    expect(acme.group.status(1).isDeleted).toBe(true);
   });
 
   it('a group without a quorum is fenced by a purge', async () => {
