@@ -34,7 +34,7 @@ test('a simulated deployment keeps its promises', { timeout: 900_000 }, async ()
   expect(rows.filter((row) => events.has(row)).length).toBeGreaterThan(0.7 * rows.length);
 });
 
-test.for([110, 150])('seed %i grows and shrinks a cluster', async (seed) => {
+test.for([110, 150])('seed %i grows and shrinks a cluster', { tags: 'nightly' }, async (seed) => {
   expect(await check(seed)).toContain('cluster scaled');
 });
 
@@ -43,7 +43,7 @@ test.for([
   [102, 'tenants opened after a creation in the EU'],
   [103, 'last writes during a registry outage'],
   [104, 'removal of the only node of an implicit tenant'],
-] as const)('seed %i: %s', { timeout: 300_000 }, async ([seed, title]) => {
+] as const)('seed %i: %s', { tags: 'nightly', timeout: 300_000 }, async ([seed, title]) => {
   expect(await check(seed)).toContain(title);
 });
 
@@ -66,6 +66,6 @@ test('a seed always has the same trace', async () => {
   expect(second).toEqual(first);
 });
 
-test.for(regressions)('seed $seed: $bug', async ({ seed }) => {
+test.for(regressions)('seed $seed: $bug', { tags: 'nightly' }, async ({ seed }) => {
   await check(seed);
 });
