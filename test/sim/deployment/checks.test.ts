@@ -1,9 +1,11 @@
 /** Cases that the simulation's checks once misjudged. */
 import { afterEach, expect, test, vi } from 'vitest';
+import { RestoredName } from '../../../src/control/tenants/restored-name.ts';
 import { restoreClock } from '../../support/real-clock.ts';
 import { Acme } from '../fleet-members.ts';
 import { Session } from './clients.ts';
 import { hasSoundMajority, membersOf, recordHarm } from './members.ts';
+import { copiesOf } from './placement.ts';
 import { Run } from './run.ts';
 
 afterEach(restoreClock);
@@ -36,4 +38,31 @@ test('the ledger has a write whose response arrives after its client has given u
   expect(ledger.accesses).toEqual([]);
   await fleet.world.settle(run.finishBackground());
   expect(ledger.accesses[0]).toMatchObject({ key: 'a', written: '7', outcome: 'ok' });
+});
+
+test('a refused restore is a copy only until its rows are deleted', { tags: 'long' }, async () => {
+  const run = new Run(1, { nodes: 0, vars: { MEMBERS: '1' } }, () => {});
+  const { fleet } = run;
+  const path = '/admin/tenants/acme';
+  const withCopies = () => [...fleet.groups.keys()].filter((id) => copiesOf(run, id).length > 0);
+  await fleet.world.settle(run.insist('PUT', path, {}));
+  await fleet.world.settle(run.insist('PUT', '/t/acme/v1/kv/a', 1));
+  await fleet.world.settle(run.insist('POST', '/admin/backups').then(() => fleet.sleep(60_000)));
+  const [backup] = fleet.bucket.names('acme/');
+  const before = withCopies();
+  let during: string[] = [];
+  vi.spyOn(RestoredName.prototype, 'beforeBirth').mockImplementationOnce(async function (
+    this: RestoredName,
+  ) {
+    during = withCopies();
+    await run.insist('PATCH', path, { labels: { plan: 'paid' } });
+    return this.beforeBirth();
+  });
+  const { status, route } = await fleet.world.settle(
+    run.send('POST', `${path}/restore`, { backup, replace: true }),
+  );
+  expect(status).toBe(409);
+  expect(before).toContain('acme');
+  expect(during).toEqual([...before, route.restored]);
+  expect(withCopies()).toEqual(before);
 });

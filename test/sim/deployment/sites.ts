@@ -134,8 +134,19 @@ const running = new AsyncLocalStorage<Isolate | undefined>();
 export const replicaOf = ({ member }: Instance) =>
   (member as unknown as { state: SlotState }).state.replica;
 
-export const holdsData = (group: Cluster, slot: number) =>
-  group.sql(slot).unreadable !== null || StateMachine.exists(group.sql(slot));
+/** An abandoned restore leaves tables, but neither a member nor any rows of its snapshot. */
+export function holdsData(group: Cluster, slot: number): boolean {
+  const sql = group.sql(slot);
+  if (sql.unreadable !== null) return true;
+  if (!StateMachine.exists(sql)) return false;
+  const filters: Record<string, string> = {
+    raft_identity: 'WHERE birth IS NOT NULL OR tombstone IS NOT NULL',
+    kv_meta: 'WHERE applied > 0',
+  };
+  return sql
+    .all("SELECT name FROM sqlite_master WHERE type = 'table' AND name != 'creation_hint'")
+    .some(([table]) => sql.first(`SELECT 1 FROM ${table} ${filters[String(table)] ?? ''}`));
+}
 
 export class Sites extends Deployment {
   readonly layout: Layout;
