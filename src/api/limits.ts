@@ -130,3 +130,6 @@ export const timerMaxMs = 2 ** 31 - 1;
  * member. A replacement may add one more member while it runs.
  */
 export const localReadsMembersMax = 6;
+
+/** A recovery raises the revision by at least this much, which is more than any turn applies. */
+export const skippedRevisions = 1_000_000;

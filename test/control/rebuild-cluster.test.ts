@@ -296,12 +296,13 @@ scenario('tenants without a copy return from their backups', { nodes: 3 }, async
 });
 
 scenario(
-  'a purged `default` and a pending node do not hinder a rebuilt cluster',
+  'a purged `default` and pending nodes do not hinder a rebuilt cluster',
   { nodes: 3 },
   async (run) => {
     await run.ok('DELETE', pathOf('default?purge=1'));
     await run.insist('PUT', '/v1/kv/k', 2);
-    await run.insist('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(4)] });
+    for (const node of [4, 5])
+      await run.insist('POST', '/v3/cluster/member/add', { peerURLs: [peerUrlOf(node)] });
     await run.fleet.sleep(2_000);
     run.stop(2, 3);
     await rebuild(run, 1);

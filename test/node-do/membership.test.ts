@@ -4,9 +4,9 @@ import { describe, expect, it } from 'vitest';
 import type { MemberReply } from '../../src/api/gen/member_pb.js';
 import { ChangeMembershipSchema } from '../../src/api/gen/member_pb.js';
 import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
+import { skippedRevisions } from '../../src/api/limits.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Replica } from '../../src/node-do/replica/replica.ts';
-import { skippedRevisions } from '../../src/node-do/storage/recovery.ts';
 import { Cluster } from '../sim/cluster.ts';
 import {
   get,

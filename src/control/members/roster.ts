@@ -19,7 +19,7 @@ import { operator } from '../../group/credentials.ts';
 import type { GroupRequest, GroupResult } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { Refused, submit } from '../membership.ts';
+import { submit } from '../membership.ts';
 import type { ControlContext } from '../registry.ts';
 
 type Change = MessageInitShape<typeof ClusterSchema>;
@@ -45,12 +45,7 @@ export async function dropUnjoinedMembers(context: ControlContext, tenant: Tenan
   for (const { ID, name, peerURLs } of members ?? []) {
     if (name !== '' || nodes.some(({ url }) => peerURLs.includes(url))) continue;
     const value = create(ClusterSchema, { request: { case: 'remove', value: { ID } } });
-    await submit(context, tenant, { kind: 'write', op: { case: 'cluster', value } }).catch(
-      (error) => {
-        // etcd's quorum check must not hold up the rebuild.
-        if (!(error instanceof Refused && error.reason === 'MemberNotEnoughStarted')) throw error;
-      },
-    );
+    await submit(context, tenant, { kind: 'write', op: { case: 'cluster', value } });
   }
 }
 

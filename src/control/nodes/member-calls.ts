@@ -158,7 +158,8 @@ function leavesEnoughStarted(members: readonly Member[], id: bigint): boolean {
   const voters = members.filter(({ ID, isLearner }) => !isLearner && ID >= firstSlotOfJoined);
   const others = voters.filter(({ ID }) => ID !== id);
   const started = others.filter(({ name }) => name !== '');
-  return others.length === voters.length || 2 * started.length > others.length;
+  const isStarted = voters.some(({ ID, name }) => ID === id && name !== '');
+  return !isStarted || 2 * started.length > others.length;
 }
 
 /** Only the group knows its users. A transfer needs the same permission, and one to slot 0 changes nothing. */

@@ -31,7 +31,8 @@ import type { ControlEnv } from '../env.ts';
 import { changeNodes, withoutNode } from '../nodes/change.ts';
 import { readSizes } from '../nodes/sizes.ts';
 import { forEachTenant, tenantsOf } from '../nodes/tenants.ts';
-import { findCopies, rebuildGroup, recordMissedReplacement } from './group.ts';
+import { recordMissedReplacement } from '../tenants/missed.ts';
+import { findCopies, rebuildGroup } from './group.ts';
 
 /** Nodes that start together need time to find each other. */
 const silenceMs = 10_000;
@@ -149,7 +150,11 @@ async function rebuildAll(env: ControlEnv, results: Map<TenantId, boolean>): Pro
   const sizes = await readSizes(context());
   // Only the group that has a name is recovered, so the names come first.
   for (const [id, { record }] of sizes)
-    if (record && !results.has(id) && (await recordMissedReplacement(context(), record)))
+    if (
+      record &&
+      !results.has(id) &&
+      (await recordMissedReplacement(context(), record, await findCopies(env, id)))
+    )
       return console.log(
         `Tenant ${record.tenant.name}: recorded a replacement that the registry had lost`,
       );

@@ -22,7 +22,6 @@ import {
   type GroupStatus,
   hasDeletionTombstone,
   queryTransitively,
-  replacedBy,
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
@@ -30,13 +29,10 @@ import { dropUnjoinedMembers } from '../members/roster.ts';
 import { rememberSize } from '../nodes/sizes.ts';
 import type { ControlContext } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
-import { deletedKey, hasServed, type TenantRecord } from '../rows/record.ts';
-import { readRecord } from '../rows/records.ts';
+import { hasServed } from '../rows/record.ts';
 import type { SizeSource } from '../rows/wanted-voters.ts';
-import { TenantError } from '../tenants/errors.ts';
+import { hasMissedClosure } from '../tenants/missed.ts';
 import { finishRecovery, prepareRecovery } from '../tenants/recovery.ts';
-import { swap } from '../tenants/replace.ts';
-import { reserveSuccessor, successorOf } from '../tenants/successor.ts';
 import { dismissSurvivors } from '../tenants/survivors.ts';
 
 const unavailable = (reason: string) => ({ isAvailable: false, text: `unavailable: ${reason}` });
@@ -56,38 +52,6 @@ export async function findCopies(env: ControlEnv, id: TenantId, noted: readonly 
     .filter(({ lastIndex }) => lastIndex > 0)
     .sort((a, b) => termOf(b) - termOf(a) || b.lastIndex - a.lastIndex);
   return { status: { tenant: id, leader: null, members }, copies, newest };
-}
-
-/** Whether the group was closed or purged by a change that the recovered registry lacks. */
-function hasMissedClosure(record: TenantRecord, { members }: GroupStatus, newest?: MemberStatus) {
-  if (record.tenant.deleted_at || !hasServed(record)) return false;
-  if (!newest) return members.some(hasDeletionTombstone);
-  return newest.isDeleted && (newest.settingsRevision ?? 0) > record.tenant.revision;
-}
-
-/** Records a replacement that only the groups know of, and returns whether there was one. */
-export async function recordMissedReplacement(context: ControlContext, record: TenantRecord) {
-  const { tenant } = record;
-  const { status, newest } = await findCopies(context.env, tenant.id);
-  const id = replacedBy(status);
-  if (!id || !hasMissedClosure(record, status, newest)) return false;
-  const successor =
-    (await readRecord(context, deletedKey(id))) ??
-    (await reserveSuccessor(context, { ...successorOf(tenant), id }));
-  if (successor.tenant.state !== 'deleted') return false;
-  const replaced = { id: tenant.id, revision: newest?.revision ?? 0, was_empty: !newest };
-  // With the group's revision, a successor that leads back to it is not followed again.
-  const closed = {
-    ...record,
-    tenant: { ...tenant, revision: newest?.settingsRevision ?? tenant.revision },
-  };
-  try {
-    await swap(context, closed, successor, { reason: 'replace' }, replaced);
-    return true;
-  } catch (error) {
-    if (error instanceof TenantError) return false;
-    throw error;
-  }
 }
 
 /** Returns null if there is no such tenant. Throws if it has to be repeated. */

@@ -16,13 +16,20 @@ import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';
 import { voterMoveOf, withMove } from '../members/move.ts';
 import { applyRecord, disableLocalReads } from '../members/settings.ts';
-import { type ControlContext, retryOnConflict } from '../registry.ts';
+import { type ControlContext, commit, retryOnConflict, tenantKey } from '../registry.ts';
 import { lacksLocalReads } from '../rows/attention.ts';
 import { placementOf, regionsToRegrow, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { firstDue, writeRecord } from '../rows/records.ts';
 import { reportsOf } from '../rows/reports.ts';
 import { currentRecord } from './current.ts';
-import { checkReadSettings, checkRestored, noSuchTenant, TenantError } from './errors.ts';
+import {
+  asNotReady,
+  checkReadSettings,
+  checkRestored,
+  noSuchTenant,
+  TenantError,
+} from './errors.ts';
+import { hasLostDeletion } from './missed.ts';
 import { finishChange, type OperationResult, tryStep } from './steps.ts';
 
 /** A merge patch (RFC 7396), so null removes a label or a limit. */
@@ -54,6 +61,20 @@ export async function changeTenant(
         'not-ready',
         `${name} is still being created; repeat the PUT request to complete it`,
       );
+    // Each change raises the record's revision, which would eventually reopen the group.
+    if (await hasLostDeletion(context, before).catch(asNotReady)) {
+      // A deletion that has just happened is a conflict.
+      await commit(context, {
+        unchanged: [[tenantKey(name), before.modRevision]],
+        put: [],
+        drop: [],
+      });
+      const advice = 'delete it again, and undelete it if you need it';
+      throw new TenantError(
+        'not-ready',
+        `the registry has lost the deletion of ${name}; ${advice}`,
+      );
+    }
     return save(context, before, tenant, patch);
   });
   if (record.due === null) return { tenant: record.tenant, isFinished: true };

@@ -7,6 +7,7 @@ import { jurisdictionOf, namespaceFor } from '../../api/jurisdiction.ts';
 import { readSettingsProblem } from '../../api/tenant-settings.ts';
 import type { Refused } from '../../group/result.ts';
 import type { ControlEnv } from '../env.ts';
+import { Unfinished } from '../jobs/job.ts';
 import type { ControlContext } from '../registry.ts';
 import type { Tenant, TenantRecord } from '../rows/record.ts';
 import { isPlaceholder, unrestoredReason } from '../rows/tenant-restore.ts';
@@ -84,4 +85,9 @@ export function unsupportedTenantReason(
   } catch {
     return `it must stay in the jurisdiction ${jurisdictionOf(id)}, which is only available on Cloudflare`;
   }
+}
+
+/** Rethrows Unfinished as a TenantError, for a request that has changed nothing yet. */
+export function asNotReady(error: unknown): never {
+  throw error instanceof Unfinished ? new TenantError('not-ready', error.message) : error;
 }

@@ -37,6 +37,7 @@ import {
 import { firstDue, writeRecord } from '../rows/records.ts';
 import { asDeleted } from './deleted.ts';
 import { newIdIn } from './names.ts';
+import { hasLostOpening } from './recovery.ts';
 
 /** The nodes of the cluster, by whether they respond. */
 export interface Outage {
@@ -138,6 +139,7 @@ export async function startFounders(
 ): Promise<TenantRecord> {
   const { env } = context;
   if (!record.founders || (await haveJoined(env, record.tenant.id, record.founders))) return record;
+  if (await hasLostOpening(context, record.tenant)) return record;
   const id = newIdIn(null);
   const { origin } = record.tenant;
   const tenant = { ...record.tenant, id, ...(origin && { origin: { ...origin, id } }) };

@@ -6,9 +6,11 @@ import { scheduleOf } from '../backups/storage.ts';
 import { Paused, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { nextPollMs } from '../members/loop.ts';
 import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
+import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, parseRecord, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
+import { hasLostDeletion } from './missed.ts';
 import { finishReplacement } from './replace.ts';
 import { finishChange, finishCreation, finishPurge, maintainDeleted } from './steps.ts';
 
@@ -26,7 +28,17 @@ export const tenantReconciler: Reconciler = {
         await advanceRound(context);
         return { status: 'continue', atMs: dateMs() + finalBackupPollMs };
       }
-      await runStep(context, record);
+      await runStep(context, record).catch(async (error) => {
+        // The step may have failed because the registry has lost the end of a replacement.
+        if (
+          error instanceof Unfinished &&
+          (record.replacement || record.tenant.state === 'deleted')
+        ) {
+          const holder = await readAnyRecord(context, record.tenant.name);
+          if (holder) await hasLostDeletion(context, holder);
+        }
+        throw error;
+      });
       return { status: 'done' };
     } catch (error) {
       if (error instanceof TenantError) return { status: 'failed', error: error.message };

@@ -28,6 +28,7 @@ import { dropRecord, firstDue, isClosed, writeRecord } from '../rows/records.ts'
 import { closeUsageWrites } from '../usage/daily.ts';
 import { copyKeys } from './copy.ts';
 import { requireNodesToGrow, startFounders } from './founders.ts';
+import { requireStillDeleted } from './recovery.ts';
 
 /** The result of an operation. If it is not finished, the tenant's job finishes it. */
 export interface OperationResult {
@@ -173,11 +174,12 @@ export async function closeGroup(
 }
 
 /** From now on the tenant cannot be undeleted. Only a purge that the operator requested is audited. */
-export function beginPurge(
+export async function beginPurge(
   context: ControlContext,
   record: TenantRecord,
   isRequested = false,
 ): Promise<TenantRecord> {
+  if (!isRequested) await requireStillDeleted(context, record.tenant);
   const updated_at = new Date().toISOString();
   const tenant: Tenant = { ...record.tenant, state: 'purging', updated_at };
   const purging = {

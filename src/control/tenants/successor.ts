@@ -8,7 +8,7 @@ import { dateMs } from '../../api/clock.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { settingsFrom } from '../../api/tenant-settings.ts';
 import { agreedTime } from '../agreed-time.ts';
-import { dueKey } from '../jobs/job.ts';
+import { dueKey, Unfinished } from '../jobs/job.ts';
 import { type ControlContext, ignoreConflict, type RegistryChange } from '../registry.ts';
 import { deletedKey, originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
@@ -70,6 +70,8 @@ export async function discardSuccessor(context: ControlContext, id: TenantId): P
   const reserved = await readRecord(context, deletedKey(id));
   // A successor that has been replaced or deleted since has served requests, so its data is kept.
   if (reserved === null || reserved.tenant.updated_at !== undefined) return;
-  const purging = await beginPurge(context, reserved).catch(ignoreConflict);
+  const purging = await beginPurge(context, reserved).catch((error) =>
+    error instanceof Unfinished ? null : ignoreConflict(error),
+  );
   if (purging) await tryStep(context, purging, finishPurge);
 }

@@ -23,7 +23,8 @@ import {
   type TenantRecord,
 } from '../rows/record.ts';
 import { isClosed, readRecord, writeRecord } from '../rows/records.ts';
-import { TenantError } from './errors.ts';
+import { asNotReady, TenantError } from './errors.ts';
+import { requireStillDeleted } from './recovery.ts';
 import { closeGroup, finishPurge } from './steps.ts';
 
 interface NameChange extends Partial<RegistryChange> {
@@ -72,6 +73,8 @@ export async function closePredecessors(
       const { tenant } = record;
       if (tenant.name !== name || tenant.id === id) continue;
       if (!isClosed(record)) await retryOnConflict(() => closePredecessor(context, tenant));
+      else if (tenant.state === 'deleted')
+        await requireStillDeleted(context, tenant).catch(asNotReady);
       // This saves the first request through this router a refusal.
       groupOf(tenant.id).isDeleted = true;
     }

@@ -21,7 +21,8 @@ export function mayPromote(listed: readonly RosterEntry[], target: RosterEntry):
 }
 
 export function mayRemove(listed: readonly RosterEntry[], target: RosterEntry): boolean {
-  if (target.isLearner) return true;
+  // Only a recovery leaves so many unstarted members that etcd's check would refuse to remove one.
+  if (target.isLearner || !target.isStarted) return true;
   const { voters, started } = count(listed.filter((other) => isOther(other, target)));
   return started >= quorumOf(voters);
 }

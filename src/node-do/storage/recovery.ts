@@ -4,13 +4,12 @@
  * revisions, two clients could hold the same fencing token, and a watch could mistake a new change
  * for one that it has seen.
  */
+
+import { skippedRevisions } from '../../api/limits.ts';
 import { revisionFloor } from '../../api/revision-floor.ts';
 import { encodeBatch, recoveryRulesVersion } from '../../kv/common/batch.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Clock } from '../platform.ts';
-
-/** The revision rises by at least this much, which is more than any turn applies. */
-export const skippedRevisions = 1_000_000;
 
 /**
  * Returns the data of a log entry. `rules` is the newest version that the survivor may write.

@@ -15,6 +15,7 @@ import {
   type WatchCreate,
   type WatchTell,
 } from '../../api/gen/watch_pb.js';
+import { skippedRevisions } from '../../api/limits.ts';
 import { Account } from '../../api/memory/account.ts';
 import { tryDecode } from '../../api/wire/try-decode.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
@@ -22,7 +23,6 @@ import { endOf, type Position } from '../../kv/common/position.ts';
 import { watchBounds } from '../../kv/reads/events.ts';
 import { callerOf } from '../callers.ts';
 import type { WatchSocket } from '../platform.ts';
-import { skippedRevisions } from '../storage/recovery.ts';
 import { attach, attachmentOf } from './attachments.ts';
 import { Cohorts } from './cohorts.ts';
 import { HeldRequests } from './held-requests.ts';

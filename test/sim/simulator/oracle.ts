@@ -5,12 +5,12 @@
  * when it becomes durable, because a crash before then undoes it. The first violation is kept.
  */
 
+import { skippedRevisions } from '../../../src/api/limits.ts';
 import { rulesVersionOf } from '../../../src/kv/common/batch.ts';
 import { memberId, slotOf } from '../../../src/node-do/ids.ts';
 import type { CodeVersion } from '../../../src/node-do/platform.ts';
 import type { Replica } from '../../../src/node-do/replica/replica.ts';
 import { endOfLog } from '../../../src/node-do/storage/log-rows.ts';
-import { skippedRevisions } from '../../../src/node-do/storage/recovery.ts';
 import { allMembers, hasQuorum, withReadLease } from '../../../src/raft/configuration.ts';
 import type { RaftCore } from '../../../src/raft/core.ts';
 import type {

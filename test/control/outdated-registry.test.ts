@@ -1,0 +1,134 @@
+// @module-tag long
+/** A registry that was recovered alone, and has lost the end of an operation. */
+import { expect } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
+import type { TenantId } from '../../src/api/member.ts';
+import { discardSuccessor } from '../../src/control/tenants/successor.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import { hour, minute } from '../sim/disaster.ts';
+import { type Operator, scenario } from './lost-majority.ts';
+
+const path = '/admin/tenants/acme';
+const setup = { nodes: 0, vars: { BACKUP_EVERY: '', KEEP_DELETED_DAYS: '1' } };
+
+/** The registry keeps only the first `kept` log entries of `work`. */
+async function lose(run: Operator, kept: number, work: () => Promise<unknown>) {
+  await run.fleet.sleep(2 * minute);
+  await run.ok('GET', '/admin/tenants');
+  await run.fleet.sleep(1_000);
+  const registry = run.fleet.group('_system');
+  const isUp = (slot: number) => !run.fleet.down.has(run.fleet.siteOf('_system', slot));
+  const survivor = [3, 2, 1].find(
+    (slot) => isUp(slot) && registry.status(slot).role !== 'leader',
+  ) as number;
+  const last = registry.status(survivor).lastIndex + kept;
+  const heal = run.block(
+    (id, from, to) =>
+      id === '_system' &&
+      [from.slot, to.slot].includes(survivor) &&
+      registry.status(survivor).lastIndex >= last,
+  );
+  await work();
+  await run.fleet.sleep(2_000);
+  const lost = [1, 2, 3, 4, 5].filter((slot) => slot !== survivor);
+  run.block(
+    (id, from, to) => id === '_system' && [from, to].some(({ slot }) => lost.includes(slot)),
+  );
+  heal();
+  await run.recover('_system', survivor);
+}
+
+async function loseReplacement(run: Operator, kept: number, name = 'acme') {
+  let id = '';
+  await lose(run, kept, async () => {
+    ({ id } = await run.ok('POST', `/admin/tenants/${name}/replace`, {}));
+    await run.insist('PUT', `/t/${name}/v1/kv/k`, 2);
+  });
+  return id as TenantId;
+}
+
+for (const [name, kept] of [
+  ['acme', 1],
+  ['acme', 2],
+  ['default', 1],
+  ['default', 2],
+] as const)
+  scenario(
+    `a serving successor of ${name} keeps its data (entries: ${kept})`,
+    setup,
+    async (run) => {
+      await run.create('acme');
+      const id = await loseReplacement(run, kept, name);
+      await run.fleet.sleep(30 * minute);
+      expect(await run.read(name)).toBe(2);
+      expect((await run.ok('GET', `/admin/tenants/${name}`)).id).toBe(id);
+    },
+  );
+
+scenario('a failed restore does not discard a serving successor', setup, async (run) => {
+  await run.create('acme');
+  const id = await loseReplacement(run, 1);
+  await run.fleet.inRouter(run.anyRouter(), (env) =>
+    discardSuccessor({ env, deadline: startDeadline(null, steadyMs()) }, id),
+  );
+  expect(run.states(id)).toEqual(['running', 'running', 'running']);
+});
+
+scenario('changes go to a successor that the registry has lost', setup, async (run) => {
+  await run.create('acme');
+  const id = await loseReplacement(run, 0);
+  for (const quota_bytes of [50e6, 60e6, 70e6])
+    expect((await run.ok('PATCH', path, { quota_bytes })).id).toBe(id);
+  expect(run.survivorOf('acme')?.isDeleted).toBe(true);
+  expect(await run.read('acme')).toBe(2);
+});
+
+scenario('changes do not reopen a deleted group', setup, async (run) => {
+  await run.create('acme');
+  await lose(run, 0, () => run.ok('DELETE', path));
+  let text = '';
+  for (const quota_bytes of [50e6, 60e6])
+    ({ text } = await run.send('PATCH', path, { quota_bytes }));
+  expect(await run.read('acme')).toBeGreaterThan(400);
+  expect(text).toContain('delete it again');
+  await run.ok('DELETE', path);
+  await run.fleet.sleep(25 * hour);
+  expect(run.states('acme')).toEqual(['empty', 'empty', 'empty']);
+});
+
+scenario('an undeleted tenant keeps its data and its name, even in silence', setup, async (run) => {
+  await run.create('acme');
+  await run.ok('DELETE', path);
+  const undelete = () => run.ok('POST', `${path}/undelete`, { id: 'acme' });
+  await lose(run, 0, undelete);
+  const heal = run.block((id) => id === 'acme');
+  await run.fleet.sleep(25 * hour);
+  heal();
+  await run.fleet.sleep(2 * hour);
+  expect(run.states('acme')).toEqual(['running', 'running', 'running']);
+  expect(JSON.stringify(await run.ok('GET', '/admin/jobs'))).toContain('undelete or purge it');
+  expect((await run.send('PUT', path, {})).json.detail).toContain('undelete or purge it');
+  await undelete();
+  expect(await run.read('acme')).toBe(1);
+});
+
+scenario(
+  'a creation does not start over once its group has served',
+  { ...setup, nodes: 5 },
+  async (run) => {
+    await run.fleet.sleep(2 * minute);
+    run.stop(run.fleet.siteOf('_system', 5));
+    let id = '';
+    await lose(run, 1, async () => {
+      ({ id } = await run.ok('PUT', path, { size: 3 }));
+      await run.insist('PUT', '/t/acme/v1/kv/k', 1);
+    });
+    expect((await run.ok('GET', path)).state).toBe('creating');
+    const founder = run.survivorOf(id)?.place;
+    const heal = run.block((tenant, _, to) => tenant === id && to.slot === founder);
+    await run.fleet.sleep(5 * minute);
+    heal();
+    expect(await run.ok('GET', path)).toMatchObject({ id, state: 'active' });
+    expect(await run.read('acme')).toBe(1);
+  },
+);
