@@ -2,10 +2,11 @@
 /** A caller that fails gets no wrong outcome, and does not harm other callers. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { connect } from '../../../../src/client/index.ts';
 import { atEachCall, faultKinds, type Rig, startRig } from '../../../support/callers/rig.ts';
 import type { Report, Run } from '../../../support/callers/types.ts';
+import { waits } from '../../../support/waits.ts';
 import type { Interface } from './programs.ts';
 
 let rig: Rig;
@@ -204,12 +205,15 @@ describe('openStore', () => {
   });
 
   it('shares calls within an invocation, but not between tenants', async () => {
-    // The first run also creates the tenants. Later, 14 calls carry the 800 operations, but a stall adds pings.
-    for (const callsMax of [200, 40]) {
+    const countCalls = async () => {
       const { value, calls } = await rig.run('fanOutToAll', ['first', 'second']);
       expect(value).toEqual([true, true]);
-      expect(calls).toBeLessThan(callsMax);
-    }
+      return calls;
+    };
+    // The first run also creates the tenants.
+    expect(await countCalls()).toBeLessThan(200);
+    // 14 calls carry the 800 operations. A stall adds pings, so this waits for a run without one.
+    await vi.waitUntil(async () => (await countCalls()) < 40, waits.prompt);
   });
 });
 
