@@ -1,4 +1,5 @@
 /** Classifies a failed attempt: whether it may have taken effect, and whether a retry can help. */
+import { embeddedStore } from './cache-owner.ts';
 import { type Failure, QuorateError } from './errors.ts';
 import { matchesShape, parse } from './shape.ts';
 
@@ -114,7 +115,7 @@ const isCallLimit = (error: unknown) =>
  */
 export function isOutOfSubrequests({ status, cause, message }: Failure, binding: unknown): boolean {
   if (!status) return isCallLimit(cause);
-  return tooManyCalls.test(message) && Array.isArray(Object(binding).cacheKey);
+  return tooManyCalls.test(message) && !!embeddedStore(binding);
 }
 
 /** Whether another node might serve the request. The tenant's rate limit and quota apply at every node. */

@@ -1,13 +1,12 @@
 /** Keeps a Worker's request running after its client has disconnected. */
+import { embeddedStore } from './cache-owner.ts';
 import type { Calls } from './calls.ts';
 import { pause } from './time.ts';
 import { warnOnce } from './warn.ts';
 
 /** Passes `work` to the client's `waitUntil`, if it has one, and returns `work`. */
 export function outlive<T>({ settings }: Calls, work: Promise<T>): Promise<T> {
-  // Any property of a service binding is a function, so `cacheKey` identifies `openStore`.
-  const store = Object(settings.binding);
-  const { waitUntil = Array.isArray(store.cacheKey) ? store.waitUntil : undefined } = settings;
+  const { waitUntil = embeddedStore(settings.binding)?.waitUntil } = settings;
   try {
     // workerd can stop the timers of an object that is called in the tick in which a request ends.
     waitUntil?.(work.catch(() => {}).then(() => pause(0)));
