@@ -6,7 +6,7 @@ interface Embedded {
 
 /** Returns the binding if it comes from `openStore`. Reading any property of another binding can start an RPC call. */
 export function embeddedStore(binding: unknown): Embedded | undefined {
-  return Reflect.ownKeys(Object(binding)).includes('cacheKey') ? (binding as Embedded) : undefined;
+  return Object.hasOwn(Object(binding), 'cacheKey') ? (binding as Embedded) : undefined;
 }
 
 /**
