@@ -41,7 +41,7 @@ export class ExactSize {
     return stoppedAt ? null : live.bytes;
   }
 
-  /** What a compaction from `from` to `to` would free. The two sizes differ only for a long history. */
+  /** Returns the bytes that compacting this range would free. The two sizes differ only for a long history. */
   history(from: number, to: number): { atLeast: number; estimate: number; isSampled: boolean } {
     if (this.sampled.from === from && this.sampled.to === to) return this.sampled.size;
     const { obsolete, stoppedAt } = this.changes(endOf(from), to);

@@ -1,5 +1,5 @@
 /**
- * What a client says about its lock in the Prefer header. Older servers ignore that header, and unlike
+ * Reads a lock's lease and waiter from the Prefer header. Older servers ignore that header, and unlike
  * a new one, it passes their CORS checks. A malformed preference is ignored (RFC 7240).
  */
 import { create } from '@bufbuild/protobuf';
