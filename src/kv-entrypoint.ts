@@ -13,6 +13,7 @@ import { RecentMap } from './api/util/recent-map.ts';
 import {
   type KvListOptions,
   type KvNamespace,
+  type KvOptions,
   type KvPutOptions,
   type KvValue,
   kvNamespace,
@@ -57,7 +58,7 @@ async function open(
 ): Promise<KvNamespace> {
   const env = ownEnv(bound);
   refuseLoss(args, new Set());
-  const { token, tenant, prefix = '' } = propsOf(ctx);
+  const { token, tenant, prefix = '', once } = propsOf(ctx);
   const name = tenant ?? defaultTenant;
   const isOpen = !token && configOf(env).kvTenants.includes(name);
   const routed = isOpen ? confinedEnv(env, name) : env;
@@ -81,23 +82,25 @@ async function open(
     warnOnce(
       `a binding has the prefix "${prefix}", but QUORATE_OLD_KV_TO has "${move.prefix}", so it does not see the old namespace`,
     );
-  if (move?.prefix !== prefix) return kvNamespace(db, { prefix });
+  if (move?.prefix !== prefix) return kvNamespace(db, { prefix, once });
   // A token can select its tenant without naming it.
   if (token && !tenant && !tenantsByToken().has(token))
     tenantsByToken().set(token, (await db.me()).tenant);
   const selected = token && !tenant ? tenantsByToken().get(token) : name;
-  if (selected !== move.tenant) return kvNamespace(db, { prefix });
+  if (selected !== move.tenant) return kvNamespace(db, { prefix, once });
   // Because the tenant is named, the router checks that the token belongs to it.
-  return movingNamespace({ ...move, db: connect({ fetch }, { token, tenant: move.tenant }) });
+  return movingNamespace({ ...move, once, db: connect({ fetch }, { token, tenant: move.tenant }) });
 }
 
+const propTypes = { token: 'string', tenant: 'string', prefix: 'string', once: 'boolean' };
+
 /** A misspelled prop would silently select other keys. */
-function propsOf({
-  props,
-}: ExecutionContext): Partial<Record<'token' | 'tenant' | 'prefix', string>> {
+function propsOf({ props }: ExecutionContext): KvOptions & { token?: string; tenant?: string } {
   for (const [name, value] of Object.entries(props ?? {}))
-    if (!['token', 'tenant', 'prefix'].includes(name) || typeof value !== 'string')
-      throw new TypeError(`the prop ${name} is invalid; use the strings token, tenant and prefix`);
+    if (typeof value !== propTypes[name as keyof typeof propTypes])
+      throw new TypeError(
+        `the prop ${name} is invalid; use the strings token, tenant and prefix, and the boolean once`,
+      );
   return props ?? {};
 }
 

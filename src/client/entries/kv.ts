@@ -78,6 +78,8 @@ export interface KvNamespace {
 export interface KvOptions {
   /** Prepended to every key, so that several namespaces can share a tenant. Default: none. */
   readonly prefix?: string | undefined;
+  /** Makes puts idempotent, so that an unknown outcome is retried safely. They cost more. Default: false. */
+  readonly once?: boolean | undefined;
 }
 
 const encoder = new TextEncoder();
@@ -87,7 +89,10 @@ const valueBytesMax = 1.5 * 1024 * 1024;
 const consistency = 'linearizable';
 
 /** Sends no request. */
-export function kvNamespace(db: Client, { prefix = '' }: KvOptions = {}): KvNamespace {
+export function kvNamespace(
+  db: Client,
+  { prefix = '', once = false }: KvOptions = {},
+): KvNamespace {
   function keyOf(name: string): string {
     if (name === '' || String(name).includes('\0'))
       throw invalid('a key cannot be empty or contain a NUL character');
@@ -125,7 +130,7 @@ export function kvNamespace(db: Client, { prefix = '' }: KvOptions = {}): KvName
       if (value.length > valueBytesMax) throw tooLarge(name);
       const expiresInMs = lifetimeOf(options ?? {});
       const then = writesOf({ key, value, metadata: JSON.parse(json), expiresInMs });
-      await db.txn({ then }).catch((error) => {
+      await db.txn({ then }, { once }).catch((error) => {
         throw error?.status === 413 ? tooLarge(name, error) : error;
       });
     },

@@ -17,6 +17,7 @@ type OldNamespace = Pick<KvNamespace, 'get' | 'getWithMetadata' | 'list'>;
 interface Move {
   readonly db: Client;
   readonly prefix: string;
+  readonly once?: boolean | undefined;
   readonly old: () => OldNamespace;
 }
 
@@ -80,14 +81,14 @@ async function read(
 
 /** Returns a namespace whose write also marks the name. */
 function marking(move: Move, name: string): KvNamespace {
-  const { db, prefix } = move;
+  const { db, prefix, once } = move;
   async function txn(plain: Txn, options?: Parameters<Client['txn']>[1]) {
     const marker = { type: 'put', key: markerOf(prefix, name), value: '' } as const;
     const then = [...(plain.then ?? []), marker];
     try {
       // With `else`, the value would count twice toward the size of the request.
       const compare = [hasRevision(endKeyOf(prefix))];
-      const response = await db.txn({ compare, then }, { once: false, ...options });
+      const response = await db.txn({ compare, then }, options);
       if (response.succeeded) return response;
     } catch (error) {
       // A full tenant refuses the marker, but can still delete a key that needs none.
@@ -96,7 +97,7 @@ function marking(move: Move, name: string): KvNamespace {
     }
     return db.txn(plain, options);
   }
-  return kvNamespace({ txn } as Client, { prefix });
+  return kvNamespace({ txn } as Client, { prefix, once });
 }
 
 const compareNames = (a: string, b: string) => compareBytes(encodeKey(a), encodeKey(b));

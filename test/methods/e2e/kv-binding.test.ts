@@ -69,6 +69,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
           NO_PROPS: { name: 'quorate', entrypoint: 'KV' },
           WRONG_TOKEN: to({ token: 'wrong', tenant: 'open' }),
           NO_SLASH: to({ token: tokens.acme, prefix: 'moved' }),
+          MISTYPED: to({ token, once: 'false' }),
           MISSPELLED: to({ token, prefx: 'a/' }),
         },
       },
@@ -138,6 +139,7 @@ describe('the entry point KV', { tags: ['long'] }, () => {
     ['WRONG_TOKEN', "unauthenticated: the token in the binding's props"],
     ['BORROWED', 'unauthenticated'],
     ['OUT_OF_SCOPE', 'permission-denied'],
+    ['MISTYPED', 'the prop once is invalid'],
     ['MISSPELLED', 'the prop prefx is invalid'],
   ])('refuses the binding %s', async (binding, message) => {
     const refused = { error: expect.stringContaining(message) };
