@@ -5,17 +5,19 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';
+import { configOf } from '../api/config.ts';
 import { RangeRequestSchema, RangeResponseSchema } from '../api/gen/rpc_pb.js';
 import { foundingSlots } from '../api/limits.ts';
 import { replicaSlots } from '../api/location-hints.ts';
 import { memberPaths, systemTenant } from '../api/member.ts';
 import { operator } from '../group/credentials.ts';
-import { remainingMs, startDeadline } from '../group/deadline.ts';
+import { type Deadline, remainingMs, startDeadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
 import { groupOf, unresponsiveAfterMs } from '../group/group.ts';
 import { layoutOf } from '../group/layout.ts';
 import { sendToMember } from '../group/nearby-reads.ts';
 import { nearestMember } from '../group/nearest.ts';
+import { raceIfDue } from '../group/race.ts';
 import { type ControlEnv, registryReplicas } from './env.ts';
 import { type Row, rowOf } from './registry.ts';
 
@@ -27,9 +29,8 @@ export interface NearbyRows {
   readonly freshAtMs: number;
 }
 
-/** Whether the registry has replicas, and this router can tell which one is near. */
 export function hasNearbyRegistry(env: ControlEnv): boolean {
-  return env.routerRegion !== undefined && registryReplicas(env).length > 0;
+  return !configOf(env).isSelfHosted && registryReplicas(env).length > 0;
 }
 
 /** Reads one row, with no bound on its staleness. */
@@ -67,7 +68,7 @@ export async function readNearbyRows(
   };
   // A replica that has been replaced names the current members, so the second attempt finds its successor.
   for (let attempt = 0; attempt < 2 && remainingMs(deadline) > 0; attempt++) {
-    const slot = nearestSlot(env);
+    const slot = await nearestSlot(env, deadline);
     if (slot === null) return null;
     const group = groupOf(systemTenant);
     // An ordinary read at the first slot would create the registry if there is none.
@@ -85,12 +86,13 @@ export async function readNearbyRows(
   return null;
 }
 
-function nearestSlot(env: ControlEnv): number | null {
+async function nearestSlot(env: ControlEnv, deadline: Deadline): Promise<number | null> {
   const layout = layoutOf(groupOf(systemTenant));
   if (layout.slots.length === 0) {
     const replicas = registryReplicas(env).flatMap((region) => replicaSlots(region).slice(0, 1));
     layout.slots = [...foundingSlots.slice(0, groupSize(env)), ...replicas];
   }
+  await raceIfDue(env, systemTenant, deadline);
   const choice = nearestMember(env, systemTenant);
   return choice?.isLocated ? choice.slot : null;
 }

@@ -68,6 +68,18 @@ export interface Layout {
   readonly members: Map<number, NearMember>;
   /** Counts the reads that were sent to a nearby member. */
   reads: number;
+  readonly race: Race;
+}
+
+/** The last race among the members (race.ts). */
+export interface Race {
+  startedMs: number;
+  slots: readonly number[];
+  /** Null if no member responded in time. */
+  winner?: number | null;
+  /** The number of reads until the next race. */
+  readsLeft: number;
+  readonly shareInTick: (run: () => Promise<void>) => Promise<void>;
 }
 
 /** The router's knowledge of one member as a server of reads. */

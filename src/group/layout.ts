@@ -4,6 +4,7 @@
  */
 import type { Server } from '../api/gen/member_pb.js';
 import { isReplicaSlot } from '../api/location-hints.ts';
+import { perTick } from '../api/util/per-tick.ts';
 import type { Group, Layout, NearMember } from './group.ts';
 
 export function layoutOf(group: Group): Layout {
@@ -13,9 +14,13 @@ export function layoutOf(group: Group): Layout {
     slots: [],
     members: new Map(),
     reads: 0,
+    race: { startedMs: Number.NEGATIVE_INFINITY, slots: [], readsLeft: 0, shareInTick: perTick() },
   };
   return group.layout;
 }
+
+export const knownSlots = (group: Group) =>
+  group.hint?.slots.length ? group.hint.slots : layoutOf(group).slots;
 
 export function nearMember({ members }: Layout, slot: number): NearMember {
   const known = members.get(slot);

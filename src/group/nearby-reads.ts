@@ -15,6 +15,7 @@ import { type Group, groupOf, unresponsiveAfterMs } from './group.ts';
 import { layoutOf, learnFromReply, nearMember } from './layout.ts';
 import { avoidMember, nearestMember, type Via } from './nearest.ts';
 import { tooManyCalls } from './platform-errors.ts';
+import { raceIfDue } from './race.ts';
 import { type GroupRequest, type GroupResult, memberLocalErrors, refusedBy } from './result.ts';
 
 /** Only these operations go to the nearest member by default. */
@@ -68,6 +69,9 @@ export async function sendToNearby(
 ): Promise<GroupResult | 'use-leader'> {
   const { env, tenant, deadline, replyBytesBound = Number.POSITIVE_INFINITY } = request;
   if (typeof via === 'number') return sendToMember(request, group, via, remainingMs(deadline));
+  const { hasReplicas, hasLocalReads } = layoutOf(group);
+  const race = (hasReplicas || hasLocalReads) && raceIfDue(env, tenant, deadline);
+  if (race) await race;
   const choice = nearestMember(env, tenant, via);
   if (choice === null) return 'use-leader';
   // The member may hang, so no other read goes there until it replies.

@@ -1,7 +1,8 @@
 /**
  * Chooses the member that is nearest to this router (docs/decisions/router.md).
  *
- * Regions decide, so no read is spent on probing. In a self-hosted cluster, the member on the router's own
+ * Regions decide, so no read is spent on probing. A router that does not know its region assumes that of the
+ * member that responded first (race.ts). In a self-hosted cluster, the member on the router's own
  * node is nearest. Measured times decide among members whose distance is unknown, and overrule the regions
  * if the member that should be nearest is consistently slow.
  */
@@ -14,8 +15,8 @@ import { hintOf, hintsAround, regionOfSlot } from '../api/location-hints.ts';
 import type { TenantId } from '../api/member.ts';
 import { type GroupEnv, groupSize } from './env.ts';
 import { groupOf, type Layout } from './group.ts';
-import { layoutOf, nearMember } from './layout.ts';
-import { distanceRank } from './regions.ts';
+import { knownSlots, layoutOf, nearMember } from './layout.ts';
+import { distanceRank, routerRegionAt } from './regions.ts';
 
 /** Which member serves a read. A learner counts as a follower. */
 export const vias = ['leader', 'nearest', 'follower'] as const;
@@ -52,11 +53,11 @@ export function nearestMember(
   const group = groupOf(tenant);
   const { hint } = group;
   const layout = layoutOf(group);
-  const knownSlots = hint?.slots.length ? hint.slots : layout.slots;
+  const slots = knownSlots(group);
   const nowMs = steadyMs();
   const usable: number[] = [];
   let best: (Choice & { readonly rank: number; readonly tie: number }) | null = null;
-  for (const slot of knownSlots.length > 0 ? knownSlots : foundingSlots.slice(0, groupSize(env))) {
+  for (const slot of slots.length > 0 ? slots : foundingSlots.slice(0, groupSize(env))) {
     // The hint may be stale. The reply reports which member served the read.
     const isLeader = slot === hint?.slot;
     const { measured, avoidedUntilMs } = nearMember(layout, slot);
@@ -70,7 +71,7 @@ export function nearestMember(
     const isTrial = avoidedUntilMs !== null || (!isLocated && ms < 0);
     best = { slot, isLocated, isTrial, rank, tie };
   }
-  if (!best?.isLocated || env.routerRegion === undefined) return best;
+  if (!best?.isLocated || (env.routerRegion === undefined && !layout.race.winner)) return best;
   return fasterMember(layout, best.slot, usable, isTimed) ?? best;
 }
 
@@ -113,15 +114,20 @@ export function avoidMember(tenant: TenantId, slot: number): void {
 
 /** Returns null if the distance is unknown. */
 function rankOf(env: GroupEnv, tenant: TenantId, layout: Layout, slot: number): number | null {
-  if (env.routerRegion === undefined)
-    return nodeOf(env, tenant, slot) === configOf(env).node ? 0 : null;
-  const region =
-    regionOfSlot(slot) ?? nearMember(layout, slot).region ?? assumedRegion(env, layout, slot);
-  return region === null ? null : distanceRank(env.routerRegion, region);
+  let from = env.routerRegion;
+  if (from === undefined) {
+    const { winner } = layout.race;
+    if (slot === winner || nodeOf(env, tenant, slot) === configOf(env).node) return -1;
+    if (winner) from = routerRegionAt(regionOf(env, layout, winner));
+  }
+  const region = from && regionOf(env, layout, slot);
+  return from && region ? distanceRank(from, region) : null;
 }
 
-/** Where a founding slot is if its tenant has no regions of its own. */
-function assumedRegion(env: GroupEnv, layout: Layout, slot: number): string | null {
+/** Until a founding member has reported its region, the tenant is assumed to have no regions of its own. */
+function regionOf(env: GroupEnv, layout: Layout, slot: number): string | null {
+  const known = regionOfSlot(slot) ?? nearMember(layout, slot).region;
+  if (known !== null) return known;
   if (!configOf(env).hasDefaultHints) return hintOf(configOf(env).locationHints, slot);
   const first = nearMember(layout, foundingSlots[0]).region;
   return first === null ? null : hintOf(hintsAround(first), slot);

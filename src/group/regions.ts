@@ -53,6 +53,12 @@ export function routerRegionOf(origin: Origin, placement: string | null): Router
   return isNortheast ? 'apac-ne' : 'apac-se';
 }
 
+/** The region of a router next to an object with this location hint. */
+export function routerRegionAt(hint: string | null): RouterRegion | undefined {
+  const region = hint === 'apac' ? 'apac-ne' : hostRegion(hint ?? '');
+  return region in nearestFirst ? (region as RouterRegion) : undefined;
+}
+
 /** 0 for the router's own region, and higher the farther away `region` is. Null if it is not a known region. */
 export function distanceRank(from: RouterRegion, region: string): number | null {
   // `apac` covers both parts of Asia.

@@ -2,6 +2,7 @@
 import { describe, expect, test, vi } from 'vitest';
 import { Redirect_Reason } from '../../src/api/gen/member_pb.js';
 import { defaultTenant } from '../../src/api/member.ts';
+import { unknownPathResponse } from '../../src/api/wire/short-messages.ts';
 import { avoidMember, watchSlot } from '../../src/group/nearest.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
@@ -30,6 +31,7 @@ const origins = {
   mumbai: { continent: 'AS', longitude: '73', latitude: '19' },
   kansasInSingapore: { continent: 'NA', longitude: '-97', colo: 'SIN' },
   oc: { continent: 'OC', longitude: '151' },
+  unknown: undefined,
 };
 type From = keyof typeof origins;
 
@@ -66,6 +68,10 @@ function tenant(learners: number[], localReads = false, vars: Partial<RouterEnv>
   };
   /** Makes each member respond after its number of milliseconds. */
   const delay = (times: Record<number, number>) => {
+    fake.onOtherRequest = async (name) => {
+      await new Promise((resolve) => setTimeout(resolve, times[Number(name.split('/')[1])]));
+      return unknownPathResponse();
+    };
     for (const [slot, ms] of Object.entries(times))
       scripts.set(Number(slot), async (sent) => {
         await new Promise((resolve) => setTimeout(resolve, ms));
@@ -231,6 +237,90 @@ test.each<[From, string, number]>([
   expect(await called(from, serializable, { headers })).toEqual([slot]);
 });
 
+describe('a router without a region', () => {
+  const fromTokyo = { 1: 250, 2: 276, 3: 170, [apac]: 2, [oc]: 104 };
+  async function inTokyo(learners = [apac, oc], times = {}) {
+    const known = await knownTenant(learners);
+    known.delay({ ...fromTokyo, ...times });
+    const probes = () =>
+      known.fake.otherRequests.filter((call) => call.endsWith('/nothing')).length;
+    return { ...known, probes };
+  }
+
+  test('calls each member once, however many reads arrive', async () => {
+    const { send, reads, probes, fake } = await inTokyo();
+    const early = [send('unknown', serializable), send('unknown', serializable)];
+    await vi.advanceTimersByTimeAsync(1);
+    await reads('unknown', 10);
+    await Promise.all(early);
+    expect(new Set(fake.sent.slice(1).map(({ slot }) => slot))).toEqual(new Set([apac]));
+    expect(probes()).toBe(5);
+  });
+
+  test('does not race without replicas, or with little time', async () => {
+    const { called, probes, state } = await inTokyo([]);
+    for (const query of ['', '&via=nearest', '&via=nearest'])
+      await called('unknown', serializable + query);
+    state.learners = [apac];
+    await called('weur', '/v1/kv/a');
+    await called('unknown', `${serializable}&timeout=550ms`);
+    expect(probes()).toBe(0);
+  });
+
+  test('soon finds a member that was waking up', async () => {
+    const { reads, delay } = await inTokyo([apac, oc], { [apac]: 60, [oc]: 30 });
+    expect(await reads('unknown', 1)).toEqual([oc]);
+    delay({ ...fromTokyo, [oc]: 30 });
+    expect(await reads('unknown', 4)).toEqual([oc, oc, apac, apac]);
+  });
+
+  test('does not wait for a dead member', async () => {
+    const { reads } = await inTokyo([apac, oc], { [apac]: 1e9, [oc]: 30 });
+    expect(await reads('unknown', 6)).toEqual(Array(6).fill(oc));
+  });
+
+  test('uses the next region while the winner is down', async () => {
+    const { reads, scripts } = await inTokyo();
+    await reads('unknown', 1);
+    scripts.set(apac, () => lost());
+    expect(await reads('unknown', 4)).toEqual([apac, 1, oc, oc]);
+    scripts.delete(apac);
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(await reads('unknown', 1)).toEqual([apac]);
+  });
+
+  test('finds a replica that is added later', async () => {
+    const { reads, state } = await inTokyo([oc], { [oc]: 10 });
+    await reads('unknown', 1);
+    state.learners = [apac, oc];
+    expect(await reads('unknown', 2)).toEqual([oc, apac]);
+  });
+
+  test('stops racing if no member responds in time', async () => {
+    const { reads, probes, fake } = await inTokyo();
+    fake.onOtherRequest = () => new Promise(() => {});
+    expect((await reads('unknown', 12)).at(-1)).toBe(apac);
+    expect(probes()).toBe(10);
+  });
+
+  test.each([
+    ['hang', () => new Promise<never>(() => {})],
+    ['are refused', () => lost()],
+  ])('is not misled by a request whose calls %s', async (_, fail) => {
+    const { send, reads, delay, fake } = await inTokyo();
+    fake.onOtherRequest = fail;
+    const unlucky = send('unknown', serializable);
+    await vi.advanceTimersByTimeAsync(1);
+    delay(fromTokyo);
+    const other = send('unknown', serializable);
+    await vi.advanceTimersByTimeAsync(50);
+    expect(fake.sent.at(-1)?.slot).toBe(apac);
+    await vi.advanceTimersByTimeAsync(1_000);
+    await Promise.all([unlucky, other]);
+    expect(await reads('unknown', 2)).toEqual([apac, apac]);
+  });
+});
+
 describe('measured times', () => {
   const fromAmsterdam = { 1: 2, 2: 24, 3: 90, [wnam]: 154 };
 
@@ -238,7 +328,7 @@ describe('measured times', () => {
     const { called, delay } = await knownTenant([wnam]);
     delay({ ...fromAmsterdam, 1: 40 });
     const read = () => called('wnam', serializable, { headers: { 'cf-placement': 'remote-ZZZ' } });
-    for (const slot of [1, 2, 3, wnam, 2, 2]) expect(await read()).toEqual([slot]);
+    for (const slot of [2, 2, 2]) expect(await read()).toEqual([slot]);
   });
 
   test('overrule a wrong guess, until that member is fast again', { tags: 'long' }, async () => {

@@ -100,7 +100,7 @@ export async function registeredIdOf(env: ControlEnv, name: string): Promise<Ten
 }
 
 /** Whether this isolate knows nothing about the name, and a replica of the registry may. */
-function needsNearbyLookup(env: ControlEnv, name: string): boolean {
+export function needsNearbyLookup(env: ControlEnv, name: string): boolean {
   if (!configOf(env).registryReplicas || cache().lookedUpNearby.get(name)) return false;
   return tenantPattern.test(name) && !isKnown(name) && hasNearbyRegistry(env);
 }
@@ -111,7 +111,7 @@ function isKnown(name: string): boolean {
 }
 
 /** Remembers the tenant's id and members, if the nearest replica has the record of a tenant that serves. */
-async function learnNearby(env: ControlEnv, name: string): Promise<void> {
+export async function learnNearby(env: ControlEnv, name: string): Promise<void> {
   const row = await readNearbyRow(env, tenantKey(name));
   cache().lookedUpNearby.set(name, true);
   // Another request may have learned something newer meanwhile.

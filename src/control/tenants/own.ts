@@ -13,7 +13,15 @@ import { parseRecord, retiredKey } from '../rows/record.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { countVoters, createTenant } from './create.ts';
 import { TenantError } from './errors.ts';
-import { cachedIdOf, firstIdOf, idOf, learnId, notCreatedError } from './names.ts';
+import {
+  cachedIdOf,
+  firstIdOf,
+  idOf,
+  learnId,
+  learnNearby,
+  needsNearbyLookup,
+  notCreatedError,
+} from './names.ts';
 
 const creationMs = 30_000;
 const retryDelayMs = 50;
@@ -27,6 +35,7 @@ export async function ownIdOf(
   name: string,
   onCreate = () => {},
 ): Promise<TenantId | null> {
+  if (needsNearbyLookup(env, name)) await learnNearby(env, name);
   const cached = cachedIdOf(env, name);
   if (cached !== null || !tenantPattern.test(name)) return cached;
   if (name === defaultTenant) return idOf(env, name);
