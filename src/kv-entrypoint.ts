@@ -6,7 +6,7 @@
  */
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
-import { configOf, ownEnv } from './api/config.ts';
+import { configOf, ownEnv, perEnv } from './api/config.ts';
 import { perIsolate } from './api/isolate.ts';
 import { defaultTenant } from './api/member.ts';
 import { RecentMap } from './api/util/recent-map.ts';
@@ -28,11 +28,11 @@ import { movingNamespace } from './transfer/move/fallback.ts';
 
 export class KV extends WorkerEntrypoint<RouterEnv> {
   async get(key: string, type?: 'text') {
-    return (await open(this.env, this.ctx, [key, type])).get(key, type);
+    return (await open(this.env, this.ctx, [key, type], isFew(key))).get(key, type);
   }
 
   async getWithMetadata(key: string, type?: 'text') {
-    return (await open(this.env, this.ctx, [key, type])).getWithMetadata(key, type);
+    return (await open(this.env, this.ctx, [key, type], isFew(key))).getWithMetadata(key, type);
   }
 
   async put(key: string, value: KvValue, options?: KvPutOptions) {
@@ -44,17 +44,23 @@ export class KV extends WorkerEntrypoint<RouterEnv> {
   }
 
   async list(options?: KvListOptions) {
-    return (await open(this.env, this.ctx, [options])).list(options);
+    return (await open(this.env, this.ctx, [options], true)).list(options);
   }
 }
 
 let serve: ReturnType<typeof fetchHandlerAt> | undefined;
 const tenantsByToken = /* @__PURE__ */ perIsolate(() => new RecentMap<string, string>(1_000));
 
+/** With their metadata, more keys take several requests, which all read at the revision of the first. */
+const isFew = (keys: unknown) => !Array.isArray(keys) || keys.length <= 64;
+const ignoringRevision = perEnv((env: RouterEnv) => ({ ...env, ignoresRevision: true }));
+
+/** `namesAllKeys` marks a read whose first request covers every key that it can return (consensus rule 24). */
 async function open(
   bound: RouterEnv,
   ctx: ExecutionContext,
   args: unknown[],
+  namesAllKeys = false,
 ): Promise<KvNamespace> {
   const env = ownEnv(bound);
   refuseLoss(args, new Set());
@@ -62,9 +68,11 @@ async function open(
   const name = tenant ?? defaultTenant;
   const isOpen = !token && configOf(env).kvTenants.includes(name);
   const routed = isOpen ? confinedEnv(env, name) : env;
+  let next = namesAllKeys && !moveOf(env) ? ignoringRevision(routed) : routed;
   async function fetch(url: string, init?: object) {
     serve ??= fetchHandlerAt('');
-    const response = await serve(new Request(url, init), routed, ctx);
+    const response = await serve(new Request(url, init), next, ctx);
+    next = routed;
     if (response.status !== 401 || isOpen) return response;
     // The router's advice is for HTTP clients. The client appends the name of the prop.
     const reason = token

@@ -131,6 +131,11 @@ const plain = {
     isValid: (text) => /^(off|false|0)$/.test(text) || replaceAfterMs(text) !== 'off',
     effect: 'No member is replaced until you correct it',
   }),
+  readLeaseRenewalMs: setting(
+    'READ_LEASE_RENEWAL',
+    (text) => (durationMs(text) <= hourMs ? durationMs(text) : 0),
+    syntax('a duration of up to 1h, such as 60s', (text) => durationMs(text) <= hourMs),
+  ),
   hasConsole: setting('CONSOLE', (text) => text !== 'off', oneOf('on', 'off')),
   memoryBudgetBytes: setting(
     'MEMORY_BUDGET_BYTES',

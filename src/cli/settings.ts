@@ -40,6 +40,7 @@ Tenants and storage:
   KEEP_DELETED_DAYS            days for which a deleted tenant can be undeleted, 0 to 365 (default: 7)
   QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
   MAX_REQUEST_BYTES            size limit of a write request (default and maximum: ${maxRequestBytes})
+  READ_LEASE_RENEWAL           how long local reads stay fast after a member’s last read, such as 60s (at most 1h)
   AUTO_COMPACTION_MODE         periodic or revision, as in etcd (default: periodic)
   AUTO_COMPACTION_RETENTION    history to keep, such as 1h, or 1000 in revision mode
                                (default: as much as fits the quota for new tenants, all for others)

@@ -296,7 +296,8 @@ function cachedCommonFields(attempt: RoutedCall): Uint8Array {
   // A number is faster to look up than a string. No two parts share a bit.
   const flags = Number(isReadHere(attempt)) * 2 + Number(withoutCount);
   const cacheKey =
-    replyBytesMax * 128 +
+    replyBytesMax * 256 +
+    Number(ignoresRevision(attempt)) * 128 +
     groupSize(attempt.env, attempt.tenant) * 16 +
     kindNumbers[kind] * 4 +
     flags;
@@ -311,6 +312,8 @@ function cachedCommonFields(attempt: RoutedCall): Uint8Array {
 function isReadHere({ readHere, op }: RoutedCall): boolean {
   return readHere === true && op.case !== 'ping';
 }
+
+const ignoresRevision = (call: RoutedCall) => Boolean(call.mayUseLease && call.env.ignoresRevision);
 
 function encodeCommonFields(attempt: RoutedCall): Uint8Array {
   const request = create(MemberRequestSchema);
@@ -331,6 +334,7 @@ function encodeCommonFields(attempt: RoutedCall): Uint8Array {
   request.mayPropose = kind === 'write';
   request.serializable = kind === 'serializable';
   request.readHere = isReadHere(attempt);
+  request.ignoresRevision = ignoresRevision(attempt);
   request.replyBytesMax = attempt.replyBytesMax ?? 0;
   if (attempt.valueBytes !== undefined) request.valueBytes = attempt.valueBytes;
   const { maxStalenessMs = null, minRevision = null } = freshness ?? {};

@@ -16,6 +16,8 @@ export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
   readonly batchesPerTick?: boolean;
   /** The router runs in the application's own request, and is not told when that is canceled. */
   readonly isEmbedded?: boolean;
+  /** Nobody sees the revision of a read, or uses it to read other keys (consensus rule 24). */
+  readonly ignoresRevision?: boolean;
   /** The trace of the request that this env serves, if it is traced or may be logged. */
   readonly trace?: RequestTracer;
 }

@@ -5,6 +5,7 @@
 import type { EtcdErrorName } from '../api/errors.ts';
 import type { BirthRecord } from '../api/gen/peer_pb.js';
 import type { ApiToken, ShownToken } from '../api/gen/tenant_pb.js';
+import type { Needs } from '../kv/access/needs.ts';
 import type { CommandResult, StateMachine } from '../kv/state-machine.ts';
 import type { RaftCore } from '../raft/core.ts';
 import type { Configuration, MemberId } from '../raft/types.ts';
@@ -70,7 +71,7 @@ export interface LocalMember {
    * Whether a read lease makes `readPoint` unnecessary (queues/local-reads.ts). Use it only for
    * reads of keys, because a lease does not prove that there is a leader.
    */
-  useLease(routerTimeMs: number): boolean;
+  useLease(routerTimeMs: number, only: Needs | null): boolean;
   /**
    * Whether this leader may write this rules version. Waits briefly for members that have not
    * announced theirs.

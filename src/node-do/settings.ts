@@ -1,7 +1,10 @@
 /** A deployment's settings for its members. */
 import { type Config, configOf } from '../api/config.ts';
 
-export type MemberSettings = Pick<Config, 'quotaBytes' | 'autoCompaction' | 'servingSince'>;
+export type MemberSettings = Pick<
+  Config,
+  'quotaBytes' | 'autoCompaction' | 'servingSince' | 'readLeaseRenewalMs'
+>;
 
 export const defaultSettings: MemberSettings = configOf();
 

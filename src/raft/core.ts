@@ -43,7 +43,7 @@ import {
   type MembershipTarget,
   setReadLease,
 } from './membership.ts';
-import { leaseLeftMs } from './read-leases.ts';
+import { leaseLeftMs, pendingEntries } from './read-leases.ts';
 import { confirmReads, onReadRequest, startLocalRead } from './reads.ts';
 import { flushRemoteReads, remoteReadsUnreachable, startRemoteRead } from './remote-reads.ts';
 import { awaitsLog, hasBeenRemoved } from './removal.ts';
@@ -193,10 +193,14 @@ export class RaftCore {
 
   /**
    * For how long this member's read lease lasts after `now`. A result above 0 shows that the group has
-   * committed nothing beyond `commitIndex`. Changes nothing.
+   * committed nothing beyond `commitIndex` or, with `allowsPending`, beyond `pendingEntries`. Changes nothing.
    */
-  leaseLeftMs(now: Millis): Millis {
-    return leaseLeftMs(this.state, now);
+  leaseLeftMs(now: Millis, allowsPending = false): Millis {
+    return leaseLeftMs(this.state, now, allowsPending);
+  }
+
+  pendingEntries() {
+    return pendingEntries(this.state);
   }
 
   /**

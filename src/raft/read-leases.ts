@@ -13,7 +13,7 @@ import {
   type PendingRead,
   type State,
 } from './state.ts';
-import type { LeaseGrant, Millis } from './types.ts';
+import type { Entry, LeaseGrant, Millis } from './types.ts';
 
 /**
  * Called when a quorum has confirmed `read`. Returns the lease for its requester, or null. The
@@ -44,15 +44,27 @@ export function holdLease(state: State, requestedAt: Millis, { ms, floor }: Leas
 
 /**
  * For how long after `now` the lease lasts, if it shows that this member knows every committed entry.
- * Otherwise 0.
+ * Otherwise 0. With `allowsPending`, those may include the `pendingEntries` (consensus-rules.md 24).
  */
-export function leaseLeftMs(state: State, now: Millis): Millis {
+export function leaseLeftMs(state: State, now: Millis, allowsPending: boolean): Millis {
   const { readLease, commit, configurations, log, role } = state;
+  // A last entry of this term shows that the whole log is the leader's.
+  const known = allowsPending && log.lastTerm === state.term ? log.lastIndex : commit;
   // Acknowledgments in a later term prove to its leader that this lease is gone.
-  if (readLease?.term !== state.term || commit < readLease.floor) return 0;
+  if (readLease?.term !== state.term || known < readLease.floor) return 0;
   // Under a later configuration, commits may no longer wait for this member.
   if ((configurations.at(-1)?.index ?? 0) > readLease.floor) return 0;
   // The leader may already have committed the entries that this member has acknowledged.
-  if (role.type !== 'leader' && log.lastIndex > commit) return 0;
+  if (role.type !== 'leader' && log.lastIndex > known) return 0;
   return Math.max(0, readLease.until - Math.max(now, state.now));
+}
+
+const pendingBytesMax = 256 * 1024;
+const pendingEntriesMax = 64;
+
+/** The entries that may be committed without this member's knowledge, or null if they are too many to check. */
+export function pendingEntries({ role, log, commit }: State): Entry[] | null {
+  if (role.type === 'leader') return [];
+  const entries = log.slice(commit + 1, log.lastIndex, pendingBytesMax, pendingEntriesMax);
+  return entries.length === log.lastIndex - commit ? entries : null;
 }

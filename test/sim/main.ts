@@ -8,6 +8,7 @@
  * - `--seeds 1000 --first 1`: seeds 1 to 1000
  * - `--seeds 100 --twice`: repeat in reverse order, and check that the results match
  * - `--seeds 1000 --harsh`: make rare events more frequent (simulator/odds.ts)
+ * - `--marked-reads`: skip the seeds without reads that ignore the revision
  * - `--regressions`: the seeds that once failed
  * - `--seed 17 [--trace]`: one seed, whose trace is printed if it fails, or always with `--trace`
  * - `--seed 17 --shrink`: the same, but a failing plan is shrunk first
@@ -19,7 +20,7 @@ import { chooseSeed } from '../support/choose-seed.ts';
 import { regressions } from './regressions.ts';
 import { describeDecision } from './simulator/describe.ts';
 import { firstHarshSeed } from './simulator/odds.ts';
-import { makePlan, type Plan } from './simulator/plan.ts';
+import { hasMarkedReads, makePlan, type Plan } from './simulator/plan.ts';
 import { Report, replayCommand } from './simulator/report.ts';
 import { inMacrotask, type Outcome, runPlan } from './simulator/run.ts';
 import { shrink } from './simulator/shrink.ts';
@@ -36,6 +37,7 @@ const { values: options } = parseArgs({
     random: { type: 'boolean', default: false },
     twice: { type: 'boolean', default: false },
     harsh: { type: 'boolean', default: false },
+    'marked-reads': { type: 'boolean', default: false },
     regressions: { type: 'boolean', default: false },
     trace: { type: 'boolean', default: false },
     shrink: { type: 'boolean', default: false },
@@ -110,7 +112,7 @@ async function runSeeds(count: number): Promise<void> {
     console.log(`${seeds} seeds, ${failures.length} failed, ${rate()} a second`);
   }, progressEveryMs);
   const seeds = Array.from({ length: count }, (_, at) => first + at);
-  await inWorkers(seeds, report);
+  await inWorkers(options['marked-reads'] ? seeds.filter(hasMarkedReads) : seeds, report);
   clearInterval(progress);
   console.log(report.table());
   console.log(`${report.seeds} seeds, ${report.failures.length} failed, ${rate()} a second`);

@@ -10,6 +10,8 @@ export const regressions: readonly {
   readonly found: string;
   /** Set this if the seed failed with read leases on. The other seeds here run without them. */
   readonly hasReadLeases?: true;
+  /** The same for reads that ignore the revision. */
+  readonly hasMarkedReads?: true;
   /** The same for keys with deadlines. */
   readonly hasDeadlines?: true;
 }[] = [

@@ -190,7 +190,7 @@ export class KeyExpiry {
   }
 }
 
-function innermost(command: Command | undefined): Command | undefined {
+export function innermost(command: Command | undefined): Command | undefined {
   const op = command?.op;
   const isEnvelope = op?.case === 'as' || op?.case === 'byToken' || op?.case === 'once';
   return isEnvelope ? innermost(op.value.command) : command;

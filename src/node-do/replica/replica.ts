@@ -10,6 +10,7 @@
  */
 import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
 import { CacheAccount } from '../../api/memory/account.ts';
+import type { Needs } from '../../kv/access/needs.ts';
 import { reclaimRulesVersion } from '../../kv/common/batch.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
@@ -261,8 +262,8 @@ export class Replica implements LocalMember {
     return this.requests.readPoint(deadline);
   }
 
-  useLease(routerTimeMs: number): boolean {
-    return this.localReads.useLease(routerTimeMs);
+  useLease(routerTimeMs: number, only: Needs | null): boolean {
+    return this.localReads.useLease(routerTimeMs, only);
   }
 
   get freshAt(): Timestamp | null {

@@ -80,6 +80,7 @@ const commonFields = new Set([
   client,
   more.needsAuth,
   more.readHere,
+  more.ignoresRevision,
 ]);
 
 function readCommon(trailer: Uint8Array): CommonFields {
@@ -108,6 +109,7 @@ interface Get extends FastPathRequest {
   readonly isLimited: boolean;
   /** 0 if the get must not use a read lease. */
   readonly routerTimeMs: number;
+  readonly ignoresRevision: boolean;
 }
 
 interface Write extends FastPathRequest {
@@ -205,7 +207,9 @@ export class BatchService {
     if (parts.kind === 'range') {
       const key = keyOfRange(parts.op);
       const isLimited = common.request.replyBytesMax > 0;
-      return key?.length ? { at, credentials, deadline, key, isLimited, routerTimeMs } : null;
+      const { ignoresRevision } = common.request;
+      if (!key?.length) return null;
+      return { at, credentials, deadline, key, isLimited, routerTimeMs, ignoresRevision };
     }
     const counted = putOfCounted(parts.op);
     const command = counted ?? parts.op;
@@ -232,7 +236,10 @@ export class BatchService {
     const timings = newMeasured();
     const { machine, counters } = this.member;
     const routerTimeMs = latestRouterTime(gets);
-    const isLocal = this.member.useLease(routerTimeMs);
+    const only = gets.every((get) => get.ignoresRevision)
+      ? gets.flatMap(({ key }) => needsOfRead({ key, rangeEnd: noEnd }))
+      : null;
+    const isLocal = this.member.useLease(routerTimeMs, only);
     if (isLocal) counters.totals.localReads += gets.length;
     else {
       const point = this.member.readPoint(Math.max(...gets.map(({ deadline }) => deadline)));

@@ -84,8 +84,9 @@ export class ReadService {
     const { member } = this;
     // Pings and member lists check the leader, which a lease does not do.
     const readsKeys = request.op.case !== 'ping' && request.op.case !== 'cluster';
-    if (readsKeys && member.useLease(Number(request.routerTimeMs)) && !this.isNearDeadline(request))
-      member.counters.totals.localReads += 1;
+    const only = request.ignoresRevision ? needsOfRequest(request.op) : null;
+    const isLocal = readsKeys && member.useLease(Number(request.routerTimeMs), only);
+    if (isLocal && !this.isNearDeadline(request)) member.counters.totals.localReads += 1;
     else {
       const point = member.readPoint(reader.deadline);
       const outcome = await waitForQuorum(this.platform, point, timings);

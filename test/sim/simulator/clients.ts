@@ -189,16 +189,19 @@ export class Client {
     slot: number,
     op = requestOf(call),
   ): Promise<SuccessOutcome | 'failed' | 'unknown'> {
-    const pending = this.simulation.history.begin(this.number, call);
-    const { generations } = this.simulation;
+    const { generations, history, markedReads } = this.simulation;
+    const markedId = via === 'here' && markedReads.choose() ? history.operations.length : null;
+    const pending = history.begin(this.number, call);
     const outcome =
       via === 'router'
         ? await (isWrite(call) ? this.write(op) : this.send('read', op))
-        : await this.readAtSlot(slot, op, via === 'serializable');
+        : await this.readAtSlot(slot, op, via === 'serializable', markedId !== null);
     this.simulation.trace(
       () => `client ${this.number}: ${JSON.stringify(call)} ${describeOutcome(outcome)}`,
     );
-    return this.conclude(call, pending, outcome, generations);
+    const done = this.conclude(call, pending, outcome, generations, markedId);
+    if (isWrite(call) && typeof done !== 'string') markedReads.afterWrite();
+    return done;
   }
 
   private conclude(
@@ -206,6 +209,7 @@ export class Client {
     pending: Pending,
     outcome: Outcome,
     generations: number,
+    markedId: number | null,
   ): SuccessOutcome | 'failed' | 'unknown' {
     if (outcome === 'failed') {
       this.simulation.writes.failed(call);
@@ -216,7 +220,8 @@ export class Client {
         this.simulation.serverOf(...ids, generations),
       );
       this.learn(success);
-      pending.complete(success);
+      const { markedReads } = this.simulation;
+      pending.complete(markedId === null ? success : markedReads.place(markedId, success));
       return success;
     }
     return outcome;
@@ -291,7 +296,12 @@ export class Client {
   }
 
   /** Sends a read that this particular member has to serve. */
-  private async readAtSlot(slot: number, op: MemberOp, serializable: boolean): Promise<Outcome> {
+  private async readAtSlot(
+    slot: number,
+    op: MemberOp,
+    serializable: boolean,
+    ignoresRevision: boolean,
+  ): Promise<Outcome> {
     const timeoutMs = this.random.pick(timeoutsMs);
     const request = create(MemberRequestSchema, {
       protocol: protocolVersion,
@@ -300,6 +310,7 @@ export class Client {
       groupSize: this.simulation.plan.shape.size,
       serializable,
       readHere: !serializable,
+      ignoresRevision,
       routerTimeMs: this.simulation.plan.shape.hasReadLeases ? BigInt(Date.now()) : 0n,
     });
     const body = this.usesFastPath

@@ -113,6 +113,7 @@ export class Deadlines {
       succeeded: true,
       answers: [{ kind: 'put' }],
     });
+    simulation.markedReads.afterWrite();
     const deadline = deadlineOf(String(lease));
     if (deadline < readings.earliest + ttlMs || deadline > readings.latest + ttlMs)
       this.fail(`the deadline of ${key} does not follow from any leader's clock`);

@@ -26,6 +26,8 @@ export interface Shape {
   readonly hasCloudflareClock: boolean;
   /** Read leases are turned on early, and off and on again later. */
   readonly hasReadLeases: boolean;
+  /** Most reads at a member ignore the revision (marked-reads.ts). */
+  readonly hasMarkedReads: boolean;
   readonly code: CodeVersion;
   /** The slots whose voters should lead, best first. */
   readonly preferredPlaces: readonly number[];
@@ -273,10 +275,17 @@ function makeShape(seed: number, random: Random, odds: Odds): Omit<Shape, 'prefe
     // With this salt, no seed that was in regressions.ts before this clock existed gets it.
     hasCloudflareClock: new Random(seed + 0xc1f0_1f1b).next() < odds.cloudflareClock,
     hasReadLeases: hasReadLeases(seed, odds),
+    hasMarkedReads: hasMarkedReads(seed),
     code: firstCode,
     clients: random.integer(4, 7),
     chaosMs: random.pick([15_000, 30_000, 45_000]),
   };
+}
+
+export function hasMarkedReads(seed: number): boolean {
+  const regression = regressions.find((item) => item.seed === seed);
+  if (regression) return regression.hasMarkedReads ?? false;
+  return hasReadLeases(seed, oddsOf(seed)) && new Random(seed + 0x4ead_0002).next() < 3 / 4;
 }
 
 /** A seed that failed without read leases keeps its plan. */

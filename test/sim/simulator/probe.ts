@@ -19,7 +19,7 @@ interface InstanceObserver extends CoreObserver {
   /** From now on, a member may expose older state than its previous instance did. */
   onBarrierAbandoned(): void;
   /** A member is about to serve a read under its lease. False prevents that. */
-  usesLease(): boolean;
+  usesLease(isMarked: boolean): boolean;
 }
 
 let observer: InstanceObserver | null = null;
@@ -39,8 +39,8 @@ RestartBarrier.prototype.stopWaiting = function (this: RestartBarrier): void {
 
 const { useLease } = LocalReads.prototype;
 
-LocalReads.prototype.useLease = function (this: LocalReads, routerTimeMs: number): boolean {
-  return useLease.call(this, routerTimeMs) && (observer?.usesLease() ?? true);
+LocalReads.prototype.useLease = function (this: LocalReads, routerTimeMs, only): boolean {
+  return useLease.call(this, routerTimeMs, only) && (observer?.usesLease(only !== null) ?? true);
 };
 
 RaftCore.prototype.take = function (this: RaftCore, ...args): Effects {

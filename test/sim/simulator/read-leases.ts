@@ -64,6 +64,8 @@ export class ReadLeases {
       const now = clockOf(instance);
       if (group.core.leaseLeftMs(now) > 0 && !instance.isDueAt(now))
         this.isCurrent(instance, group.core, group.core.commitIndex, 'could serve');
+      else if (group.core.leaseLeftMs(now, true) > 0 && !instance.isDueAt(now))
+        this.isCurrent(instance, group.core, this.knownIndex(group.core), 'could check up to');
     }
   }
 
@@ -71,12 +73,24 @@ export class ReadLeases {
    * The host is about to serve a read under its lease. Returns false for an excused stale read, which is
    * withheld so that the history needs no exception.
    */
-  served(instance: Instance): boolean {
+  served(instance: Instance, isMarked: boolean): boolean {
     const group = groupOf(instance);
     // The read arrived before the instance was superseded, so the history check covers it.
     if (!group || instance.superseded) return true;
     this.simulation.count('read leases: local reads');
-    return this.isCurrent(instance, group.core, group.machine.appliedIndex, 'serves');
+    const { core, machine } = group;
+    if (!isMarked || core.role === 'leader' || core.lastIndex === machine.appliedIndex)
+      return this.isCurrent(instance, core, machine.appliedIndex, 'serves');
+    this.simulation.count('read leases: reads past pending entries');
+    return this.isCurrent(instance, core, this.knownIndex(core), 'checks up to');
+  }
+
+  /** The index up to which the member's log has no entry that differs from a committed one. */
+  private knownIndex(core: RaftCore): number {
+    const oracle = this.simulation.groups.of(core);
+    const index = Math.min(core.lastIndex, oracle.committedIndex);
+    const isSame = stateOf(core).log.term(index) === oracle.committedTermAt(index);
+    return isSame ? index : core.commitIndex;
   }
 
   private isCurrent(instance: Instance, core: RaftCore, index: number, action: string): boolean {

@@ -36,6 +36,7 @@ const expected = [
   'late timers',
   ...['on: done', 'off: done'].map((toggle) => `read leases ${toggle}`),
   'read leases: local reads',
+  'read leases: outdated revisions',
   'read leases: changes of the cleared members',
   'members removed',
   'preferred leader: took over',

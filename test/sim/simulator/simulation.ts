@@ -26,6 +26,7 @@ import { Fingerprint } from './fingerprint.ts';
 import { Groups, groupIdOf } from './groups.ts';
 import { Leases } from './leases.ts';
 import { Locks } from './locks.ts';
+import { MarkedReads } from './marked-reads.ts';
 import { firstClient, Network } from './network.ts';
 import { groupOf, type Oracle } from './oracle.ts';
 import { coverageMin, type Decision, faultKinds, lockerNumbers, type Plan } from './plan.ts';
@@ -59,6 +60,7 @@ export class Simulation {
   readonly committed = new Committed();
   readonly leases: Leases;
   readonly readLeases = new ReadLeases(this);
+  readonly markedReads: MarkedReads;
   readonly history: History;
   readonly slots = new Map<number, SimSlot>();
   readonly clients: readonly Client[];
@@ -115,6 +117,7 @@ export class Simulation {
     this.counters = new Counters(this, plan.shape.seed);
     this.writes = new Writes(plan.shape.seed, (label) => this.fail(label));
     this.deadlines = new Deadlines(this);
+    this.markedReads = new MarkedReads(this);
     this.admin = new Admin(this);
     this.faults = new Faults(this);
     observeCores({
@@ -132,7 +135,8 @@ export class Simulation {
       },
       steps: (core, message) => this.groups.steps(core, message),
       readBegins: (core, id) => this.groups.readBegins(core, id),
-      usesLease: () => this.current === null || this.readLeases.served(this.current),
+      usesLease: (isMarked) =>
+        this.current === null || this.readLeases.served(this.current, isMarked),
       onBarrierAbandoned: () => {
         this.count('lives that went on without a leader’s word');
         this.incompleteInstances += 1;

@@ -500,7 +500,14 @@ function platformOf(simulation: Simulation, slot: SimSlot, instance: Instance): 
     slot: slot.number,
     sql: sqlOf(instance),
     preferredSlots: simulation.plan.shape.preferredPlaces,
-    settings: defaultSettings,
+    settings: {
+      ...defaultSettings,
+      get readLeaseRenewalMs() {
+        // Members must become idle after the fault phase.
+        const leftMs = simulation.plan.shape.chaosMs - simulation.nowMs;
+        return hasWarmLeases(simulation) && leftMs > 6_000 ? 4_000 : 0;
+      },
+    },
     transaction: (work) => instance.transaction(work),
     write: (work) => instance.transaction(work),
     databaseBytes: () => 0,
@@ -519,9 +526,10 @@ function platformOf(simulation: Simulation, slot: SimSlot, instance: Instance): 
     setAlarm: (at) => {
       if (!instance.superseded && !instance.isStopped) slot.setAlarm(at);
     },
-    yieldTurn: () =>
+    yieldTurn: (pauseMs = 0) =>
       new Promise((resolve) => {
-        world.schedule(0, () => simulation.runIn(instance, () => resolve()));
+        const delayMs = hasWarmLeases(simulation) && pauseMs > 1_000 ? pauseMs : 0;
+        world.schedule(delayMs, () => simulation.runIn(instance, () => resolve()));
       }),
     call: (to, path, body, timeoutMs) =>
       simulation.callBetween(instance, to, path, body, timeoutMs),
@@ -564,4 +572,9 @@ function packedLimitsOf({ seed }: Shape, { number }: SimSlot): PackedLimits {
   const sizes = { pageBytesMax: 200, valueBytesMax: 10, historyRowBytesMax: 300, olderMax: 3 };
   const unlistedMax = random.pick([1, 3, 8]);
   return { ...defaultPackedLimits, ...sizes, freshVersionsMax, unsavedMax, unlistedMax };
+}
+
+/** Only these seeds take long pauses, which pace the renewal of read leases. */
+function hasWarmLeases({ plan: { shape } }: Simulation): boolean {
+  return shape.hasMarkedReads && shape.seed % 2 === 0;
 }

@@ -1,0 +1,48 @@
+/** Decides whether entries that may be committed could change the result of a read (consensus rule 24). */
+import { fromBinary } from '@bufbuild/protobuf';
+import { CommandSchema } from '../../api/gen/command_pb.js';
+import type { Needs } from '../../kv/access/needs.ts';
+import { needsOfCommand } from '../../kv/commands/table.ts';
+import { currentRulesVersion, decodeBatch } from '../../kv/common/batch.ts';
+import { type Bounds, boundsOf, isIn } from '../../kv/common/bounds.ts';
+import type { Entry } from '../../raft/types.ts';
+import { innermost, type KeyExpiry } from '../leases/key-expiry.ts';
+
+/** These change only the keys that they need write access to, and keys that are overdue at the entry's time. */
+const keyCommands = ['put', 'deleteRange', 'txn', 'ttlPut', 'increment', 'update', 'expire'];
+
+type Changes = { readonly timeMs: number; readonly ranges: readonly Bounds[] } | 'anything';
+const decoded = new WeakMap<Entry, Changes>();
+
+/** All earlier entries must be applied, because the keys' deadlines are read from the applied state. */
+export function mayAffect(entries: readonly Entry[], read: Needs, keys: KeyExpiry): boolean {
+  const ranges = rangesOf(read, 'read');
+  const overlaps = (written: Bounds) =>
+    ranges.some((range) => isIn(written, range.start) || isIn(range, written.start));
+  let latestMs = 0;
+  for (const entry of entries) {
+    const changes = decoded.get(entry) ?? changesOfEntry(entry);
+    decoded.set(entry, changes);
+    if (changes === 'anything' || changes.ranges.some(overlaps)) return true;
+    latestMs = Math.max(latestMs, changes.timeMs);
+  }
+  return keys.blocks(read, latestMs);
+}
+
+function changesOfEntry({ payload }: Entry): Changes {
+  if (payload.type !== 'data') return 'anything';
+  const { rulesVersion, timeMs, commands } = decodeBatch(payload.data);
+  if (timeMs === 0 || rulesVersion > currentRulesVersion) return 'anything';
+  try {
+    const inner = commands.map((command) => innermost(fromBinary(CommandSchema, command)));
+    if (!inner.every((command) => keyCommands.includes(command?.op.case ?? ''))) return 'anything';
+    return { timeMs, ranges: rangesOf(inner.flatMap(needsOfCommand), 'write') };
+  } catch {
+    return 'anything';
+  }
+}
+
+const rangesOf = (needs: Needs, access: 'read' | 'write') =>
+  needs.flatMap((need) =>
+    need.kind === 'keys' && need.access === access ? boundsOf(need.key, need.rangeEnd) : [],
+  );
