@@ -96,6 +96,8 @@ export interface GroupShape {
   /** The number of replies that form a majority together with this member. */
   readonly repliesNeeded: number;
   isVoter(id: MemberId): boolean;
+  /** Set only if this member leads a group with read leases. */
+  readonly mayHoldLease?: ((id: MemberId) => boolean) | undefined;
 }
 
 export class Peers implements Links {
@@ -340,14 +342,28 @@ export class Peers implements Links {
    * because clients wait for them.
    *
    * A distant peer would occupy its calls for its whole round trip. With one call it gets the same
-   * messages, only later and batched.
+   * messages, only later and batched. But with read leases, writes wait for the slowest peers.
    */
   private limitOf(peer: Peer): number {
-    const { others, repliesNeeded } = this.events.group();
+    const { others, repliesNeeded, mayHoldLease } = this.events.group();
+    const slowest = mayHoldLease && this.slowestOf(mayHoldLease);
+    if (slowest?.length) {
+      const rank = slowest.indexOf(peer);
+      const spare = rank < 0 ? 0 : Math.max(0, this.callsLeft - others - rank);
+      return 1 + Math.ceil(spare / slowest.length);
+    }
     if (!peer.isResponsive || this.fasterThan(peer) >= repliesNeeded) return 1;
     const shared = this.callsLeft - (others - repliesNeeded);
     const limit = this.isFar(peer.id) ? callsMax : nearCallsMax;
     return Math.min(limit, Math.max(1, Math.floor(shared / repliesNeeded)));
+  }
+
+  /** The distant peers that cannot finish two calls during the slowest peer's one, slowest first. */
+  private slowestOf(isCounted: (id: MemberId) => boolean): Peer[] {
+    return [...this.peers.values()]
+      .filter(({ id, isResponsive }) => isResponsive && isCounted(id) && this.isFar(id))
+      .sort((a, b) => b.roundTripMs - a.roundTripMs)
+      .filter((peer, _, [first = peer]) => 2 * peer.roundTripMs > first.roundTripMs);
   }
 
   private fasterThan(peer: Peer): number {

@@ -3,7 +3,7 @@
  * messages are sent in envelopes.
  */
 import type { Envelope } from '../../api/gen/peer_pb.js';
-import { isVoter } from '../../raft/configuration.ts';
+import { isMember, isVoter } from '../../raft/configuration.ts';
 import type { MemberId, Message } from '../../raft/types.ts';
 import { fromWire, fromWireMember } from '../codec.ts';
 import type { Counters } from '../counters.ts';
@@ -123,11 +123,13 @@ export class Messages {
     const { core, self } = this.member;
     const { configuration } = core;
     const { voters, learners } = configuration;
+    const hasHolders = configuration.readLeaseMs !== undefined && core.role === 'leader';
     return {
       others: Math.max(1, voters.length + learners.length - 1),
       otherVoters: voters.filter((id) => id !== self).length,
       repliesNeeded: Math.max(1, Math.floor(voters.length / 2)),
       isVoter: (id: MemberId) => isVoter(configuration, id),
+      mayHoldLease: hasHolders ? (id: MemberId) => isMember(configuration, id) : undefined,
     };
   }
 
