@@ -16,9 +16,13 @@ export interface Globals {
 
 async function bundle(input: BuildOptions): Promise<Bundle> {
   const { outputFiles } = await build({ ...workerBuild, ...input, write: false, format: 'cjs' });
+  return compile(outputFiles[0]?.text ?? '');
+}
+
+export function compile(commonJs: string): Bundle {
   return new Function(
     '{ require, setTimeout, clearTimeout, performance }',
-    `const module = {};\n(() => {${outputFiles[0]?.text}})();\nreturn module.exports;`,
+    `const module = {};\n(() => {${commonJs}})();\nreturn module.exports;`,
   ) as Bundle;
 }
 

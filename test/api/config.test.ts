@@ -141,6 +141,14 @@ const table: readonly (readonly [name: string, key: keyof Config, rows: Row[]])[
     ],
   ],
   [
+    'READ_LEASE_RENEWAL',
+    'readLeaseRenewalMs',
+    [
+      [60_000, ['60s', '1m']],
+      [0, unset, ['2h', '60', 'on']],
+    ],
+  ],
+  [
     'REGISTRY_REPLICAS',
     'registryReplicas',
     [

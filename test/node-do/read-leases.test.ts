@@ -11,20 +11,26 @@ import {
   SetLocalReadsSchema,
 } from '../../src/api/gen/member_pb.js';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import { TenantSettings_State } from '../../src/api/gen/tenant_pb.js';
 import { protocolVersion } from '../../src/api/limits.ts';
 import { joinRequest, joinRequests, splitReplies } from '../../src/api/wire/member-messages.ts';
+import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
+import { bytes } from '../kv/support.ts';
+import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster, ClusterOptions, Traffic } from '../sim/cluster.ts';
 import {
   carriesEntries,
   getOp,
   grant,
   keepAliveOp,
+  leasedPutOp,
   machineAt,
   messageKinds,
   put,
   putOp,
   responseOf,
+  revokeOp,
   startCluster,
   valueIn,
 } from '../sim/support.ts';
@@ -66,6 +72,20 @@ function asLocalRead(cluster: Cluster, routerBehindMs = 0): Partial<MemberReques
 /** Returns the value of `a` and how it was read, for example "1 locally". */
 async function read(cluster: Cluster, slot: number, routerBehindMs = 0): Promise<string> {
   return describeRead(await send(cluster, slot, getOp('a'), asLocalRead(cluster, routerBehindMs)));
+}
+
+/** Sends gets to the replica in one call, which takes the fast path. */
+async function readBatch(cluster: Cluster, ...gets: [key: string, ignoresRevision: boolean][]) {
+  const routerTimeMs = Math.ceil(cluster.world.now);
+  const requests = gets.map(([key, ignoresRevision]) => {
+    const common = { protocol: protocolVersion, readHere: true, ignoresRevision };
+    const rest = toBinary(MemberRequestSchema, create(MemberRequestSchema, common));
+    const op = toBinary(RangeRequestSchema, create(RangeRequestSchema, { key: bytes(key) }));
+    return joinRequest({ kind: 'range', op, timeoutMs: 1_000, routerTimeMs, rest });
+  });
+  const served = cluster.instance(replica).member.onClients(joinRequests(requests));
+  const replies = splitReplies(await cluster.world.settle(served));
+  return replies.map((reply) => describeRead(fromBinary(MemberReplySchema, reply)));
 }
 
 function describeRead(reply: MemberReply): string {
@@ -159,20 +179,10 @@ describe('local reads', () => {
 
   it('serve a batch of gets at a replica, and see a write that has returned', async () => {
     const cluster = await withLeases();
-    const readBatch = async () => {
-      const common = { protocol: protocolVersion, readHere: true };
-      const routerTimeMs = Math.ceil(cluster.world.now);
-      const rest = toBinary(MemberRequestSchema, create(MemberRequestSchema, common));
-      const key = new TextEncoder().encode('a');
-      const op = toBinary(RangeRequestSchema, create(RangeRequestSchema, { key }));
-      const request = joinRequest({ kind: 'range', op, timeoutMs: 1_000, routerTimeMs, rest });
-      const served = cluster.instance(replica).member.onClients(joinRequests([request, request]));
-      const replies = splitReplies(await cluster.world.settle(served));
-      return replies.map((reply) => describeRead(fromBinary(MemberReplySchema, reply)));
-    };
-    expect(await readBatch()).toEqual(['1 locally', '1 locally']);
+    const readTwice = () => readBatch(cluster, ['a', false], ['a', false]);
+    expect(await readTwice()).toEqual(['1 locally', '1 locally']);
     await write(cluster, '2');
-    expect(await readBatch()).toEqual(['2 by quorum', '2 by quorum']);
+    expect(await readTwice()).toEqual(['2 by quorum', '2 by quorum']);
   });
 
   it('are not served for other keys while a write is pending', async () => {
@@ -208,6 +218,15 @@ describe('rule 17: a commit waits for every member that may hold a read lease', 
     await write(cluster, '2');
     await cluster.world.pass(1_000);
     expect(await write(cluster, '3')).toBeLessThan(210);
+  });
+
+  it('the slowest holder gets the spare calls, so a write does not wait for the one before it', async () => {
+    const cluster = await withLeases();
+    await write(cluster, '2');
+    await cluster.world.pass(1_000);
+    void cluster.request(1, putOp('b', '1'));
+    await cluster.world.pass(30);
+    expect(await write(cluster, '3')).toBeLessThan(240);
   });
 
   it('a holder that is cut off stalls one write until its lease has expired', async () => {
@@ -560,5 +579,110 @@ describe('a tenant without local reads', () => {
     const table = "SELECT 1 FROM sqlite_master WHERE name = 'raft_cleared'";
     expect(cluster.sql(1).first(table)).toBeUndefined();
     expect(machineAt(cluster, 1).rulesVersion).toBeLessThan(16);
+  });
+});
+
+describe('rule 24: a read that ignores the revision', () => {
+  const sendCommand = async (cluster: Cluster, value: Uint8Array, options = {}) =>
+    responseOf(await send(cluster, 1, { case: 'command', value }, options));
+
+  async function readMarked(cluster: Cluster, key = 'a'): Promise<string> {
+    const options = { ...asLocalRead(cluster), ignoresRevision: true };
+    return describeRead(await send(cluster, replica, getOp(key), options));
+  }
+
+  it('passes a pending write to another key, unlike other reads', async () => {
+    const cluster = await withLeases();
+    await put(cluster, 1, 'b', '1');
+    expect(await readMarked(cluster)).toBe('1 locally');
+    expect(await read(cluster, replica)).toBe('1 by quorum');
+    await write(cluster, '2');
+    expect(await readMarked(cluster)).toBe('2 by quorum');
+  });
+
+  it('does not vouch for the other gets of its batch', async () => {
+    const cluster = await withLeases();
+    const afterPut = async (value: string, key: string, isMarked: boolean) => {
+      await put(cluster, 1, 'b', value);
+      return readBatch(cluster, ['a', true], [key, isMarked]);
+    };
+    expect(await afterPut('2', 'a', true)).toEqual(['1 locally', '1 locally']);
+    expect(await afterPut('3', 'a', false)).toContain('1 by quorum');
+    expect(await afterPut('4', 'b', true)).toContain('4 by quorum');
+  });
+
+  it('sees committed entries that the holder has yet to apply', async () => {
+    const cluster = await withLeases();
+    await write(cluster, '2');
+    await put(cluster, 1, 'b', '1');
+    expect(await readMarked(cluster)).toBe('2 locally');
+  });
+
+  it('waits if the pending entries are too large to check', async () => {
+    const cluster = await withLeases();
+    // No entry commits until the leader has cleared this member.
+    cutOff(cluster, 3);
+    for (const key of ['b', 'c']) {
+      void cluster.request(1, putOp(key, 'x'.repeat(150_000)));
+      await cluster.world.pass(600);
+    }
+    expect(await readMarked(cluster)).toBe('1 by quorum');
+  });
+
+  it('waits for the end of a key lease, and for a suspension', async () => {
+    const cluster = await withLeases();
+    await grant(cluster, 1, 7n, 60);
+    responseOf(await send(cluster, 1, leasedPutOp('b', 7n)));
+    responseOf(await send(cluster, 1, revokeOp(7n)));
+    expect(await readMarked(cluster, 'b')).toBe('null by quorum');
+    const value = { revision: 1n, state: TenantSettings_State.SUSPENDED };
+    await sendCommand(cluster, tenantChange({ case: 'applySettings', value }), { operator: true });
+    expect(await readMarked(cluster)).toBe('not served');
+  });
+
+  it("waits for an expiry by the leader's clock, however far ahead that is", async () => {
+    const cluster = await withLeases();
+    const value = { key: bytes('a'), value: bytes('2'), ttlMs: 60_000n };
+    await sendCommand(cluster, encodeCommand({ case: 'ttlPut', value }));
+    await cluster.world.pass(500);
+    const now = cluster.now.bind(cluster);
+    cluster.now = (slot) => now(slot) + (slot === 1 ? 60_000 : 0);
+    expect(valueIn(await send(cluster, 1, getOp('a')))).toBeNull();
+    expect(await readMarked(cluster)).toBe('null by quorum');
+  });
+});
+
+describe('READ_LEASE_RENEWAL', () => {
+  const settings = { readLeaseRenewalMs: 30_000 };
+
+  it('keeps a lease for that long after the last read, and no longer', async () => {
+    const cluster = await withLeases({ settings });
+    for (const pauseMs of [10_000, 29_000, 20_000]) {
+      await cluster.world.pass(pauseMs);
+      expect(await read(cluster, replica)).toBe('1 locally');
+    }
+    await cluster.world.pass(35_000);
+    cluster.traffic.length = 0;
+    await cluster.world.pass(60_000);
+    expect(messageKinds(cluster.traffic)).toEqual([]);
+    expect(await read(cluster, replica)).toBe('1 by quorum');
+    await cluster.world.pass(10_000);
+    expect(await read(cluster, replica)).toBe('1 locally');
+  });
+
+  it('does not lengthen the lease of a holder that is cut off', async () => {
+    const cluster = await withLeases({ settings });
+    cutOff(cluster, replica);
+    expect(await write(cluster, '2')).toBeLessThan(clearedAfterMs + 150);
+    expect(await read(cluster, replica)).toBe('not served');
+  });
+
+  it('stops when local reads are turned off', async () => {
+    const cluster = await withLeases({ settings });
+    responseOf(await setLocalReads(cluster, false));
+    await cluster.world.pass(5_000);
+    cluster.traffic.length = 0;
+    await cluster.world.pass(10_000);
+    expect(messageKinds(cluster.traffic)).toEqual([]);
   });
 });

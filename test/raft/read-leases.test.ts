@@ -1,7 +1,7 @@
 /** The floor of a read lease. The other rules are tested with whole members, in test/node-do/read-leases.test.ts. */
 import { describe, expect, it } from 'vitest';
 import { type Group, groupLedBy } from './support/group.ts';
-import { readReply } from './support/messages.ts';
+import { append, readReply } from './support/messages.ts';
 
 /** Entry 2 turns leases on, and B and C hold one. */
 function withLeases(): Group {
@@ -38,5 +38,37 @@ describe('rule 17: the floor of a lease', () => {
     group.propose('A');
     group.pass(200);
     expect(group.core('B').leaseLeftMs(group.now)).toBeGreaterThan(0);
+  });
+});
+
+describe('rule 24: a lease with pending entries', () => {
+  /** Grants B a new lease, and returns whether B can use it. */
+  function grant(group: Group, floor: number): boolean {
+    group.read('B');
+    const request = group.withhold().find(({ type }) => type === 'readRequest');
+    if (request?.type !== 'readRequest') throw new Error('B has not sent a read request');
+    const reply = { id: request.id, index: 2, indexTerm: 1, lease: { ms: 3_000, floor } };
+    group.step(readReply({ from: request.to, to: 'B', term: request.term }, reply));
+    return group.core('B').leaseLeftMs(group.now, true) > 0;
+  }
+
+  /** B has entry 3, which is not committed. */
+  function withPending(): Group {
+    const group = withLeases();
+    group.isolate('C');
+    group.propose('A');
+    group.pass(100);
+    return group;
+  }
+
+  it('needs a log that reaches the floor', () => {
+    expect([3, 4].map((floor) => grant(withPending(), floor))).toEqual([true, false]);
+  });
+
+  it('needs a last entry of its own term', () => {
+    const group = withPending();
+    // The leader of term 2 has another entry 3.
+    group.step(append({ from: 'A', to: 'B', term: 2 }, { prevIndex: 2, prevTerm: 1 }));
+    expect(grant(group, 3)).toBe(false);
   });
 });

@@ -632,8 +632,9 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
       });
     },
     yieldTurn: (pauseMs = 0) => {
-      // A member that polls a shared link has to let time pass.
-      const ms = Math.max(cluster.yieldMs, cluster.sharedLink ? pauseMs : 0);
+      // A member that polls a shared link, or keeps its read lease renewed, has to let time pass.
+      const takesTime = cluster.sharedLink || cluster.settings.readLeaseRenewalMs > 0;
+      const ms = Math.max(cluster.yieldMs, takesTime ? pauseMs : 0);
       return new Promise((resolve) => world.schedule(ms, () => !instance.isStopped && resolve()));
     },
     sharedLink: (to) => cluster.sharedLink?.(slot, to) ?? null,

@@ -11,11 +11,12 @@ import { innermost, type KeyExpiry } from '../leases/key-expiry.ts';
 /** These change only the keys that they need write access to, and keys that are overdue at the entry's time. */
 const keyCommands = ['put', 'deleteRange', 'txn', 'ttlPut', 'increment', 'update', 'expire'];
 
+type Deadlines = Pick<KeyExpiry, 'blocks'>;
 type Changes = { readonly timeMs: number; readonly ranges: readonly Bounds[] } | 'anything';
 const decoded = new WeakMap<Entry, Changes>();
 
 /** All earlier entries must be applied, because the keys' deadlines are read from the applied state. */
-export function mayAffect(entries: readonly Entry[], read: Needs, keys: KeyExpiry): boolean {
+export function mayAffect(entries: readonly Entry[], read: Needs, keys: Deadlines): boolean {
   const ranges = rangesOf(read, 'read');
   const overlaps = (written: Bounds) =>
     ranges.some((range) => isIn(written, range.start) || isIn(range, written.start));

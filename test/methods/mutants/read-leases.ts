@@ -1,4 +1,4 @@
-/** Deliberate bugs in read leases (rule 17 of docs/contribute/consensus-rules.md). */
+/** Deliberate bugs in read leases (rules 17 and 24 of docs/contribute/consensus-rules.md). */
 import type { Mutant } from './mutant.ts';
 
 const bugs: readonly Omit<Mutant, 'rule'>[] = [
@@ -12,7 +12,7 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
   {
     bug: 'a follower reads locally although it has an uncommitted entry',
     within: 'leaseLeftMs',
-    find: 'log.lastIndex > commit',
+    find: 'log.lastIndex > known',
     replace: 'false',
     foundBy: 'a distant holder never serves the old value',
   },
@@ -22,6 +22,13 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
     find: 'late && !mayHoldLease(state, role, peer)',
     replace: 'late',
     foundBy: 'a holder gets entries at once',
+  },
+  {
+    bug: 'the slowest holder gets one call at a time',
+    within: 'Peers.limitOf',
+    find: 'slowest?.length',
+    replace: 'false',
+    foundBy: 'the slowest holder gets the spare calls',
   },
   {
     bug: 'a lease is never renewed in the background',
@@ -48,7 +55,7 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
   {
     bug: 'a holder ignores the floor of its lease',
     within: 'leaseLeftMs',
-    find: 'commit < readLease.floor',
+    find: 'known < readLease.floor',
     replace: 'false',
     foundBy: 'must be committed at the holder',
   },
@@ -217,4 +224,122 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
   },
 ];
 
-export const readLeaseMutants: readonly Mutant[] = bugs.map((bug) => ({ rule: 17, ...bug }));
+const pendingWriteBugs: typeof bugs = [
+  {
+    bug: 'a read that shows its revision passes pending writes',
+    within: 'linearizableRead',
+    find: 'request.ignoresRevision',
+    replace: 'true',
+    foundBy: 'passes a pending write to another key',
+  },
+  {
+    bug: 'a marked get vouches for its batch',
+    within: 'BatchService.get',
+    find: 'gets.every',
+    replace: 'gets.some',
+    foundBy: 'does not vouch for the other gets',
+  },
+  {
+    bug: 'only the first key of a batch is checked',
+    within: 'BatchService.get',
+    find: 'gets.flatMap',
+    replace: 'gets.slice(0, 1).flatMap',
+    foundBy: 'does not vouch for the other gets',
+  },
+  {
+    bug: 'pending entries of an earlier term count',
+    within: 'leaseLeftMs',
+    find: 'log.lastTerm === state.term',
+    replace: 'true',
+    foundBy: 'needs a last entry of its own term',
+  },
+  {
+    bug: 'a log with pending entries may end before the floor',
+    within: 'leaseLeftMs',
+    find: 'known < readLease.floor',
+    replace: '(!allowsPending && known < readLease.floor)',
+    foundBy: 'needs a log that reaches the floor',
+  },
+  {
+    bug: 'committed entries are neither applied nor checked',
+    within: 'LocalReads.useLease',
+    find: 'member.catchUp(); if (member.isStopped || !member.canServe || core.appliedIndex < core.commitIndex) return false;',
+    replace: '',
+    foundBy: 'has yet to apply',
+  },
+  {
+    bug: 'only the first part of the pending entries is checked',
+    within: 'pendingEntries',
+    find: 'entries.length === log.lastIndex - commit',
+    replace: 'true',
+    foundBy: 'too large to check',
+  },
+  {
+    bug: 'only the last pending entry is checked',
+    within: 'mayAffect',
+    find: 'of entries',
+    replace: 'of entries.slice(-1)',
+    foundBy: 'blocks exactly the keys',
+  },
+  {
+    bug: 'a pending configuration blocks no read',
+    within: 'changesOfEntry',
+    find: "'data') return 'anything'",
+    replace: "'data') return { timeMs: 0, ranges: [] }",
+    foundBy: 'if its effects are unknown',
+  },
+  {
+    bug: 'a pending entry needs no time',
+    within: 'changesOfEntry',
+    find: 'timeMs === 0',
+    replace: 'false',
+    foundBy: 'if its effects are unknown',
+  },
+  {
+    bug: 'a pending entry may have unknown rules',
+    within: 'changesOfEntry',
+    find: 'rulesVersion > currentRulesVersion',
+    replace: 'false',
+    foundBy: 'if its effects are unknown',
+  },
+  {
+    bug: 'any command may be pending',
+    within: 'changesOfEntry',
+    find: "keyCommands.includes(command?.op.case ?? '')",
+    replace: 'true',
+    foundBy: 'waits for the end of a key lease',
+  },
+  {
+    bug: 'a write inside the range of a read is missed',
+    within: 'mayAffect',
+    find: 'isIn(range, written.start)',
+    replace: 'false',
+    foundBy: 'blocks the ranges that overlap',
+  },
+  {
+    bug: 'a read inside the range of a delete is missed',
+    within: 'mayAffect',
+    find: 'isIn(written, range.start)',
+    replace: 'false',
+    foundBy: 'blocks the ranges that overlap',
+  },
+  {
+    bug: 'a pending expiry blocks no read',
+    within: 'mayAffect',
+    find: 'keys.blocks(read, latestMs)',
+    replace: 'false',
+    foundBy: 'waits for an expiry',
+  },
+  {
+    bug: 'only the time of the last pending entry counts',
+    within: 'mayAffect',
+    find: 'Math.max(latestMs, changes.timeMs)',
+    replace: 'changes.timeMs',
+    foundBy: 'overdue at its time',
+  },
+];
+
+export const readLeaseMutants: readonly Mutant[] = [
+  ...bugs.map((bug) => ({ rule: 17, ...bug })),
+  ...pendingWriteBugs.map((bug) => ({ rule: 24, ...bug })),
+];
