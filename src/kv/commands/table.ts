@@ -149,6 +149,12 @@ export function rulesOf(command: Command | undefined): number {
   return spec.rulesVersion(request);
 }
 
+export function innermost(command: Command | undefined): Command | undefined {
+  const op = command?.op;
+  const isEnvelope = op?.case === 'as' || op?.case === 'byToken' || op?.case === 'once';
+  return isEnvelope ? innermost(op.value.command) : command;
+}
+
 export function needsOfCommand(command: Command | undefined): Needs {
   const { spec, request } = lookUp(command);
   return spec.needs(request);

@@ -5,10 +5,10 @@
  */
 import { fromBinary } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
-import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
+import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Needs } from '../../kv/access/needs.ts';
 import { noValues } from '../../kv/commands/kept-values.ts';
-import { needsOfCommand, rulesOf } from '../../kv/commands/table.ts';
+import { innermost, needsOfCommand, rulesOf } from '../../kv/commands/table.ts';
 import { deadlineRulesVersion } from '../../kv/common/batch.ts';
 import type { CommandResult } from '../../kv/state-machine.ts';
 import { encodeCommand } from '../commands.ts';
@@ -188,12 +188,6 @@ export class KeyExpiry {
     const isInLog = this.sweeps.inFlight > 0 && !this.proposals.isWaiting;
     return isInLog && !this.sweeps.wasFull ? null : now + resumeAlarmMs;
   }
-}
-
-export function innermost(command: Command | undefined): Command | undefined {
-  const op = command?.op;
-  const isEnvelope = op?.case === 'as' || op?.case === 'byToken' || op?.case === 'once';
-  return isEnvelope ? innermost(op.value.command) : command;
 }
 
 function countOf(result: CommandResult | undefined): number {

@@ -3,14 +3,13 @@
  * while such reads arrive (docs/decisions/read-leases.md). An unused lease simply expires.
  */
 import type { Needs } from '../../kv/access/needs.ts';
-import type { Leases } from '../leases/leases.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
-import { mayAffect } from './pending-writes.ts';
+import { type Deadlines, mayAffect } from './pending-writes.ts';
 
 interface LeaseHolder extends Pick<LocalMember, 'core' | 'canServe' | 'isStopped' | 'readPoint'> {
   catchUp(): void;
-  readonly leases: Leases;
+  readonly leases: { readonly keys: Deadlines };
 }
 
 export class LocalReads {

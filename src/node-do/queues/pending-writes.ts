@@ -2,16 +2,15 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Needs } from '../../kv/access/needs.ts';
-import { needsOfCommand } from '../../kv/commands/table.ts';
+import { innermost, needsOfCommand } from '../../kv/commands/table.ts';
 import { currentRulesVersion, decodeBatch } from '../../kv/common/batch.ts';
 import { type Bounds, boundsOf, isIn } from '../../kv/common/bounds.ts';
 import type { Entry } from '../../raft/types.ts';
-import { innermost, type KeyExpiry } from '../leases/key-expiry.ts';
 
 /** These change only the keys that they need write access to, and keys that are overdue at the entry's time. */
 const keyCommands = ['put', 'deleteRange', 'txn', 'ttlPut', 'increment', 'update', 'expire'];
 
-type Deadlines = Pick<KeyExpiry, 'blocks'>;
+export type Deadlines = { blocks(read: Needs, timeMs: number): boolean };
 type Changes = { readonly timeMs: number; readonly ranges: readonly Bounds[] } | 'anything';
 const decoded = new WeakMap<Entry, Changes>();
 

@@ -2,15 +2,15 @@
 /** The local reads of the binding `KV` in virtual time, at the moment that a distant write returns. */
 import { transformSync } from 'esbuild';
 import { expect, it, onTestFinished } from 'vitest';
-import { type Bundle, bundleFile, compile } from '../../../bench/app/bundle.ts';
-import { Cloud } from '../../../bench/app/cloud.ts';
-import type { KvNamespace } from '../../../src/client/entries/kv.ts';
-import { releasedScript } from '../../support/released-worker.ts';
+import { type Bundle, bundleFile, compile } from '../../bench/app/bundle.ts';
+import { Cloud } from '../../bench/app/cloud.ts';
+import type { KvNamespace } from '../../src/client/entries/kv.ts';
+import { releasedScript } from '../support/released-worker.ts';
 
 type Class<T> = new (ctx: object, env: object) => T;
 type Handler = { fetch(request: Request, env: object, ctx: object): Promise<Response> };
 
-const vars = { OPEN_DEFAULT: 'true', LOCATION_HINTS: '1=weur,2=eeur,3=enam' };
+const vars = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true', LOCATION_HINTS: '1=weur,2=eeur,3=enam' };
 let bundles: { present: Bundle; released: Bundle } | undefined;
 
 async function deploy(isReleased: (slot: number) => boolean) {
@@ -46,7 +46,8 @@ async function deploy(isReleased: (slot: number) => boolean) {
   }
   const europe = await isolateIn('weur');
   const body = JSON.stringify({ replicas: ['apac'], local_reads: true });
-  const patch = europe.http('/admin/tenants/default', { method: 'PATCH', body });
+  const headers = { authorization: 'Bearer secret' };
+  const patch = europe.http('/admin/tenants/default', { method: 'PATCH', headers, body });
   expect((await cloud.world.settle(patch)).ok).toBe(true);
   await cloud.world.pass(120_000);
   return { world: cloud.world, europe, asia: await isolateIn('apac') };
