@@ -4,6 +4,7 @@ import { expect } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import type { TenantId } from '../../src/api/member.ts';
 import { discardSuccessor } from '../../src/control/tenants/successor.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { type Operator, scenario } from './lost-majority.ts';
@@ -12,7 +13,7 @@ const path = '/admin/tenants/acme';
 const setup = { nodes: 0, vars: { BACKUP_EVERY: '', KEEP_DELETED_DAYS: '1' } };
 
 /** The registry keeps only the first `kept` log entries of `work`. */
-async function lose(run: Operator, kept: number, work: () => Promise<unknown>) {
+async function lose(run: Operator, kept: number, work: () => Promise<unknown>, outageMs = 0) {
   await run.fleet.sleep(2 * minute);
   await run.ok('GET', '/admin/tenants');
   await run.fleet.sleep(1_000);
@@ -35,6 +36,7 @@ async function lose(run: Operator, kept: number, work: () => Promise<unknown>) {
     (id, from, to) => id === '_system' && [from, to].some(({ slot }) => lost.includes(slot)),
   );
   heal();
+  await run.fleet.sleep(outageMs);
   await run.recover('_system', survivor);
 }
 
@@ -64,6 +66,46 @@ for (const [name, kept] of [
       expect((await run.ok('GET', `/admin/tenants/${name}`)).id).toBe(id);
     },
   );
+
+for (const knowsSuccessor of [true, false])
+  scenario(
+    `an overdue replacement is not canceled once its successor has served (old group informed: ${knowsSuccessor})`,
+    { ...setup, vars: { ...setup.vars, OPEN_TENANTS: 'false' } },
+    async (run) => {
+      await run.create('acme');
+      let id = '';
+      const isSwapped = () => run.fleet.registryKeys('deleted/').includes('deleted/acme');
+      const heal = run.block((tenant) => !knowsSuccessor && tenant === 'acme' && isSwapped());
+      const replace = async () => {
+        ({ id } = (await run.send('POST', `${path}/replace`, {})).json);
+        for (const site of run.fleet.routers) run.fleet.crashRouter(site);
+        await run.insist('PUT', '/t/acme/v1/kv/k', 2);
+      };
+      await lose(run, 2, replace, 2 * hour);
+      heal();
+      await run.fleet.sleep(2 * hour);
+      expect((await run.ok('PATCH', path, { quota_bytes: 50e6 })).id).toBe(id);
+      expect(run.survivorOf('acme')?.isDeleted).toBe(true);
+      expect(await run.read('acme')).toBe(2);
+    },
+  );
+
+scenario('a late usage report does not hide a lost deletion', setup, async (run) => {
+  await run.create('acme', { regions: ['weur', 'enam', 'apac'] });
+  await lose(run, 0, () => run.ok('DELETE', path));
+  const usage = {
+    name: 'acme',
+    members: [1, 2, 4],
+    learners: [],
+    bytes: 1,
+    revision: 2,
+    index: 99,
+  };
+  await run.fleet.inRouter(run.anyRouter(), (env) =>
+    reportUsage(env, { ...usage, id: 'acme' as TenantId, atMs: Date.now() }),
+  );
+  expect((await run.send('PATCH', path, { quota_bytes: 50e6 })).text).toContain('delete it again');
+});
 
 scenario('a failed restore does not discard a serving successor', setup, async (run) => {
   await run.create('acme');

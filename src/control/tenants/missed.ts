@@ -5,7 +5,7 @@ import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
 import { deletedKey, hasServed, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
-import { type Copies, copiesAfterRecovery } from './recovery.ts';
+import { type Copies, copiesAfterRecovery, hasLostOpening } from './recovery.ts';
 import { swap } from './replace.ts';
 import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
 
@@ -20,6 +20,12 @@ export function hasMissedClosure(
   return newest.isDeleted && (newest.settingsRevision ?? 0) > record.tenant.revision;
 }
 
+/** The old group may not have learned that the pending replacement was completed. */
+async function openedSuccessor(context: ControlContext, { replacement }: TenantRecord) {
+  const successor = replacement && (await readRecord(context, deletedKey(replacement.successor)));
+  return successor && (await hasLostOpening(context, successor.tenant)) && successor.tenant.id;
+}
+
 /** Records a replacement that only the groups know of, and returns whether there was one. */
 export async function recordMissedReplacement(
   context: ControlContext,
@@ -27,8 +33,9 @@ export async function recordMissedReplacement(
   { status, newest }: Copies,
 ) {
   const { tenant } = record;
-  const id = replacedBy(status);
-  if (!id || !hasMissedClosure(record, status, newest)) return false;
+  if (!hasMissedClosure(record, status, newest)) return false;
+  const id = replacedBy(status) || (await openedSuccessor(context, record));
+  if (!id) return false;
   // A successor that has just got the name must not be reserved again.
   const unchanged = [[tenantKey(tenant.name), record.modRevision]] as const;
   const successor =

@@ -37,6 +37,7 @@ import { asDeleted, asUndeleted } from './deleted.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { fence, type Replaced, raiseRevision, revisionAbove } from './fence.ts';
 import { rememberId } from './names.ts';
+import { requireStillDeleted } from './recovery.ts';
 import {
   finishChange,
   finishDeletion,
@@ -143,6 +144,8 @@ export function finishReplacement(
     } catch (error) {
       const isPastDeadline = error instanceof Unfinished && dateMs() > replacement.untilMs;
       if (!(error instanceof TenantError || isPastDeadline)) throw error;
+      if (successor?.tenant.state === 'deleted')
+        await requireStillDeleted(context, successor.tenant);
       await cancel(context, record);
       if (!isPastDeadline) throw error;
       throw new TenantError('not-ready', `${name} was not replaced: ${error.message}`);

@@ -40,6 +40,7 @@ import {
 } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
+import { hasLostDeletion } from '../tenants/missed.ts';
 import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
 
 const workMs = 10_000;
@@ -89,6 +90,9 @@ export async function saveReport(
     !isWorthStoring(previous, usage) &&
     !(isAging && configOf(env).backupEvery)
   )
+    return;
+  // A higher revision would hide a deletion that the registry has lost, and reopen the group.
+  if (next.tenant.revision > record.tenant.revision && (await hasLostDeletion(context, record)))
     return;
   const { modRevision } = record;
   const nowMs = dateMs();
