@@ -142,6 +142,18 @@ scenario('a purge is unfinished while a node that may have a copy is down', 3, a
   expect(run.fleet.registryKeys('deleted/')).toEqual([]);
 });
 
+scenario('a purge is unfinished until every node can list its slots', 3, async (run) => {
+  await run.create('acme', {});
+  await run.add();
+  run.fleet.olderNodes.add(4);
+  const purge = await run.send('DELETE', '/admin/tenants/acme?purge=1', undefined, { site: 1 });
+  expect([purge.status, copiesOf(run, 'acme')]).toEqual([202, []]);
+  await run.create('acme', {});
+  run.fleet.olderNodes.clear();
+  await run.fleet.sleep(hour);
+  expect(run.fleet.registryKeys('deleted/')).toEqual([]);
+});
+
 for (const spec of [{}, undefined])
   scenario(
     `a purge on Cloudflare erases what the recovery of ${spec ? 'a registered' : 'an implicit'} tenant left`,

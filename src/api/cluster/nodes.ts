@@ -264,19 +264,23 @@ export function reachesMajority(env: NodesEnv): Promise<boolean> {
 /** Returns the tenants that have a member on that node. */
 export async function tenantsOnNode(env: NodesEnv, number: number): Promise<TenantId[]> {
   const isHere = number === configOf(env).node;
-  return isHere ? listLocalTenants(env) : listOnNode(env, number, tenantsPath);
+  return isHere ? listLocalTenants(env) : ((await listOnNode(env, number, tenantsPath)) ?? []);
 }
 
-/** Returns the tenant's slots that may hold data on that node. */
-export async function slotsOnNode(env: NodesEnv, number: number, id: TenantId): Promise<number[]> {
+/** Returns the tenant's slots that may hold data on that node, or null if it runs 0.5.0 or older. */
+export async function slotsOnNode(env: NodesEnv, number: number, id: TenantId) {
   const isHere = nodeList(env) === null || number === configOf(env).node;
   const slots = isHere
     ? listLocalSlots(env, id)
     : listOnNode<MemberName>(env, number, slotsPath + id);
-  return (await slots).map(({ place }) => place);
+  return (await slots)?.map(({ place }) => place) ?? null;
 }
 
-async function listOnNode<Item>(env: NodesEnv, number: number, path: string): Promise<Item[]> {
+async function listOnNode<Item>(
+  env: NodesEnv,
+  number: number,
+  path: string,
+): Promise<Item[] | null> {
   const node = otherNode(env, number);
   // A call to a machine that is cut off would wait for minutes.
   await probeNode(node);
@@ -284,7 +288,7 @@ async function listOnNode<Item>(env: NodesEnv, number: number, path: string): Pr
   const response = await service.fetch(memberUrl + path, { headers });
   if (!response.ok) throw new Error(`status ${response.status}`);
   // An older version takes an unknown path for a ping.
-  return response.status === pingStatus ? [] : ((await response.json()) as Item[]);
+  return response.status === pingStatus ? null : ((await response.json()) as Item[]);
 }
 
 /**

@@ -107,14 +107,14 @@ export const deploymentMutants: readonly Mutant[] = [
     within: 'wipeAllCopies',
     find: 'listed[at] === null',
     replace: 'false',
-    foundBy: 'a purge is unfinished while a node that may have a copy is down',
+    foundBy: 'purge of a forgotten member',
   },
   {
     bug: 'with lost nodes, a purge only follows pointers',
     within: 'wipeAllCopies',
     find: 'slots ?? []',
     replace: '[]',
-    foundBy: 'a purge erases a former member whose witnesses have all left',
+    foundBy: 'purge of a forgotten member',
   },
   {
     bug: 'with lost nodes, a restore revives a purged tenant',

@@ -56,6 +56,7 @@ test.for([
   'node added while default is replaced',
   'restore of a lost deployment',
   'rebuild from a minority',
+  'purge of a forgotten member',
 ])('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
   expect(await check(Object.keys(losses).indexOf(title) + 1, true)).toContain(title);
 });

@@ -38,6 +38,7 @@ export const losses = {
     run: restoreAll,
   },
   'rebuild from a minority': { weight: 3, run: rebuild },
+  'purge of a forgotten member': { weight: 1, run: purgeForgottenMember },
 } satisfies Record<string, Choice>;
 
 /** Consecutive seeds begin with each history in turn. */
@@ -211,16 +212,38 @@ async function recoverTenant(run: Run, name: string): Promise<void> {
   await prepare(run, name, 3);
 }
 
-/** `act` checks the stored rows if the purge reports success. */
 async function purgeLostCopies(run: Run, name: string): Promise<void> {
   const id = await loseVoters(run, name, run.isLong ? run.random.integer(1, 2) : 1);
-  if (canMove(run, id)) {
-    // These members start from a snapshot, so they never see the removal of a lost one.
-    for (let count = 0; count < 15; count += 1) await write(run, name);
-    const voters = run.fleet.routers.slice(0, 3).map((node) => spareSlotsAt(node).at(-1));
-    await run.insist('PUT', `/t/${name}/v1/members`, { voters });
-    await run.fleet.sleep(minute);
-  }
+  if (canMove(run, id)) await replaceWitnesses(run, name);
+  await purgeAroundOutage(run, name, id);
+}
+
+/** A member is removed while its node is down. Then all who saw that leave, so no slot points to it. */
+async function purgeForgottenMember(run: Run, name: string): Promise<void> {
+  const { fleet } = run;
+  const id = await prepare(run, name, 3);
+  await growTo(run, fleet.sites.length + 1);
+  const node = Math.max(...fleet.sites);
+  const setVoters = (voters: readonly unknown[]) =>
+    run.insist('PUT', `/t/${name}/v1/members`, { voters });
+  const kept = membersOf(fleet.group(id))[0]?.voters ?? [];
+  await setVoters([...kept, slotOfJoined(node)]);
+  stop(run, [node]);
+  await setVoters(kept);
+  await replaceWitnesses(run, name);
+  await purgeAroundOutage(run, name, id);
+}
+
+/** The new members start from a snapshot, so they never see the removal of a lost one. */
+async function replaceWitnesses(run: Run, name: string): Promise<void> {
+  for (let count = 0; count < 15; count += 1) await write(run, name);
+  const voters = run.fleet.routers.slice(0, 3).map((node) => spareSlotsAt(node).at(-1));
+  await run.insist('PUT', `/t/${name}/v1/members`, { voters });
+  await run.fleet.sleep(minute);
+}
+
+/** `act` checks the stored rows if the purge reports success. */
+async function purgeAroundOutage(run: Run, name: string, id: string): Promise<void> {
   const purge = () => act(run, name, 'free', 'DELETE', `${pathOf(name)}?purge=1`);
   if (run.isLong && run.chance(0.5)) await endOutage(run, name, true);
   await purge();

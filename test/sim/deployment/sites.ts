@@ -160,6 +160,8 @@ export class Sites extends Deployment {
   private storedList = '';
   /** The lists of the routers that have missed changes. */
   readonly staleLists = new Map<number, string>();
+  /** The nodes that cannot list their slots, as in 0.5.0. */
+  readonly olderNodes = new Set<number>();
   private readonly processes = new Map<number, Process>();
   private readonly routes = new WeakMap<InvocationMeter, Route>();
   /** The IDs of the tenants that have had a member at each site. */
@@ -418,7 +420,8 @@ export class Sites extends Deployment {
     if (is('refuse')) throw new Error('connection refused');
     if (is('drop') || is('dropResponse')) return new Promise(() => {});
     const [, id] = url.split(slotsPath);
-    if (id) return Response.json(this.notedSlots(to).filter(({ tenant }) => tenant === id));
+    if (id && !this.olderNodes.has(to))
+      return Response.json(this.notedSlots(to).filter(({ tenant }) => tenant === id));
     if (url.endsWith(rebuildPaths.state))
       return Response.json(await this.inRouter(to, rebuildState));
     if (url.endsWith(tenantsPath)) return Response.json([...this.hostedAt(to)]);
