@@ -29,9 +29,9 @@ import { dropUnjoinedMembers } from '../members/roster.ts';
 import { rememberSize } from '../nodes/sizes.ts';
 import type { ControlContext } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
+import { hasMissedClosure } from '../rows/outdated.ts';
 import { hasServed } from '../rows/record.ts';
 import type { SizeSource } from '../rows/wanted-voters.ts';
-import { hasMissedClosure } from '../tenants/missed.ts';
 import { finishRecovery, prepareRecovery } from '../tenants/recovery.ts';
 import { dismissSurvivors } from '../tenants/survivors.ts';
 

@@ -27,6 +27,7 @@ import { randomId } from '../../group/snapshot/write.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import type { ControlContext } from '../registry.ts';
+import { hasLostOpening } from '../rows/outdated.ts';
 import {
   deletedKey,
   type Founders,
@@ -37,7 +38,6 @@ import {
 import { firstDue, writeRecord } from '../rows/records.ts';
 import { asDeleted } from './deleted.ts';
 import { newIdIn } from './names.ts';
-import { hasLostOpening } from './recovery.ts';
 
 /** The nodes of the cluster, by whether they respond. */
 export interface Outage {

@@ -1,24 +1,16 @@
-/** Deletions and replacements that the groups have committed, but a recovered registry has lost. */
-import type { MemberStatus } from '../../api/member.ts';
-import { type GroupStatus, hasDeletionTombstone, replacedBy } from '../../group/status.ts';
+import { replacedBy } from '../../group/status.ts';
 import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
-import { deletedKey, hasServed, type TenantRecord } from '../rows/record.ts';
+import {
+  type Copies,
+  copiesAfterRecovery,
+  hasLostOpening,
+  hasMissedClosure,
+} from '../rows/outdated.ts';
+import { deletedKey, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
-import { type Copies, copiesAfterRecovery, hasLostOpening } from './recovery.ts';
 import { swap } from './replace.ts';
 import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
-
-/** Whether the group was closed or purged by a change that the recovered registry lacks. */
-export function hasMissedClosure(
-  record: TenantRecord,
-  { members }: GroupStatus,
-  newest?: MemberStatus,
-) {
-  if (record.tenant.deleted_at || !hasServed(record)) return false;
-  if (!newest) return members.some(hasDeletionTombstone);
-  return newest.isDeleted && (newest.settingsRevision ?? 0) > record.tenant.revision;
-}
 
 /** The old group may not have learned that the pending replacement was completed. */
 async function openedSuccessor(context: ControlContext, { replacement }: TenantRecord) {

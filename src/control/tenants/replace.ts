@@ -20,6 +20,7 @@ import { refused } from '../../group/result.ts';
 import { failureKey, Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
 import { type ControlContext, RegistryError, retryOnConflict, tenantKey } from '../registry.ts';
+import { requireStillDeleted } from '../rows/outdated.ts';
 import {
   deletedKey,
   type Replacement,
@@ -37,7 +38,6 @@ import { asDeleted, asUndeleted } from './deleted.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { fence, type Replaced, raiseRevision, revisionAbove } from './fence.ts';
 import { rememberId } from './names.ts';
-import { requireStillDeleted } from './recovery.ts';
 import {
   finishChange,
   finishDeletion,

@@ -23,12 +23,12 @@ import {
 import { createObjectsInRegions, wipeAllCopies } from '../members/slots.ts';
 import { Refused, requireLeader } from '../membership.ts';
 import { type ControlContext, RegistryError } from '../registry.ts';
+import { requireStillDeleted } from '../rows/outdated.ts';
 import { envFor, hasReadSettings, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { dropRecord, firstDue, isClosed, writeRecord } from '../rows/records.ts';
 import { closeUsageWrites } from '../usage/daily.ts';
 import { copyKeys } from './copy.ts';
 import { requireNodesToGrow, startFounders } from './founders.ts';
-import { requireStillDeleted } from './recovery.ts';
 
 /** The result of an operation. If it is not finished, the tenant's job finishes it. */
 export interface OperationResult {

@@ -15,6 +15,7 @@ import {
   scanRows,
   tenantKey,
 } from '../registry.ts';
+import { requireStillDeleted } from '../rows/outdated.ts';
 import {
   deletedKey,
   parseRecord,
@@ -24,7 +25,6 @@ import {
 } from '../rows/record.ts';
 import { isClosed, readRecord, writeRecord } from '../rows/records.ts';
 import { asNotReady, TenantError } from './errors.ts';
-import { requireStillDeleted } from './recovery.ts';
 import { closeGroup, finishPurge } from './steps.ts';
 
 interface NameChange extends Partial<RegistryChange> {

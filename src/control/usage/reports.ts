@@ -31,6 +31,7 @@ import { type ControlContext, commit, readRow, retryOnConflict, tenantKey } from
 import { alertsOf } from '../rows/alerts.ts';
 import { attentionReasonsOf, outageReasonsOf, reportedRegionRisk } from '../rows/attention.ts';
 import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
+import { copiesAfterRecovery, hasMissedClosure } from '../rows/outdated.ts';
 import {
   placementOf,
   retiredKey,
@@ -40,7 +41,6 @@ import {
 } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
-import { hasLostDeletion } from '../tenants/missed.ts';
 import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
 
 const workMs = 10_000;
@@ -92,8 +92,9 @@ export async function saveReport(
   )
     return;
   // A higher revision would hide a deletion that the registry has lost, and reopen the group.
-  if (next.tenant.revision > record.tenant.revision && (await hasLostDeletion(context, record)))
-    return;
+  const copies =
+    next.tenant.revision > record.tenant.revision && (await copiesAfterRecovery(context, id));
+  if (copies && hasMissedClosure(record, copies.status, copies.newest)) return;
   const { modRevision } = record;
   const nowMs = dateMs();
   const former = registered ?? implicitRecordOf(previous ?? usage);
