@@ -1,5 +1,5 @@
-/** Short messages are sent in headers, except to older members, which need a body. */
-import { expect, test, vi } from 'vitest';
+/** Short messages are sent in headers. */
+import { expect, test } from 'vitest';
 import {
   memberPathOf,
   messageIn,
@@ -39,26 +39,8 @@ test.each([
   expect(calls).toEqual([[`${path}?short`, hasBody]]);
 });
 
-test('a 404 from a current member is not retried', async () => {
+test('a 404 is not retried', async () => {
   const { asked: calls, stub } = member(async () => unknownPathResponse());
   await expect(postMessage(stub, path, short)).rejects.toThrow('status 404');
   expect(calls.length).toBe(1);
-});
-
-test('an older member gets a retry with a body, and only bodies for the next minute', async () => {
-  vi.useFakeTimers();
-  const { asked: calls, stub } = member(async (request) => {
-    if (request.url !== path) return new Response('no such path\n', { status: 404 });
-    return new Response(await request.arrayBuffer());
-  });
-  const send = () => postMessage(stub, path, short);
-  expect([await send(), await send()]).toEqual([short, short]);
-  vi.advanceTimersByTime(60_000);
-  expect(await send()).toEqual(short);
-  const [attempt, repeated] = [
-    [`${path}?short`, false],
-    [path, true],
-  ];
-  expect(calls).toEqual([attempt, repeated, repeated, attempt, repeated]);
-  vi.useRealTimers();
 });

@@ -219,24 +219,6 @@ describe('a batch response', () => {
     }
   });
 
-  test('of NotFound makes the bridge send calls one by one for five minutes', async () => {
-    const { send, alone, requests } = fakeService();
-    const results = [send(), send()];
-    await soon();
-    requests[0]?.end(new CallFailed(GrpcCode.NotFound, 'Not Found'));
-    await soon();
-    expect(results.map(({ result }) => result)).toEqual(['2', '2']);
-    send();
-    send();
-    await soon();
-    expect([alone.length, requests.length]).toEqual([4, 1]);
-    await vi.advanceTimersByTimeAsync(300_000);
-    send();
-    send();
-    await soon();
-    expect(requests.length).toBe(2);
-  });
-
   test('of NotFound after one result fails the remaining calls without resending them', async () => {
     const { send, alone, requests } = fakeService();
     const results = [send(), send()];

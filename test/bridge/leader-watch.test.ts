@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { type WebSocket, WebSocketServer } from 'ws';
-import { pacedWatch } from '../../src/api/wire/paced-watch.ts';
+import { pacedWatch } from '../../src/api/wire/watch-protocols.ts';
 import { LeaderWatch } from '../../src/bridge/handlers/leader-watch.ts';
 import { Upstream } from '../../src/bridge/upstream/upstream.ts';
 import { streamError } from '../../src/router/etcd/errors.ts';

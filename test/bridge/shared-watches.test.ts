@@ -14,7 +14,7 @@ import {
   WatchResponseSchema,
 } from '../../src/api/gen/rpc_pb.js';
 import { WatchAskSchema } from '../../src/api/gen/watch_pb.js';
-import { sharedWatch } from '../../src/api/wire/shared-watch.ts';
+import { sharedWatch } from '../../src/api/wire/watch-protocols.ts';
 import { Streams } from '../../src/bridge/grpc/streams.ts';
 import type { Upstream } from '../../src/bridge/upstream/upstream.ts';
 import { watchHandler } from '../../src/bridge/watches/watches.ts';
@@ -170,7 +170,8 @@ function setUp({ isOld = false } = {}) {
     sockets.push(socket);
     return socket;
   };
-  const serve = watchHandler({ openSharedWatches } as unknown as Upstream, new Streams());
+  const streams = new Streams();
+  const serve = watchHandler({ openSharedWatches } as unknown as Upstream, streams);
   const open = (token?: string) => {
     const call = new Call(token);
     serve(call as unknown as ServerDuplexStream<Uint8Array, Uint8Array>);
@@ -180,7 +181,7 @@ function setUp({ isOld = false } = {}) {
     for (const key of keys) at.apply(set(key, 'x'));
     await settled();
   };
-  return { at, sockets, open, write };
+  return { at, streams, sockets, open, write };
 }
 
 describe('watch streams that share a socket', () => {
@@ -293,6 +294,30 @@ describe('watch streams that share a socket', () => {
       { code: 14, details },
       { code: 14, details },
     ]);
+  });
+
+  it.each([
+    [1006, '', 14, 'there is no connection available: the target closed the watch (1006)'],
+    [1013, 'no leader', 14, 'there is no connection available: no leader'],
+    [1007, 'bad request', 3, 'bad request'],
+  ])('that the service closes with %i %s end with %i', async (close, reason, code, details) => {
+    const { sockets, open } = setUp();
+    const call = open();
+    await settled();
+    sockets[0]?.emit('close', close, Buffer.from(reason));
+    expect(call.status).toEqual({ code, details });
+  });
+
+  it('continue after their client half-closes, until the bridge stops', async () => {
+    const { streams, open, write } = setUp();
+    const call = open();
+    call.watch('a');
+    call.push(null);
+    await settled();
+    await write('a');
+    expect(call.client.received).toEqual(['0 created', '0 a@2']);
+    streams.stop();
+    expect(call.status).toMatchObject({ code: 14 });
   });
 
   it('fail individually on an invalid request', async () => {

@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { defaultTenant, memberPaths, parseMemberName } from '../../src/api/member.ts';
-import { encodePong, watchPing } from '../../src/api/wire/watch-pong.ts';
+import { encodePong, watchPing } from '../../src/api/wire/watch-protocols.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { MemberConnection } from '../../src/group/watch/connection.ts';

@@ -2,13 +2,10 @@
  * A short message to a member, and its short reply, travel in a header, because reading a body
  * takes another iteration of the event loop.
  *
- * The URL's query shows that the caller supports this. A member that runs older code returns 404
- * for such a URL without doing anything, so the message is sent again in a body.
+ * The URL's query shows that the caller accepts a reply in a header.
  */
 
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs } from '../clock.ts';
-import { perIsolate } from '../isolate.ts';
 import type { MemberStub } from '../stubs.ts';
 
 /** The platform's logs redact headers with "secret" in their name. */
@@ -23,11 +20,6 @@ const noMemoryStatus = 429;
 const query = '?short';
 /** The platform limits the total size of the headers to about 16 KiB. */
 const bytesMax = 2_048;
-/** A member that runs older code may have been upgraded after this long. */
-const onlyBodiesMs = 60_000;
-
-/** Until this time, messages are sent in bodies, because a member runs older code. */
-const onlyBodies = perIsolate(() => ({ untilMs: 0 }));
 
 /** The memory budget had no room for a call or its reply. No command was proposed. */
 export class NoMemory extends Error {
@@ -47,18 +39,9 @@ export async function postMessage(
     const size = message.length >= largeMessageBytes && { [sizeHeader]: String(message.length) };
     return { method: 'POST', headers: { ...headers, ...size }, signal, body: message as BodyInit };
   };
-  let response: Response | null = null;
-  if (onlyBodies().untilMs === 0 || dateMs() >= onlyBodies().untilMs) {
-    const inHeader = message.length <= bytesMax && { [messageHeader]: base64Encode(message) };
-    const init = inHeader && { method: 'POST', headers: Object.assign(inHeader, headers), signal };
-    response = await stub.fetch(path + query, init || withBody());
-    if (response.status === 404 && !response.headers.has(messageHeader)) {
-      await response.body?.cancel();
-      onlyBodies().untilMs = dateMs() + onlyBodiesMs;
-      response = null;
-    }
-  }
-  response ??= await stub.fetch(path, withBody());
+  const inHeader = message.length <= bytesMax && { [messageHeader]: base64Encode(message) };
+  const init = inHeader && { method: 'POST', headers: Object.assign(inHeader, headers), signal };
+  const response = await stub.fetch(path + query, init || withBody());
   if (response.status === 200) return shortMessageIn(response) ?? readBody(response);
   const error = await statusError(response);
   if (response.status === noMemoryStatus && response.headers.has(messageHeader))
@@ -109,7 +92,7 @@ export function noMemory(): Response {
   return new Response(null, { status: noMemoryStatus, headers: { [messageHeader]: '' } });
 }
 
-/** A 404 with the message header, which distinguishes it from the 404 of older code. */
+/** Without the message header, a caller of version 0.5.0 or older would send its message again in a body. */
 export function unknownPathResponse(): Response {
   return new Response('no such path\n', { status: 404, headers: { [messageHeader]: '' } });
 }

@@ -3,7 +3,6 @@
  * sent at once. While requests are in flight, new calls wait briefly and are sent together.
  */
 
-import { GrpcCode } from '../../api/errors.ts';
 import {
   type CallFields,
   decodeResponses,
@@ -44,16 +43,11 @@ const inFlightMax = 4;
 const blockingMsMax = 20;
 /** A user's socket is closed after this time without a call. */
 const idleMs = 5_000;
-/**
- * How long the bridge waits before it tries batching again with a service that does not support it.
- */
-const unsupportedRetryMs = 300_000;
 
 /** Keeps one queue of calls per user. */
 export class Batches {
   private readonly upstream: Upstream;
   private readonly byUser = new Map<string, Queue>();
-  private unsupportedUntilMs = 0;
 
   constructor(upstream: Upstream) {
     this.upstream = upstream;
@@ -62,8 +56,7 @@ export class Batches {
   /** Returns the encoded response. Throws CallFailed. */
   call(rpc: string, request: Uint8Array, context: CallContext): Promise<Uint8Array> {
     const isBatchable = request.length <= callBytesMax && hasSmallResponse(rpc, request);
-    if (!isBatchable || performance.now() < this.unsupportedUntilMs)
-      return this.upstream.call(rpc, request, context);
+    if (!isBatchable) return this.upstream.call(rpc, request, context);
     const remainingMs = context.deadline - performance.now();
     if (remainingMs <= 0) return Promise.reject(deadlineExceeded());
     const timeoutMs = Number.isFinite(remainingMs) ? Math.ceil(remainingMs) : 0;
@@ -77,13 +70,8 @@ export class Batches {
     const existing = this.byUser.get(name);
     if (existing) return existing;
     const user = { userToken, certifiedUser, requiresLeader };
-    const queue = new Queue(user, this.upstream, {
-      idle: () => {
-        if (this.byUser.get(name) === queue) this.byUser.delete(name);
-      },
-      unknown: () => {
-        this.unsupportedUntilMs = performance.now() + unsupportedRetryMs;
-      },
+    const queue = new Queue(user, this.upstream, () => {
+      if (this.byUser.get(name) === queue) this.byUser.delete(name);
     });
     this.byUser.set(name, queue);
     return queue;
@@ -95,7 +83,7 @@ class Queue {
   /** A request has no deadline: each call has its own, and the service enforces it. */
   private readonly context: CallContext;
   private readonly upstream: Upstream;
-  private readonly on: { idle(): void; unknown(): void };
+  private readonly onIdle: () => void;
   private readonly waiting: QueuedCall[] = [];
   /** The number of in-flight requests that the next batch waits for. */
   private inFlight = 0;
@@ -103,10 +91,10 @@ class Queue {
   private socket: BatchSocket | null = null;
   private idle: NodeJS.Timeout | null = null;
 
-  constructor(user: User, upstream: Upstream, on: { idle(): void; unknown(): void }) {
+  constructor(user: User, upstream: Upstream, onIdle: () => void) {
     this.context = { ...sharedContextFor(user), requiresLeader: user.requiresLeader };
     this.upstream = upstream;
-    this.on = on;
+    this.onIdle = onIdle;
   }
 
   add(call: CallFields, context: CallContext): Promise<Uint8Array> {
@@ -142,7 +130,7 @@ class Queue {
     this.socket?.close();
     this.socket = null;
     this.idle = null;
-    if (this.inFlight === 0) this.on.idle();
+    if (this.inFlight === 0) this.onIdle();
   }
 
   private flush(): void {
@@ -164,7 +152,7 @@ class Queue {
         next();
       });
     }
-    if (this.inFlight === 0 && this.socket === null) this.on.idle();
+    if (this.inFlight === 0 && this.socket === null) this.onIdle();
   }
 
   private takeBatch(): QueuedCall[] {
@@ -205,12 +193,7 @@ class Queue {
     } catch (error) {
       if (error instanceof CallFailed) failure = error;
     }
-    if (unsettled.size === 0) return;
-    // The service runs an older version, and has executed none of the calls.
-    if (unsettled.size === batch.length && failure?.code === GrpcCode.NotFound) {
-      this.on.unknown();
-      await Promise.all(batch.map((queued) => this.sendAlone(queued)));
-    } else for (const { reject } of unsettled) reject(failure ?? outcomeUnknown());
+    for (const { reject } of unsettled) reject(failure ?? outcomeUnknown());
   }
 
   private async sendAlone({ call, context, resolve, reject }: QueuedCall): Promise<void> {

@@ -17,8 +17,7 @@ import { Time } from '../../api/gen/calls_pb.js';
 import { defaultRequestTimeoutMs, maxMessageBytes, maxRequestTimeoutMs } from '../../api/limits.ts';
 import { tenantPattern } from '../../api/member.ts';
 import { protobufType } from '../../api/wire/frames.ts';
-import { pacedWatch } from '../../api/wire/paced-watch.ts';
-import { sharedWatch } from '../../api/wire/shared-watch.ts';
+import { pacedWatch, sharedWatch } from '../../api/wire/watch-protocols.ts';
 import type { CallContext } from '../common/call-context.ts';
 import {
   CallFailed,
@@ -179,12 +178,9 @@ export class Upstream {
     return this.open('watch', [pacedWatch.protocol, 'protobuf'], context);
   }
 
-  /**
-   * Opens a watch socket for many streams. An older service selects the single-stream protocol
-   * instead.
-   */
+  /** Opens a watch socket for many streams. */
   openSharedWatches(context: CallContext): WebSocket {
-    return this.open('watch', [sharedWatch.protocol, pacedWatch.protocol], context);
+    return this.open('watch', [sharedWatch.protocol], context);
   }
 
   /** Undefined if the default applies. */

@@ -11,7 +11,7 @@ import {
   type WatchTell,
   WatchTellSchema,
 } from '../../api/gen/watch_pb.js';
-import { sharedWatch } from '../../api/wire/shared-watch.ts';
+import { sharedWatch } from '../../api/wire/watch-protocols.ts';
 import { MultiplexedConnection, Multiplexer } from '../../watch/multiplexer.ts';
 import { type CallContext, sharedContextFor } from '../common/call-context.ts';
 import { guarded } from '../common/faults.ts';
@@ -36,32 +36,19 @@ const tokenMs = 5_000;
 const inFlightMax = 2_000;
 /** A socket without streams is closed after this time. */
 const idleMs = 5_000;
-/**
- * How long the bridge waits before it tries again with a service that does not support the
- * protocol.
- */
-const unsupportedRetryMs = 60_000;
 
 export class SharedWatches {
   private readonly upstream: Upstream;
   /** The sockets of each user, because a socket has one user. */
   private readonly byUser = new Map<string, Set<SharedSocket>>();
-  private unsupportedUntilMs = 0;
 
   constructor(upstream: Upstream) {
     this.upstream = upstream;
   }
 
-  /**
-   * Returns a channel for one stream, or null if the service runs an older version. `end` is called
-   * when the socket closes.
-   */
-  async join(context: CallContext, end: EndStream): Promise<StreamChannel | null> {
-    if (performance.now() < this.unsupportedUntilMs) return null;
-    const channel = new StreamChannel(this.socketFor(context), end);
-    if (await channel.isServed) return channel;
-    this.unsupportedUntilMs = performance.now() + unsupportedRetryMs;
-    return null;
+  /** Returns a channel for one stream. `end` is called when the socket closes. */
+  join(context: CallContext, end: EndStream): StreamChannel {
+    return new StreamChannel(this.socketFor(context), end);
   }
 
   private socketFor(context: CallContext): SharedSocket {
@@ -89,11 +76,10 @@ export class SharedWatches {
 const fence = 0;
 
 class SharedSocket {
-  /** Resolves to false if the service does not support the protocol. */
-  readonly isServed: Promise<boolean>;
+  /** Stays pending if the socket fails to open, which ends its streams. */
+  readonly opened: Promise<void>;
   readonly channels = new Set<StreamChannel>();
   readonly multiplexer = new Multiplexer((request, stream) => this.send(request, stream));
-  private resolveIsServed: (isServed: boolean) => void = () => {};
   private readonly socket: WebSocket;
   private readonly onClose: () => void;
   private state: 'opening' | 'open' | 'lost' | 'over' = 'opening';
@@ -108,13 +94,7 @@ class SharedSocket {
       context.userToken === '' ? Number.POSITIVE_INFINITY : performance.now() + tokenMs;
     const socket = upstream.openSharedWatches(context);
     this.socket = socket;
-    this.isServed = new Promise((resolve) => {
-      this.resolveIsServed = resolve;
-    });
-    socket.on('open', () => {
-      this.resolveIsServed(socket.protocol === sharedWatch.protocol);
-      if (socket.protocol !== sharedWatch.protocol) this.close();
-    });
+    this.opened = new Promise((resolve) => socket.on('open', resolve));
     // After an exception, any stream of this socket may have missed an event, so all of them end.
     const end: EndStream = (why) => this.end(why);
     const dispatch = guarded(end, (message: WatchTell | null, data: Buffer) =>
@@ -205,14 +185,13 @@ class SharedSocket {
   private end(why: CallFailed): void {
     if (this.state === 'over') return;
     this.close();
-    this.resolveIsServed(true);
     for (const channel of [...this.channels]) channel.end(why);
   }
 }
 
 /** The connection of one gRPC stream's session. */
 export class StreamChannel extends MultiplexedConnection {
-  readonly isServed: Promise<boolean>;
+  readonly opened: Promise<void>;
   readonly end: EndStream;
   private readonly shared: SharedSocket;
 
@@ -220,7 +199,7 @@ export class StreamChannel extends MultiplexedConnection {
     super(shared.multiplexer);
     this.shared = shared;
     this.end = end;
-    this.isServed = shared.isServed;
+    this.opened = shared.opened;
     shared.add(this);
   }
 

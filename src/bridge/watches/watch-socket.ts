@@ -46,7 +46,7 @@ function onRefusal(socket: WebSocket, refused: (status: number, body: Buffer) =>
 function startPinging(socket: WebSocket, end: (why: CallFailed) => void): void {
   let isAlive = true;
   const pinger = setInterval(() => {
-    if (socket.readyState !== socket.OPEN || socket.isPaused) return;
+    if (socket.readyState !== socket.OPEN) return;
     if (!isAlive) end(unreachable('the target is not responding'));
     isAlive = false;
     socket.ping();

@@ -1,7 +1,6 @@
 /**
  * Serves the Watch RPC. The sessions of all streams run in the bridge, and share sockets to the
- * service. If the service runs an older version, each stream has a dedicated socket
- * (dedicated-watches.ts).
+ * service.
  *
  * When the service becomes unreachable, a stream ends as it would when an etcd server stops, and
  * etcd's clients resume at the next revision by themselves.
@@ -23,7 +22,6 @@ import { releaseMessage } from '../grpc/message-memory.ts';
 import { drained, fail } from '../grpc/streaming-calls.ts';
 import type { Streams } from '../grpc/streams.ts';
 import type { Upstream } from '../upstream/upstream.ts';
-import { dedicatedWatches } from './dedicated-watches.ts';
 import { SharedWatches, type StreamChannel } from './shared-watches.ts';
 import { type EndWatch, WatchRequests } from './watch-requests.ts';
 
@@ -35,7 +33,6 @@ export function watchHandler(
   streams: Streams,
 ): handleBidiStreamingCall<Bytes, Bytes> {
   const shared = new SharedWatches(upstream);
-  const serveDedicated = dedicatedWatches(upstream);
   return (call) => {
     const context = contextOf(call);
     let close = () => {};
@@ -59,15 +56,11 @@ export function watchHandler(
       : undefined;
     context.signal.addEventListener('abort', () => end(null));
     const start = async () => {
-      const channel = await shared.join(context, end);
-      if (hasEnded) {
-        channel?.close();
-        return;
-      }
-      close = () => channel?.close();
-      close = channel
-        ? serve(call, requests, context, channel, upstream.progressNotifyMs, end)
-        : serveDedicated(call, requests, context, end);
+      const channel = shared.join(context, end);
+      close = () => channel.close();
+      await channel.opened;
+      if (hasEnded) return;
+      close = serve(call, requests, context, channel, upstream.progressNotifyMs, end);
       // The first request may have ended it.
       if (hasEnded) close();
     };

@@ -5,7 +5,7 @@
  */
 import { steadyMs } from '../../api/clock.ts';
 import type { TenantId } from '../../api/member.ts';
-import type { MemberPosition } from '../../api/wire/watch-pong.ts';
+import type { MemberPosition } from '../../api/wire/watch-protocols.ts';
 import { type Group, groupOf } from '../group.ts';
 
 /** How often each connection checks its member. */

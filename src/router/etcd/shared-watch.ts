@@ -4,8 +4,8 @@
  * credentials, and finds another member after a failure.
  */
 import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
-import { sharedWatch } from '../../api/wire/shared-watch.ts';
 import { tryDecode } from '../../api/wire/try-decode.ts';
+import { sharedWatch } from '../../api/wire/watch-protocols.ts';
 import { type ConnectionOptions, MemberConnection } from '../../group/watch/connection.ts';
 import type { RequestRuntime } from '../env.ts';
 import { ClientSocket } from '../http/client-socket.ts';

@@ -13,8 +13,7 @@ import {
 } from '../../api/gen/rpc_pb.js';
 import { maxMessageBytes } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import { pacedWatch } from '../../api/wire/paced-watch.ts';
-import { sharedWatch } from '../../api/wire/shared-watch.ts';
+import { pacedWatch, sharedWatch } from '../../api/wire/watch-protocols.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { EtcdWatchStream } from '../../watch/etcd-stream.ts';
 import { credentialsOf } from '../auth/credentials.ts';

@@ -11,7 +11,7 @@ import {
   WatchTellSchema,
 } from '../../../src/api/gen/watch_pb.js';
 import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
-import { decodePong, watchPing } from '../../../src/api/wire/watch-pong.ts';
+import { decodePong, watchPing } from '../../../src/api/wire/watch-protocols.ts';
 import type { RaftNode } from '../../../src/node-do/raft-node.ts';
 
 interface TestEnv {

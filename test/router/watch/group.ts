@@ -7,7 +7,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { WatchTellSchema } from '../../../src/api/gen/watch_pb.js';
 import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
-import { watchPing } from '../../../src/api/wire/watch-pong.ts';
+import { watchPing } from '../../../src/api/wire/watch-protocols.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { SimSocket } from '../../sim/watch/sim-socket.ts';
 import { beginIsolate } from '../../support/isolate.ts';

@@ -1,9 +1,26 @@
+/** The text messages and subprotocols of watch sockets. */
+
+/**
+ * The WebSocket subprotocol of a /v3 watch with flow control. Besides the messages of `protobuf`,
+ * the server sometimes sends a text message, called a receipt. The client echoes it once it has
+ * consumed all earlier messages. If either side runs older code, both use `protobuf`, and the
+ * socket is closed after `windowBytes`.
+ */
+export const pacedWatch = { protocol: 'protobuf-receipts', windowBytes: 8 * 1024 * 1024 } as const;
+
+/**
+ * The WebSocket subprotocol of a /v3 watch that many streams share. The binary messages are those
+ * between a session and a member (proto/watch.proto). The text messages are receipts
+ * (`pacedWatch`), JSON errors, `lost` and `again`. The service sends `lost` when the member is
+ * gone. The bridge replies with `again`, and its later requests go to the next member.
+ */
+export const sharedWatch = { protocol: 'member-watches', lost: 'lost', again: 'again' } as const;
+
 /**
  * The heartbeat on a watch socket. The runtime responds to the ping with a text that the member has
  * set beforehand (a WebSocket auto-response), so the router learns the member's position without
  * waking it.
  */
-
 export const watchPing = 'ping';
 const prefix = 'pong ';
 
