@@ -18,6 +18,9 @@ import {
 } from './common/batch.ts';
 import type { Sql } from './common/sql.ts';
 import { SetSql } from './common/table-sets.ts';
+import { Conversion } from './legacy/conversion.ts';
+import { openRowTables } from './legacy/row-tables.ts';
+import { createRowTables } from './legacy/schema.ts';
 import { newestOf } from './reads/newest.ts';
 import { type ChunkResult, type Receiving, SnapshotReceiver } from './snapshot/receiver.ts';
 import { type Chunk, type SnapshotMeta, SnapshotSource } from './snapshot/source.ts';
@@ -37,7 +40,6 @@ import { defaultLimits, type Limits, type Store } from './state/store.ts';
 import { StateReader } from './state-reader.ts';
 import { compactionPending } from './storage/compaction.ts';
 import { packedTables } from './storage/packed-tables.ts';
-import { RowTables } from './storage/row-tables.ts';
 import {
   createTables,
   dropTables,
@@ -49,7 +51,6 @@ import {
   tablesExist,
 } from './storage/schema.ts';
 import { VersionStore } from './storage/version-store.ts';
-import { Conversion } from './upkeep/conversion.ts';
 import { Garbage } from './upkeep/garbage.ts';
 
 export type { CommandResponse, CommandResult } from './commands/result.ts';
@@ -108,6 +109,7 @@ export class StateMachine extends StateReader {
 
   /** Creates the empty state: revision 1, nothing applied. */
   static create(sql: Sql): void {
+    createRowTables(sql, 0);
     createTables(sql);
   }
 
@@ -125,12 +127,11 @@ export class StateMachine extends StateReader {
     limits: Partial<Limits> = {},
     rulesVersion = currentRulesVersion,
   ): StateMachine {
-    const { progress, activeSet, hasTimes, isPacked } = loadStored(sql);
+    const { progress, activeSet, schema } = loadStored(sql);
     const allLimits = { ...defaultLimits, ...limits };
     const setSql = new SetSql(sql, activeSet);
-    const tables = isPacked
-      ? packedTables(sql, allLimits.packed)
-      : new RowTables(setSql, progress.revision, hasTimes);
+    const rowTables = openRowTables(setSql, schema, progress.revision);
+    const tables = rowTables ?? packedTables(sql, allLimits.packed);
     const snapshots = new OpenSnapshots();
     const records = new Records(setSql, snapshots);
     const stamp = { time: null, who: '' };
@@ -334,7 +335,7 @@ export class StateMachine extends StateReader {
     return !this.conversion.isNeeded;
   }
 
-  /** How far the conversion to packed rows has come (conversion.ts), or null if the store has packed rows. */
+  /** How far the conversion to packed rows has come (legacy/), or null if the store has packed rows. */
   get conversionStatus(): ConversionStatus | null {
     return this.conversion.status;
   }

@@ -26,6 +26,7 @@ import type { Bounds } from './common/bounds.ts';
 import type { Position } from './common/position.ts';
 import { type HashedHistory, type HashedKeys, historyHash, keysHash } from './hashes/keys.ts';
 import { logicalHash } from './hashes/logical.ts';
+import { lastRevisionInRows } from './legacy/row-tables.ts';
 import { readChanges } from './reads/change-log.ts';
 import { type ChangePage, changePage, type WatchChange } from './reads/change-page.ts';
 import { encodeEvent, previousOf } from './reads/events.ts';
@@ -47,7 +48,6 @@ import type { Settings } from './state/settings.ts';
 import type { Store } from './state/store.ts';
 import { unusedLeases } from './state/unused-leases.ts';
 import { LiveSize } from './storage/live-size.ts';
-import { RowTables } from './storage/row-tables.ts';
 
 export type RangeResult = Outcome<RangeResponse>;
 export type TxnResult = Outcome<TxnResponse>;
@@ -237,8 +237,7 @@ export class StateReader {
    * for a store with packed rows.
    */
   get lastRevisionInRows(): number {
-    const { tables } = this.store.versions;
-    return tables instanceof RowTables ? tables.history.lastRevision : 0;
+    return lastRevisionInRows(this.store.versions.tables);
   }
 
   /** How many changes of keys and leases are in no table yet. */

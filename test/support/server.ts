@@ -83,7 +83,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
       port,
       dataDirectory: dataDir,
       members: options.members ?? (options.node ? null : 3),
-      variables: { PACKED_ROWS: process.env.PACKED_ROWS ?? '', ...env },
+      variables: { ...env },
       chaos: options.chaos ?? false,
       watchesDisk: options.watchesDisk ?? false,
       openDefault: env.OPEN_DEFAULT === undefined ? !env.API_TOKEN : env.OPEN_DEFAULT === 'true',

@@ -3,9 +3,9 @@
 import { partsOf, positionOf } from '../../src/kv/common/position.ts';
 import type { Sql } from '../../src/kv/common/sql.ts';
 import { tableSets } from '../../src/kv/common/table-sets.ts';
+import { siblingTable } from '../../src/kv/legacy/row-tables.ts';
 import { indexOfRow } from '../../src/kv/storage/row-index.ts';
-import { siblingTable } from '../../src/kv/storage/row-tables.ts';
-import { loadStored, tableNames } from '../../src/kv/storage/schema.ts';
+import { currentSchema, loadStored, tableNames } from '../../src/kv/storage/schema.ts';
 import { RowWriter, type Version, versionsIn } from '../../src/kv/storage/version.ts';
 
 /** The versions in packed rows. `kv_history_next` is the staging table. */
@@ -56,8 +56,8 @@ export function falsify(
  * Schema 5 has no columns for times. Does nothing to a store that has such rows already.
  */
 export function rewriteAsRows(sql: Sql, schema: 5 | 6 = 6): void {
-  const { isPacked, activeSet } = loadStored(sql);
-  if (!isPacked) return;
+  const { schema, activeSet } = loadStored(sql);
+  if (schema !== currentSchema) return;
   const { index, data } = tableSets[activeSet];
   for (const table of [index, data]) sql.run(`DELETE FROM ${table}`);
   sql.run('DROP TABLE IF EXISTS kv_sibling');

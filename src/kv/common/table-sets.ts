@@ -11,7 +11,7 @@ import type { Row, Sql, SqlValue } from './sql.ts';
 export type SetNumber = 0 | 1;
 
 export interface SetTables {
-  /** These two hold the keys of a store that is not converted yet (row-tables.ts). */
+  /** These two hold the keys of a store that is not converted yet (legacy/). */
   readonly index: string;
   readonly data: string;
   readonly lease: string;

@@ -13,6 +13,7 @@ import type {
 import { deadlineRulesVersion } from '../common/batch.ts';
 import { list, perChunk, runInChunks } from '../common/bulk.ts';
 import type { SetSql, SetTables } from '../common/table-sets.ts';
+import { createRowTables, storePacked } from '../legacy/schema.ts';
 import { Attachments } from '../state/attachments.ts';
 import { FixedLeases } from '../state/fixed-leases.ts';
 import { OpenSnapshots } from '../state/open-snapshots.ts';
@@ -20,7 +21,7 @@ import type { Store } from '../state/store.ts';
 import { startCompaction } from '../storage/compaction.ts';
 import { VersionLoader } from '../storage/loader.ts';
 import { packedTables } from '../storage/packed-tables.ts';
-import { createReception, type Progress, storePacked, storeSwitch } from '../storage/schema.ts';
+import { createReception, type Progress, storeSwitch, tableNames } from '../storage/schema.ts';
 import { createPackedTables, stagingSql, swapStaging } from '../storage/staging.ts';
 import {
   decodeChunk,
@@ -94,7 +95,10 @@ export class SnapshotReceiver {
   /** The staging tables and the inactive set must be empty. */
   begin(id: string): void {
     const { common } = this.store.sql;
-    createReception(common);
+    if (!tableNames(common).has('kv_reception')) {
+      createRowTables(common, 1);
+      createReception(common);
+    }
     createPackedTables(stagingSql(common));
     common.run(insertReception, idPrefix + id);
     this.receiving = { id, cursor: '' };

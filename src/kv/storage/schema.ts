@@ -2,9 +2,7 @@
  * The tables of the state machine, and its one row of progress (kv_meta), which also names the
  * active set (table-sets.ts). The versions of keys are in packed rows (tables.ts).
  *
- * kv_index and kv_data are empty unless the store is still to be converted (row-tables.ts). Version
- * 0.1.0 needs them to open the store after a rollback. A lease is its int64 as decimal text, '' for none,
- * because a JS number could not hold it.
+ * A lease is its int64 as decimal text, '' for none, because a JS number could not hold it.
  *
  * kv_lease holds one row per lease: `granted` is the log index of its grant, `ttl` is in seconds.
  * From log index `ended` on, clients do not see the lease, but some of its keys are left; a lease
@@ -22,69 +20,39 @@
  * only for an open snapshot. The table also holds the pages of fixed leases (fixed-leases.ts).
  */
 
-import { positionColumns } from '../common/position.ts';
 import type { Sql } from '../common/sql.ts';
 import { type SetNumber, tableSets } from '../common/table-sets.ts';
 import { spillTable } from './spill.ts';
 import { createPackedTables } from './staging.ts';
 
-/** The schema that this code creates. */
-const packedVersion = 7;
-/** The schema in which the versions of keys are in kv_index and kv_data. */
-const rowsVersion = 6;
-/** Schema 6 without the time columns, which are added before the first write (`addTimes`). */
-const timelessVersion = 5;
+/** The schema that this code creates. Older ones are converted (legacy/schema.ts). */
+export const currentSchema = 7;
+const oldestSchema = 5;
 
-const indexTimes = ['time INTEGER', 'who TEXT'] as const;
-const metaTime = 'time INTEGER NOT NULL DEFAULT 0';
+export const metaTime = 'time INTEGER NOT NULL DEFAULT 0';
 
-/** The statements that create kv_index and kv_data of both sets, by table name. */
-export const rowTableSchemas: ReadonlyMap<string, string> = new Map(
-  tableSets.flatMap(({ index, data }) => [
-    [
-      index,
-      `CREATE TABLE ${index} (
-    key BLOB NOT NULL, rev INTEGER NOT NULL, sub INTEGER NOT NULL,
-    created INTEGER NOT NULL, version INTEGER NOT NULL, lease TEXT NOT NULL,
-    ${indexTimes.join()}, PRIMARY KEY (key, rev DESC)
-  ) WITHOUT ROWID`,
-    ],
-    [
-      data,
-      `CREATE TABLE ${data} (
-    position INTEGER PRIMARY KEY, key BLOB NOT NULL, value BLOB,
-    ${positionColumns}
-  )`,
-    ],
-  ]),
-);
-
-const [firstSet = [], secondSet = []] = tableSets.map(
-  ({ index, data, lease, leaseKey, once, record }) => [
-    rowTableSchemas.get(index) as string,
-    rowTableSchemas.get(data) as string,
-    `CREATE TABLE ${lease} (
+const [firstSet = [], secondSet = []] = tableSets.map(({ lease, leaseKey, once, record }) => [
+  `CREATE TABLE ${lease} (
     id TEXT NOT NULL, granted INTEGER NOT NULL, ttl INTEGER NOT NULL,
     ended INTEGER, gone INTEGER, PRIMARY KEY (id, granted)
   ) WITHOUT ROWID`,
-    // This index has only the deleted leases that an open snapshot still sees.
-    `CREATE INDEX ${lease}_gone ON ${lease} (gone) WHERE gone IS NOT NULL`,
-    `CREATE TABLE ${leaseKey} (
+  // This index has only the deleted leases that an open snapshot still sees.
+  `CREATE INDEX ${lease}_gone ON ${lease} (gone) WHERE gone IS NOT NULL`,
+  `CREATE TABLE ${leaseKey} (
     lease TEXT NOT NULL, key BLOB NOT NULL, PRIMARY KEY (lease, key)
   ) WITHOUT ROWID`,
-    `CREATE TABLE ${once} (
+  `CREATE TABLE ${once} (
     seq INTEGER NOT NULL PRIMARY KEY, key BLOB NOT NULL, request BLOB NOT NULL,
     time INTEGER NOT NULL, result BLOB NOT NULL
   )`,
-    `CREATE INDEX ${once}_key ON ${once} (key, seq)`,
-    `CREATE TABLE ${record} (
+  `CREATE INDEX ${once}_key ON ${once} (key, seq)`,
+  `CREATE TABLE ${record} (
     kind INTEGER NOT NULL, name TEXT NOT NULL, since INTEGER NOT NULL, data BLOB NOT NULL,
     gone INTEGER, PRIMARY KEY (kind, name, since)
   ) WITHOUT ROWID`,
-    // This index has only the deleted records that an open snapshot still sees.
-    `CREATE INDEX ${record}_gone ON ${record} (gone) WHERE gone IS NOT NULL`,
-  ],
-);
+  // This index has only the deleted records that an open snapshot still sees.
+  `CREATE INDEX ${record}_gone ON ${record} (gone) WHERE gone IS NOT NULL`,
+]);
 
 const commonTables = [
   `CREATE TABLE kv_meta (
@@ -97,7 +65,7 @@ const commonTables = [
     ${metaTime}
   ) WITHOUT ROWID`,
   // One row for each open snapshot, the first for another member. `header` is an encoded
-  // SnapshotHeader. A conversion to packed rows has a row here, too (conversion.ts).
+  // SnapshotHeader. A conversion to packed rows has a row here, too (legacy/schema.ts).
   `CREATE TABLE kv_snapshot (
     one INTEGER NOT NULL PRIMARY KEY, id TEXT NOT NULL, header BLOB NOT NULL
   ) WITHOUT ROWID`,
@@ -153,9 +121,6 @@ const setProgress = `rules = ?, applied = ?, revision = ?, compacted = ?, purged
   scan_sub = ?, once_first = ?, once_last = ?, auth_revision = ?, auth_enabled = ?, time = ?`;
 const updateMeta = `UPDATE kv_meta SET ${setProgress} WHERE id = 1`;
 const switchMeta = `UPDATE kv_meta SET active = ?, ${setProgress} WHERE id = 1`;
-const selectTimeless = `SELECT name FROM sqlite_master
-  WHERE type = 'table' AND name IN (?, ?) AND instr(sql, ?) = 0`;
-const raiseSchema = 'UPDATE kv_meta SET schema = ?1 WHERE schema < ?1';
 
 /** Reads only: a schema statement would count as a write even when it changes nothing. */
 export function tablesExist(sql: Sql): boolean {
@@ -171,37 +136,11 @@ export function tableNames(sql: Sql): ReadonlySet<string> {
 export function createTables(sql: Sql): void {
   for (const table of [...firstSet, ...commonTables, spillTable]) sql.run(table);
   createPackedTables(sql);
-  sql.run(insertMeta, packedVersion);
+  sql.run(insertMeta, currentSchema);
 }
 
-/** Records that the versions are now in the packed tables. */
-export function storePacked(sql: Sql): void {
-  addTimes(sql);
-  sql.run(spillTable);
-  sql.run(raiseSchema, packedVersion);
-  cancelOldConversion(sql);
-}
-
-/** Version 0.1.0 has a row in this slot of kv_snapshot while it fills the packed tables itself. */
-export function cancelOldConversion(sql: Sql): void {
-  sql.run('DELETE FROM kv_snapshot WHERE one = 6');
-}
-
-/** Adds the columns that schema 5 lacks, unless they exist. */
-export function addTimes(sql: Sql): void {
-  const indexes = tableSets.map(({ index }) => index) as [string, string];
-  const add = (column: string, ...tables: readonly [string, string]) => {
-    for (const [name] of sql.all(selectTimeless, ...tables, column))
-      sql.run(`ALTER TABLE ${name} ADD COLUMN ${column}`);
-  };
-  for (const column of indexTimes) add(column, ...indexes);
-  add(metaTime, 'kv_meta', 'kv_meta');
-  sql.run(raiseSchema, rowsVersion);
-}
-
-/** Creates the inactive set of tables, unless it exists. */
+/** Creates the second set of tables. */
 export function createReception(sql: Sql): void {
-  if (tableNames(sql).has('kv_reception')) return;
   for (const table of [...secondSet, receptionTable]) sql.run(table);
 }
 
@@ -213,10 +152,7 @@ export function dropTables(sql: Sql): void {
 export interface Stored {
   readonly progress: Progress;
   readonly activeSet: SetNumber;
-  /** The tables have columns for times. */
-  readonly hasTimes: boolean;
-  /** The versions of the active set are in packed rows. */
-  readonly isPacked: boolean;
+  readonly schema: number;
 }
 
 /** Reads only. Throws if the store has another schema version than this code. */
@@ -224,9 +160,9 @@ export function loadStored(sql: Sql): Stored {
   const row = sql.first(selectMeta) as readonly number[] | undefined;
   if (!row) throw new Error('kv: the state machine was never created here');
   const [, schema] = row;
-  if (schema === undefined || schema < timelessVersion || schema > packedVersion)
+  if (schema === undefined || schema < oldestSchema || schema > currentSchema)
     throw new Error(
-      `kv: the store has schema ${schema}, this code reads schemas ${timelessVersion} to ${packedVersion} only`,
+      `kv: the store has schema ${schema}, this code reads schemas ${oldestSchema} to ${currentSchema} only`,
     );
   const [rules, applied, revision, compacted, purged, scanRev, scanSub, activeSet] = row.slice(2);
   const [onceFirst, onceLast, authRevision, authEnabled, timeMs = 0] = row.slice(10);
@@ -247,8 +183,7 @@ export function loadStored(sql: Sql): Stored {
   return {
     progress,
     activeSet: activeSet === 1 ? 1 : 0,
-    hasTimes: schema !== timelessVersion,
-    isPacked: schema === packedVersion,
+    schema,
   };
 }
 

@@ -10,8 +10,26 @@ import { historyTable } from './history.ts';
 import { overflowTable } from './overflow.ts';
 import { pageTable } from './pages.ts';
 
-export const packedTableNames = ['kv_history', 'kv_page', 'kv_backlog', 'kv_older'] as const;
-export const stagedName = (table: string) => `${table}_next`;
+export interface TableLayout {
+  readonly name: string;
+  /** The columns of its primary key. */
+  readonly key: string;
+  /** An expression for the size of a row. */
+  readonly bytes: string;
+}
+
+export const servingTables: readonly TableLayout[] = [
+  { name: 'kv_history', key: 'position', bytes: 'length(data)' },
+  { name: 'kv_page', key: 'id', bytes: 'length(data)' },
+  { name: 'kv_backlog', key: 'one', bytes: '0' },
+  { name: 'kv_older', key: 'key, rev', bytes: 'length(key)' },
+];
+const packedTableNames = servingTables.map(({ name }) => name);
+const stagedName = (table: string) => `${table}_next`;
+export const stagingTables = servingTables.map((table) => ({
+  ...table,
+  name: stagedName(table.name),
+}));
 
 const tableName = new RegExp(`\\b(${packedTableNames.join('|')})\\b`, 'g');
 const stagedQueries = new Map<string, string>();

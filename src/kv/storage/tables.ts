@@ -3,7 +3,7 @@
  * it.
  *
  * Every member uses packed rows (`packedTables`). A store that version 0.1.0 wrote has a row for
- * each version (row-tables.ts) until it is converted.
+ * each version (legacy/) until it is converted.
  *
  * Nothing here opens a transaction. If a write throws, the caller drops the object.
  */

@@ -15,7 +15,7 @@ const orders: Readonly<Record<string, Order>> = {
   kv: [
     ['*'],
     ['snapshot', 'hashes', 'upkeep'],
-    ['commands', 'browse'],
+    ['commands', 'browse', 'legacy'],
     ['access'],
     ['reads'],
     ['state'],
@@ -77,7 +77,7 @@ const orders: Readonly<Record<string, Order>> = {
 };
 
 it.each([
-  ['storage/row-tables.ts', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 0],
+  ['legacy/row-tables.ts', /\b(FROM|INTO|JOIN) \$\{(tables\.)?(index|data)\}/, 0],
   ['storage', /\b(FROM|INTO|JOIN) kv_(page|history|backlog|spill)\b/, 2],
 ])('only src/kv/%s reads and writes its tables of keys and history', (folder, access, least) => {
   const cwd = join(import.meta.dirname, '..', '..', '..', 'src', 'kv');

@@ -7,7 +7,7 @@
  * 1. Copy the history into the staging tables, up to the present revision.
  * 2. Read the copy back, and compare every version and then every key with the old tables.
  * 3. Do both for what was written in the meantime, until nothing is left.
- * 4. Put the copy into service. Only then do the old rows become garbage (garbage.ts).
+ * 4. Put the copy into service. Only then do the old rows become garbage (leftovers.ts).
  *
  * Physical compaction waits meanwhile. If the copy does not fit or does not match, it is discarded, and the
  * conversion starts again later.
@@ -20,11 +20,11 @@ import type { Store } from '../state/store.ts';
 import { DamagedRow } from '../storage/bytes.ts';
 import { VersionLoader } from '../storage/loader.ts';
 import { packedTables } from '../storage/packed-tables.ts';
-import { RowTables } from '../storage/row-tables.ts';
-import { storePacked } from '../storage/schema.ts';
 import { createPackedTables, stagingSql, swapStaging } from '../storage/staging.ts';
 import { compareKeys, isSameEntry, isSameVersion } from '../storage/verify.ts';
 import type { Version } from '../storage/version.ts';
+import { RowTables } from './row-tables.ts';
+import { conversionRow, storePacked } from './schema.ts';
 
 /** A step ends after this many bytes of keys and values, or after `PageLimits.rowsMax` versions. */
 const bytesPerStep = 2 * 1_024 * 1_024;
@@ -34,9 +34,9 @@ const retryFactor = 4;
 const retryMaxMs = 7 * 24 * 3_600_000;
 
 // The row is in a table that every store has, so that it fits into a full database.
-const selectRow = 'SELECT id, header FROM kv_snapshot WHERE one = 7';
-const saveRow = "REPLACE INTO kv_snapshot VALUES (7, ?, coalesce(?, x''))";
-const deleteRow = 'DELETE FROM kv_snapshot WHERE one = 7';
+const selectRow = `SELECT id, header FROM kv_snapshot WHERE one = ${conversionRow}`;
+const saveRow = `REPLACE INTO kv_snapshot VALUES (${conversionRow}, ?, coalesce(?, x''))`;
+const deleteRow = `DELETE FROM kv_snapshot WHERE one = ${conversionRow}`;
 
 /** One attempt. It is stored as JSON. */
 interface Attempt {

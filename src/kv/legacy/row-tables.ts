@@ -10,12 +10,13 @@ import { keyAfter } from '../common/bounds.ts';
 import { endOf, maxRevision, type Position, positionOf, startOf } from '../common/position.ts';
 import type { Row, SqlValue } from '../common/sql.ts';
 import { perSet, type SetSql, type SetTables } from '../common/table-sets.ts';
-import { Backlog } from './backlog.ts';
-import type { Entry, Page, PageHead } from './page-types.ts';
-import { pageWith } from './pages.ts';
-import { addTimes, tableNames } from './schema.ts';
-import type { HistoryTable, KeyIndex, Located, Removed, VersionTables } from './tables.ts';
-import type { Attachment, Version } from './version.ts';
+import { Backlog } from '../storage/backlog.ts';
+import type { Entry, Page, PageHead } from '../storage/page-types.ts';
+import { pageWith } from '../storage/pages.ts';
+import { tableNames } from '../storage/schema.ts';
+import type { HistoryTable, KeyIndex, Located, Removed, VersionTables } from '../storage/tables.ts';
+import type { Attachment, Version } from '../storage/version.ts';
+import { addTimes, rowsSchema } from './schema.ts';
 
 /** A statement returns at most this many rows, and ends with the row that exceeds `bytesAtOnce`. */
 const rowsAtOnce = 256;
@@ -110,6 +111,14 @@ const [selectLast, selectDescending] = ['?2 IS NULL', 'key < +?2'].map((conditio
 ) as [typeof selectAscending, typeof selectAscending];
 
 const noBytes: Uint8Array = new Uint8Array();
+
+/** Returns null for a store with packed rows. */
+export function openRowTables(sql: SetSql, schema: number, revision: number): RowTables | null {
+  return schema > rowsSchema ? null : new RowTables(sql, revision, schema === rowsSchema);
+}
+
+export const lastRevisionInRows = (tables: VersionTables): number =>
+  tables instanceof RowTables ? tables.history.lastRevision : 0;
 
 export class RowTables implements VersionTables {
   readonly isPacked = false;
