@@ -26,7 +26,7 @@ import {
   type WireItem,
   withAllDigits,
 } from './item.ts';
-import { type List, type ListOptions, pagesOf } from './list.ts';
+import { type List, type ListOptions, startList } from './list.ts';
 import {
   pathOf,
   queryOf,
@@ -286,28 +286,7 @@ export class Keys {
       `schema order limit cursor keysOnly valueBytes ${readNames}`,
     );
     const { consistency = this.consistency } = options;
-    const pages = (more?: ListOptions) =>
-      pagesOf(this.calls, range, { ...options, ...more, consistency });
-    let isIterated = false;
-    const loaded = (async () => {
-      const items: Item<unknown>[] = [];
-      let last!: List<unknown>;
-      for await (last of pages(this.calls.begin(options, this.calls.settings.listMs))) {
-        items.push(...last.items);
-        if (isIterated) break;
-      }
-      return { ...last, items };
-    })();
-    return Object.assign(loaded, {
-      async *[Symbol.asyncIterator]() {
-        isIterated = true;
-        const { items, cursor } = await loaded;
-        yield* items;
-        const limit = (options.limit ?? Infinity) - items.length;
-        if (cursor === null || limit <= 0) return;
-        for await (const page of pages({ cursor, limit })) yield* page.items;
-      },
-    });
+    return startList(this.calls, range, { ...options, consistency });
   }
 
   /** `change` receives the schema's output, and its result is validated and stored as by `put`. */

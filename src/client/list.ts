@@ -37,6 +37,37 @@ export interface WirePage {
   readonly revision: number;
 }
 
+/**
+ * The read starts at once, before it is known whether the caller will await the result or iterate over it. Pages are
+ * collected until an iteration begins. The iterator yields those, and then streams the remaining pages on demand.
+ */
+export function startList(calls: Calls, range: Range, options: ListOptions & MaybeTyped) {
+  const pages = (more: ListOptions) => pagesOf(calls, range, { ...options, ...more });
+  let mode: 'collecting' | 'streaming' = 'collecting';
+
+  async function collect(): Promise<List<unknown>> {
+    const items: Item<unknown>[] = [];
+    let page!: List<unknown>;
+    for await (page of pages(calls.begin(options, calls.settings.listMs))) {
+      items.push(...page.items);
+      if (mode === 'streaming') break;
+    }
+    return { ...page, items };
+  }
+
+  async function* stream() {
+    mode = 'streaming';
+    const { items, cursor } = await collected;
+    yield* items;
+    const limit = (options.limit ?? Infinity) - items.length;
+    if (cursor === null || limit <= 0) return;
+    for await (const page of pages({ cursor, limit })) yield* page.items;
+  }
+
+  const collected = collect();
+  return Object.assign(collected, { [Symbol.asyncIterator]: stream });
+}
+
 /** Yields at least one page. The cursor keeps all pages at the revision of the first. */
 export async function* pagesOf(
   calls: Calls,

@@ -65,14 +65,19 @@ async function socketOf(calls: Calls): Promise<WebSocket> {
   return new WebSocket(`${url()}?ticket=${ticket}`, protocol);
 }
 
-/** Calls `onClose` once, when the socket becomes unusable. */
+/**
+ * Resolves once the service has responded to the first ping. Calls `onClose` once, when the socket becomes unusable.
+ * When the timer fires, a socket that is `alive` and has watches is pinged again, and any other is closed.
+ */
 function shareSocket(socket: WebSocket, onClose: () => void): Promise<SharedSocket | null> {
   const watches: SharedSocket['watches'] = new Map();
   const send = (message: object) => socket.send(JSON.stringify(message));
   return new Promise((resolve) => {
-    let hasPong = true;
+    let state: 'opening' | 'pinged' | 'alive' = 'opening';
+    const onTimer = () => (state === 'alive' && watches.size > 0 ? ping() : close());
+    let cancelTimer = after(openWithinMs, onTimer);
     const close = () => {
-      clear();
+      cancelTimer();
       socket.onmessage = null;
       socket.onclose = null;
       socket.close();
@@ -81,20 +86,18 @@ function shareSocket(socket: WebSocket, onClose: () => void): Promise<SharedSock
       resolve(null);
     };
     const ping = () => {
-      clear();
-      if (!hasPong) return close();
-      hasPong = false;
+      cancelTimer();
+      state = 'pinged';
       send({ op: 'progress' });
-      clear = after(pingEveryMs, () => (watches.size > 0 ? ping() : close()));
+      cancelTimer = after(pingEveryMs, onTimer);
     };
-    let clear = after(openWithinMs, close);
     socket.onopen = ping;
     socket.onclose = close;
     socket.onmessage = ({ data }) => {
       const message = parse(data) as SocketMessage | undefined;
       // Older versions of the service reject the progress request.
       if (!message?.op || (message.op === 'error' && !message.id)) return close();
-      hasPong = true;
+      state = 'alive';
       if (message.receipt) send({ op: 'ack', receipt: message.receipt });
       if (message.op !== 'progress') return watches.get(message.id ?? 0)?.(message, data.length);
       resolve({ send, watches });

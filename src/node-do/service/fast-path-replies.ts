@@ -103,12 +103,16 @@ const whenCreated = encodedNumber(numberTagOf(TtlPutResponseSchema.field.created
 const leaseTag = numberTagOf(TtlPutResponseSchema.field.lease);
 
 export function encodeTtlPut(header: Uint8Array, { created, lease }: TtlPutResponse): Uint8Array {
-  // The varint of a fixed lease's ID always has nine bytes. Four of them hold the low 28 bits.
-  const id = new Uint8Array(10);
-  id[0] = leaseTag;
-  writeVarint(id, 1, Number(lease & 0xfffffffn) + 2 ** 28);
-  writeVarint(id, 5, Number(lease >> 28n));
-  return joinBytes([header, created ? whenCreated : none, id]);
+  return joinBytes([header, created ? whenCreated : none, encodeLeaseId(lease)]);
+}
+
+/** The ID is positive, but too large for the number that `encodedNumber` takes. */
+function encodeLeaseId(id: bigint): Uint8Array {
+  const bytes = [leaseTag];
+  let rest = id;
+  for (; rest >= 0x80n; rest >>= 7n) bytes.push(Number(rest & 0x7fn) | 0x80);
+  bytes.push(Number(rest));
+  return new Uint8Array(bytes);
 }
 
 /** Encodes the response to a delete of one key. */

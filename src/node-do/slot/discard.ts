@@ -34,20 +34,27 @@ export async function discardData(
   counters: Counters,
   isUnused: () => boolean,
 ): Promise<void> {
-  const { sql } = platform;
-  for (let hasAlarm = false; ; hasAlarm = true) {
+  for (let step = 1; ; step += 1) {
     await platform.yieldTurn();
-    if (!isUnused() || !StateMachine.exists(sql)) return;
+    if (!isUnused() || !StateMachine.exists(platform.sql)) return;
     if (platform.disk) return eraseData(platform);
-    let isDone = false;
-    platform.transaction(() => {
-      isDone = platform.databaseBytes() <= dropBytesMax || deleteSomeVersions(sql) === 0;
-      if (!isDone) return;
-      clearLog(sql);
-      StateMachine.destroy(sql);
-    });
+    const outcome = shrinkOrDrop(platform);
     counters.commits += 1;
-    if (hasAlarm || !isDone) platform.setAlarm(isDone ? null : platform.wallTime() + resumeAfterMs);
-    if (isDone) return;
+    if (outcome === 'dropped') {
+      // Only an earlier step can have set the alarm.
+      if (step > 1) platform.setAlarm(null);
+      return;
+    }
+    platform.setAlarm(platform.wallTime() + resumeAfterMs);
   }
+}
+
+function shrinkOrDrop(platform: Platform): 'shrunk' | 'dropped' {
+  const { sql } = platform;
+  platform.transaction(() => {
+    if (platform.databaseBytes() > dropBytesMax && deleteSomeVersions(sql) > 0) return;
+    clearLog(sql);
+    StateMachine.destroy(sql);
+  });
+  return StateMachine.exists(sql) ? 'shrunk' : 'dropped';
 }
