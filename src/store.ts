@@ -398,7 +398,7 @@ export function openStore(
     key: string | Uint8Array,
     options = {},
     body?: string | Uint8Array,
-  ) => callJson(method, '/v1/kv', { ...options, key64: base64Url(bytesOf(key)) }, body);
+  ) => callJson(method, '/v1/kv', { ...options, key64: base64Url(toStrictBytes(key)) }, body);
 
   const store: OwnStore = {
     fetch: asRemote(serveOwn),
@@ -407,10 +407,11 @@ export function openStore(
         if (error instanceof StoreError && error.code === 'key-not-found') return null;
         throw error;
       }) as Promise<Item | null>,
-    put: (key, value, options) => callKey('PUT', key, options, bytesOf(value)) as Promise<Put>,
+    put: (key, value, options) =>
+      callKey('PUT', key, options, toStrictBytes(value)) as Promise<Put>,
     delete: (key, options) => callKey('DELETE', key, options) as Promise<Deleted>,
     increment: async (key, { by, ttl, min, max, ...options } = {}) => {
-      const query = { ...options, key64: base64Url(bytesOf(key)) };
+      const query = { ...options, key64: base64Url(toStrictBytes(key)) };
       const body = JSON.stringify({ by, ttl, min, max });
       return (await callJson('POST', '/v1/increment', query, body)) as Counter;
     },
@@ -453,7 +454,7 @@ function base64Url(key: Uint8Array): string {
   return btoa(binary).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 }
 
-function bytesOf(text: string | Uint8Array): Uint8Array {
+function toStrictBytes(text: string | Uint8Array): Uint8Array {
   if (typeof text !== 'string') return text;
   // The encoder would silently replace an unpaired surrogate.
   if (!text.isWellFormed()) throw new TypeError('the string contains an unpaired surrogate');

@@ -75,11 +75,11 @@ export class Item<T = string | Uint8Array | undefined> {
   }
 
   get keyBytes(): Uint8Array {
-    return bytesOf(this.wire.key, this.wire.key_encoding);
+    return decodeField(this.wire.key, this.wire.key_encoding);
   }
 
   get bytes(): Uint8Array {
-    return bytesOf(this.wire.value ?? '', this.wire.encoding);
+    return decodeField(this.wire.value ?? '', this.wire.encoding);
   }
 
   /**
@@ -204,10 +204,10 @@ function wellFormed(text: string, description: string): string {
 
 /** Returns the key as a string, or as bytes if it is not valid UTF-8. */
 export function keyOf(text: string, encoding?: string | null): Key {
-  return encoding ? bytesOf(text, encoding) : text;
+  return encoding ? decodeField(text, encoding) : text;
 }
 
-function bytesOf(text: string, encoding?: string): Uint8Array {
+function decodeField(text: string, encoding?: string): Uint8Array {
   if (encoding !== 'base64') return encoder.encode(text);
   return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 }

@@ -64,7 +64,7 @@ class Tree {
   add(entry: Entry): void {
     const isFull = header.bytes + this.pendingBytes > this.file.pageBytes;
     this.pending.push(entry);
-    this.pendingBytes += this.bytesOf(entry);
+    this.pendingBytes += this.entrySize(entry);
     // The last entries are held back, so that the final node has enough of them too.
     if (isFull && this.pending.length >= 2 * entriesMin)
       this.writeChild(this.pending.length - entriesMin);
@@ -79,14 +79,14 @@ class Tree {
 
   private writeChild(count: number): void {
     const entries = this.pending.splice(0, count);
-    for (const entry of entries) this.pendingBytes -= this.bytesOf(entry);
+    for (const entry of entries) this.pendingBytes -= this.entrySize(entry);
     const [firstKey] = entries[0] as Entry;
     this.parent ??= new Tree(this.file, pageKinds.branch, 0);
     this.parent.add([firstKey, pageReference(this.writeNode(entries), 8)]);
   }
 
   private writeNode(entries: readonly Entry[]): number {
-    const bytes = entries.reduce<number>((sum, entry) => sum + this.bytesOf(entry), header.bytes);
+    const bytes = entries.reduce<number>((sum, entry) => sum + this.entrySize(entry), header.bytes);
     const node = this.file.newNode(this.kind, bytes);
     node.writeUInt16LE(entries.length, header.count);
     let dataAt = header.bytes + entries.length * elementBytes;
@@ -109,7 +109,7 @@ class Tree {
     return this.file.append(node);
   }
 
-  private bytesOf([key, value]: Entry): number {
+  private entrySize([key, value]: Entry): number {
     return elementBytes + key.length + (this.kind === pageKinds.leaf ? value.length : 0);
   }
 }

@@ -16,10 +16,10 @@ import { foundingSlots } from '../api/limits.ts';
 import { memberName, parseMemberName, systemTenant } from '../api/member.ts';
 import { notesIn } from './cluster-file.ts';
 import {
-  bytesOf,
   damagedDirectory,
   databaseOf,
   databasesDirectory,
+  fileSize,
   namesIn,
   objectIdOf,
 } from './database-files.ts';
@@ -79,7 +79,7 @@ function checkFile(dataDirectory: string, id: string, isExpected: boolean): stri
   try {
     const damage = findDamage(file);
     if (damage !== null) return `${damage}, and was moved to ${moveAside(dataDirectory, file)}`;
-    if (!isExpected || bytesOf(file) > 0) return null;
+    if (!isExpected || fileSize(file) > 0) return null;
     return existsSync(file) ? 'is empty' : 'is missing';
   } catch (error) {
     return `cannot be checked (${(error as Error).message})`;
@@ -106,7 +106,7 @@ function noteOlderTenants(dataDirectory: string): void {
   createDirectory(directory);
   for (const tenant of tenantsIn(dataDirectory)) {
     const tenantNote = join(tenantNotesIn(dataDirectory), tenant);
-    if (bytesOf(tenantNote) > 0) continue;
+    if (fileSize(tenantNote) > 0) continue;
     appendFileSync(join(directory, noteNameOf(memberName(tenant, 1))), '');
     writeFileSync(tenantNote, hasSlotNotesMark);
   }

@@ -25,7 +25,7 @@ export const defragmentDirectory = (dataDirectory: string) =>
 
 export const namesIn = (directory: string) => (existsSync(directory) ? readdirSync(directory) : []);
 
-export const bytesOf = (file: string) => statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+export const fileSize = (file: string) => statSync(file, { throwIfNoEntry: false })?.size ?? 0;
 
 /** The ID that workerd's `idFromName` returns. Stored data depends on it, so it never changes. */
 export function objectIdOf(name: string): string {
@@ -41,7 +41,7 @@ export function serveFileRequest(dataDirectory: string, path: string): string {
   const [, action, id = ''] = /^(\/\w+\/)([0-9a-f]{64})$/.exec(path) ?? [];
   switch (action) {
     case filePaths.size:
-      return String(bytesOf(databaseOf(dataDirectory, id)));
+      return String(fileSize(databaseOf(dataDirectory, id)));
     case filePaths.defragment:
       createDirectory(defragmentDirectory(dataDirectory));
       writeFileSync(join(defragmentDirectory(dataDirectory), id), '');

@@ -20,10 +20,10 @@ import type { Database } from 'node-sqlite3-wasm';
 import { ownersIn } from './check-databases.ts';
 import { syncDirectory } from './cluster-file.ts';
 import {
-  bytesOf,
   databaseOf,
   databasesDirectory,
   defragmentDirectory,
+  fileSize,
   namesIn,
 } from './database-files.ts';
 
@@ -41,13 +41,13 @@ export async function defragmentDatabases(
   for (const id of ids) {
     const file = databaseOf(dataDirectory, id);
     const owner = owners.get(id) ?? 'Unknown tenant';
-    const before = bytesOf(file) + bytesOf(`${file}-wal`);
+    const before = fileSize(file) + fileSize(`${file}-wal`);
     try {
-      if (bytesOf(file) > 0) {
+      if (fileSize(file) > 0) {
         log(`${owner}: defragmenting ${file}`);
         vacuum(file, (path) => new sqlite.Database(path, { fileMustExist: true }));
         syncDirectory(databasesDirectory(dataDirectory));
-        log(`${owner}: defragmented from ${mebibytes(before)} to ${mebibytes(bytesOf(file))}`);
+        log(`${owner}: defragmented from ${mebibytes(before)} to ${mebibytes(fileSize(file))}`);
       }
       rmSync(join(defragmentDirectory(dataDirectory), id));
     } catch (error) {

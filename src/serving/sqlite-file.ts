@@ -5,7 +5,7 @@
  */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import { endianness } from 'node:os';
-import { bytesOf } from './database-files.ts';
+import { fileSize } from './database-files.ts';
 
 const magic = 'SQLite format 3\0';
 const headerBytes = 100;
@@ -20,8 +20,8 @@ const walResetsMax = 2 ** 20;
 
 /** Completes the sentence "The file …". Returns null if the headers are intact, or the database is new. */
 export function findDamage(file: string): string | null {
-  const bytes = bytesOf(file);
-  const hasWal = bytesOf(`${file}-wal`) > 0;
+  const bytes = fileSize(file);
+  const hasWal = fileSize(`${file}-wal`) > 0;
   // SQLite would delete the write-ahead log.
   if (bytes === 0) return hasWal ? `is ${existsSync(file) ? 'empty' : 'missing'}` : null;
   const header = headOf(file, headerBytes);
@@ -90,7 +90,7 @@ function findWalDamage(file: string, pageBytes: number): string | null {
     return 'has an empty or overwritten write-ahead log';
   const resets = (header.readUInt32BE(16) - index.readUInt32BE(32)) >>> 0;
   if (resets > walResetsMax) return 'has an outdated write-ahead log';
-  const isShort = bytesOf(wal) < walHeaderBytes + frames * (frameHeaderBytes + pageBytes);
+  const isShort = fileSize(wal) < walHeaderBytes + frames * (frameHeaderBytes + pageBytes);
   // The index describes an earlier log.
   if (resets > 0) return null;
   if (isShort) return 'has a truncated write-ahead log';
@@ -130,7 +130,7 @@ function hasValidFrames(wal: string, header: Buffer, frames: number, pageBytes: 
 
 /** Returns null if the file is missing or shorter. */
 function headOf(file: string, bytes: number, offset = 0): Buffer | null {
-  if (bytesOf(file) < offset + bytes) return null;
+  if (fileSize(file) < offset + bytes) return null;
   const head = Buffer.alloc(bytes);
   const descriptor = openSync(file, 'r');
   try {

@@ -2,7 +2,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import {
-  bytesOf,
   displayName,
   folderOf,
   isBelow,
@@ -11,6 +10,7 @@ import {
   keyOfHash,
   movedName,
   nameOf,
+  nameToBytes,
 } from '../../src/console/core/names.ts';
 
 it('any key survives a round trip through its name and its URL', () => {
@@ -21,7 +21,7 @@ it('any key survives a round trip through its name and its URL', () => {
   fc.assert(
     fc.property(key, (bytes) => {
       const name = nameOf(bytes);
-      expect(bytesOf(name)).toEqual(new Uint8Array(bytes));
+      expect(nameToBytes(name)).toEqual(new Uint8Array(bytes));
       expect(keyOfHash(keyInHash(name))).toBe(name);
     }),
     // This character's low surrogate is also the code for a key's trailing slash.

@@ -21,8 +21,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { checkDatabases } from '../../src/serving/check-databases.ts';
 import { readCluster } from '../../src/serving/cluster-file.ts';
 import {
-  bytesOf,
   databaseOf,
+  fileSize,
   objectIdOf,
   serveFileRequest,
 } from '../../src/serving/database-files.ts';
@@ -207,10 +207,10 @@ describe('the check at startup', () => {
 describe('a defragmentation', () => {
   it('drops the free pages, and keeps the rows in the write-ahead log', async () => {
     crashedDatabase();
-    expect(bytesOf(file)).toBeGreaterThan(400_000);
+    expect(fileSize(file)).toBeGreaterThan(400_000);
     serveFileRequest(data, `/defragment/${id}`);
     await defragmentDatabases(data, () => {});
-    expect(bytesOf(file)).toBeLessThan(20_000);
+    expect(fileSize(file)).toBeLessThan(20_000);
     expect(readFileSync(file).includes('secret')).toBe(false);
     expect(readdirSync(dirname(file)).sort()).toEqual([`${id}.sqlite`, 'metadata.sqlite']);
     expect(readdirSync(join(data, 'notes', 'defragment'))).toEqual([]);

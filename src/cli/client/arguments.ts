@@ -1,6 +1,6 @@
 /**
  * Preserves command-line arguments that are not valid UTF-8. A JavaScript string cannot hold such
- * bytes, so each is escaped as a lone surrogate from U+DC80 to U+DCFF, until `bytesOf` restores it.
+ * bytes, so each is escaped as a lone surrogate from U+DC80 to U+DCFF, until `decodeArgument` restores it.
  */
 import { readFileSync } from 'node:fs';
 import { InvalidArgumentError } from 'commander';
@@ -57,7 +57,7 @@ function characterAt(bytes: Uint8Array, offset: number): string | null {
  * Parses a key, value or path for commander. Returns a string if it is valid UTF-8, and bytes
  * otherwise.
  */
-export function bytesOf(arg: string): string | Buffer {
+export function decodeArgument(arg: string): string | Buffer {
   if (arg.isWellFormed()) return arg;
   const parts = arg.split(/([\u{dc80}-\u{dcff}])/u);
   if (!parts.every((part, index) => index % 2 === 1 || part.isWellFormed()))

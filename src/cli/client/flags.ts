@@ -2,7 +2,7 @@
 import { InvalidArgumentError } from 'commander';
 import { durationMs } from '../../api/util/parse-time.ts';
 import type { Duration } from '../../client/time.ts';
-import { bytesOf } from './arguments.ts';
+import { decodeArgument } from './arguments.ts';
 
 export function duration(text: string): Duration {
   const ms = text === '0' ? 0 : durationMs(text.trim());
@@ -35,7 +35,7 @@ export function emptyIsDefault(name: string): (text: string) => string {
 export function onePrefix(text: string, earlier: unknown): string | Buffer {
   if (earlier !== undefined)
     throw new InvalidArgumentError('This command takes only one --prefix.');
-  return bytesOf(text);
+  return decodeArgument(text);
 }
 
 /**

@@ -7,7 +7,7 @@ import { dateMs } from '../../api/clock.ts';
 import { endOfRange, parsePointInTime } from '../../api/util/parse-time.ts';
 import type { Client, Item, Key, PastChange } from '../../client/index.ts';
 import { wirePart } from '../../client/txn.ts';
-import { bytesOf, textOf } from './arguments.ts';
+import { decodeArgument, textOf } from './arguments.ts';
 import type { Connection } from './connection.ts';
 import { integer, onePrefix, warn } from './flags.ts';
 import { eventCells, print, printLine, table } from './output.ts';
@@ -26,7 +26,7 @@ export function defineHistory(program: Command): void {
   defineAction(
     program
       .command('log')
-      .argument('[key]', '', bytesOf)
+      .argument('[key]', '', decodeArgument)
       .description('show who changed keys and when, newest first')
       .option('--prefix <text>', 'include all keys with this prefix', onePrefix)
       .option('--from <time>', `start of the range: ${momentHelp}`)
@@ -43,7 +43,7 @@ export function defineHistory(program: Command): void {
   defineAction(
     program
       .command('diff')
-      .argument('[key]', '', bytesOf)
+      .argument('[key]', '', decodeArgument)
       .description('show the keys that differ between two points in time')
       .option('--prefix <text>', 'include all keys with this prefix', onePrefix)
       .requiredOption('--from <time>', `start of the range: ${momentHelp}`)
@@ -55,7 +55,7 @@ export function defineHistory(program: Command): void {
   defineAction(
     program
       .command('revert')
-      .argument('[key]', '', bytesOf)
+      .argument('[key]', '', decodeArgument)
       .description(
         'atomically revert keys to an earlier time; keys created since then are deleted, unless they have a lease',
       )

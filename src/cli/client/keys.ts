@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers';
 import { type Command, Option } from 'commander';
 import type { IncrementOptions, Item, Key, List } from '../../client/index.ts';
 import type { Duration } from '../../client/time.ts';
-import { bytesOf } from './arguments.ts';
+import { decodeArgument } from './arguments.ts';
 import type { Connection } from './connection.ts';
 import { duration, integer, onePrefix, signedInteger, warn } from './flags.ts';
 import { momentHelp } from './history.ts';
@@ -18,9 +18,9 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('get')
-      .argument('<key>', '', bytesOf)
+      .argument('<key>', '', decodeArgument)
       .description('print the value of a key, byte for byte')
-      .option('-o, --output <file>', 'write the value to a file', bytesOf)
+      .option('-o, --output <file>', 'write the value to a file', decodeArgument)
       .option('--at <time>', `read the value as of ${momentHelp}`)
       .addOption(new Option('--revision <number>').argParser(integer).hideHelp()),
     'quorate get greeting',
@@ -29,10 +29,10 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('put')
-      .argument('<key>', '', bytesOf)
-      .argument('[value]', '', bytesOf)
+      .argument('<key>', '', decodeArgument)
+      .argument('[value]', '', decodeArgument)
       .description('set the value of a key; reads stdin if no value is given')
-      .option('-f, --file <file>', 'read the value from a file', bytesOf)
+      .option('-f, --file <file>', 'read the value from a file', decodeArgument)
       .option(
         '--if-revision <number>',
         'write only if the key was last modified at this revision (use 0 to write only if the key does not exist)',
@@ -46,7 +46,7 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('touch')
-      .argument('<key>', '', bytesOf)
+      .argument('<key>', '', decodeArgument)
       .description('give a key a new TTL, and print when it expires')
       .requiredOption('--ttl <time>', 'delete the key after this time, like 30s or 1h', duration),
     'quorate touch greeting --ttl 30m',
@@ -55,7 +55,7 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('increment')
-      .argument('<key>', '', bytesOf)
+      .argument('<key>', '', decodeArgument)
       .description('add to a counter atomically, and print its new value')
       .option('--by <number>', 'amount to add, which may be negative (default: 1)', signedInteger)
       .option('--ttl <time>', 'if this creates the key, delete it after this time', duration)
@@ -76,7 +76,7 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('del')
-      .argument('[key]', '', bytesOf)
+      .argument('[key]', '', decodeArgument)
       .description('delete keys, and print how many were deleted')
       .option('--prefix <text>', "select all keys with this prefix ('' for every key)", onePrefix)
       .option(
@@ -90,7 +90,7 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('list')
-      .argument('[prefix]', '', bytesOf)
+      .argument('[prefix]', '', decodeArgument)
       .description('list keys and their values')
       .option('--keys-only', 'omit the values')
       .option('--expiry', 'add a column with the time at which each key expires')
@@ -102,7 +102,7 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('watch')
-      .argument('[key]', '', bytesOf)
+      .argument('[key]', '', decodeArgument)
       .description('print changes to keys as they happen')
       .option('--prefix <text>', "select all keys with this prefix ('' for every key)", onePrefix)
       .option('--from <revision>', 'start at this revision, which may be past or future', integer),
@@ -112,7 +112,7 @@ export function defineKeys(program: Command): void {
   defineAction(
     program
       .command('txn')
-      .argument('[file]', '', bytesOf)
+      .argument('[file]', '', decodeArgument)
       .description('run a transaction from a JSON file or stdin, in the format of POST /v1/txn'),
     `echo '{"then":[{"type":"put","key":"a","value":"1"}]}' | quorate txn`,
     txn,

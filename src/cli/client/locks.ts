@@ -11,7 +11,7 @@ import type { Key, Lock } from '../../client/index.ts';
 import { acquire } from '../../client/lock.ts';
 import { queryOf, rangeQuery } from '../../client/query.ts';
 import type { Duration } from '../../client/time.ts';
-import { bytesOf } from './arguments.ts';
+import { decodeArgument } from './arguments.ts';
 import type { Connection } from './connection.ts';
 import { duration, warn } from './flags.ts';
 import { print, table } from './output.ts';
@@ -76,7 +76,7 @@ export function defineLocks(program: Command): void {
   defineAction(
     program
       .command('locks')
-      .argument('[prefix]', '', bytesOf)
+      .argument('[prefix]', '', decodeArgument)
       .description('list locks and elections, with their holders and waiters'),
     'quorate locks',
     listLocks,

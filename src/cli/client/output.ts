@@ -1,6 +1,6 @@
 /** Formats the output of commands: JSON, tables, and one line per key whatever it contains. */
 import type { Item, WatchEvent } from '../../client/index.ts';
-import { bytesOf, textOf } from './arguments.ts';
+import { decodeArgument, textOf } from './arguments.ts';
 
 /**
  * Exits when the output cannot be written. In `quorate list | head`, the reader exits first, and
@@ -52,7 +52,7 @@ export function inOneLine(text: string): string {
 
 /** Prints tab-separated cells, restoring any escaped bytes (arguments.ts). */
 export function printLine(...cells: readonly string[]): void {
-  const line = bytesOf(cells.map(inOneLine).join('\t'));
+  const line = decodeArgument(cells.map(inOneLine).join('\t'));
   if (typeof line === 'string') console.log(line);
   else process.stdout.write(Buffer.concat([line, Buffer.from('\n')]));
 }

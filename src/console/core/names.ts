@@ -48,7 +48,7 @@ export function pathOf(bytes: Uint8Array): string {
   return name;
 }
 
-export function bytesOf(name: string): Uint8Array {
+export function nameToBytes(name: string): Uint8Array {
   if (!isBinary(name)) return encoder.encode(plainName(name));
   const bytes: number[] = [];
   for (const char of name) {
@@ -76,7 +76,7 @@ export const displayName = (name: string): string =>
 export function keyInHash(name: string): string {
   if (endsWithSlash(name)) return `${keyInHash(name.slice(0, -1))}%2f`;
   if (!isBinary(name)) return name.split('/').map(encodeURIComponent).join('/');
-  return Array.from(bytesOf(name), (byte) =>
+  return Array.from(nameToBytes(name), (byte) =>
     byte === 0x2f ? '/' : `%${byte.toString(16).padStart(2, '0')}`,
   ).join('');
 }

@@ -12,7 +12,7 @@ const samples = 32;
 const allKeys = boundsOf(Uint8Array.of(0), Uint8Array.of(0));
 
 /** A version's lengths, position and flags take at least 8 bytes. */
-const bytesOf = ({ key, lease }: Pick<Version, 'key' | 'lease'>, valueBytes: number) =>
+const versionSize = ({ key, lease }: Pick<Version, 'key' | 'lease'>, valueBytes: number) =>
   key.length + valueBytes + lease.length + 8;
 
 export class ExactSize {
@@ -33,7 +33,7 @@ export class ExactSize {
       this.live = { scan: new KeyScan(store, allKeys, revision), at: endOf(revision), bytes: 0 };
     const { live } = this;
     if (!live.scan.done)
-      for (const found of live.scan.indexPage()) live.bytes += bytesOf(found, found.valueBytes);
+      for (const found of live.scan.indexPage()) live.bytes += versionSize(found, found.valueBytes);
     if (!live.scan.done) return null;
     const { written, obsolete, stoppedAt } = this.changes(live.at, revision);
     live.bytes += written - obsolete;
@@ -62,11 +62,11 @@ export class ExactSize {
     let [written, obsolete, count] = [0, 0, 0];
     for (const version of versions.after(after, to)) {
       const { rev, sub, value, before, isReplaced } = version;
-      const bytes = bytesOf(version, value?.length ?? 0);
+      const bytes = versionSize(version, value?.length ?? 0);
       const previous = before && !isReplaced ? versions.find(before) : undefined;
       written += bytes;
       if (isReplaced || !value) obsolete += bytes;
-      if (previous?.value) obsolete += bytesOf(previous, previous.value.length);
+      if (previous?.value) obsolete += versionSize(previous, previous.value.length);
       if (++count >= share * readMax.versions || written + obsolete >= share * readMax.bytes)
         return { written, obsolete, stoppedAt: { rev, sub } };
     }

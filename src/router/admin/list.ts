@@ -168,7 +168,7 @@ async function overview(
   const pageSize = query.limit ?? pageDefault;
   const keyRange = keyRangeOf(query);
   const totals = { tenants: 0, bytes: 0, attention: 0, complete: false };
-  const bytesOf = ({ usage }: Tenant) => usage?.bytes ?? 0;
+  const storedSize = ({ usage }: Tenant) => usage?.bytes ?? 0;
   const compare = (a: SortKey, b: SortKey) =>
     (bySize ? b.bytes - a.bytes : 0) || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0);
   const before = query.cursor === null ? null : { name: last, bytes: Number(size) };
@@ -180,9 +180,9 @@ async function overview(
     for (const tenant of tenants) {
       const needsAttention = tenant.attention !== undefined;
       totals.tenants += 1;
-      totals.bytes += bytesOf(tenant);
+      totals.bytes += storedSize(tenant);
       totals.attention += Number(needsAttention);
-      const entry = { name: keyRange.nameOf(tenant) ?? '', bytes: bytesOf(tenant), tenant };
+      const entry = { name: keyRange.nameOf(tenant) ?? '', bytes: storedSize(tenant), tenant };
       if ((needsAttention || !query.attention) && (before === null || compare(before, entry) < 0))
         found.push(entry);
     }

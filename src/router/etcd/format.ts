@@ -86,7 +86,7 @@ export const protobufFormat: MessageFormat = {
 
 const encoder = new TextEncoder();
 
-export function bytesOf(part: Uint8Array | string): Uint8Array {
+export function toBytes(part: Uint8Array | string): Uint8Array {
   return typeof part === 'string' ? encoder.encode(part) : part;
 }
 

@@ -24,7 +24,7 @@ import { prepareRange } from '../../group/prepare.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { streamBytes } from '../http/byte-stream.ts';
 import { gatewayError, streamRefusal } from './errors.ts';
-import { bytesOf } from './format.ts';
+import { toBytes } from './format.ts';
 import { type GatewayCall, readRequest } from './request.ts';
 
 const MiB = 1024 * 1024;
@@ -151,9 +151,9 @@ async function* partsOf(
   const { format } = call.payload;
   try {
     for await (const message of messages)
-      yield bytesOf(format.encodedPart(RangeStreamResponseSchema, message));
+      yield toBytes(format.encodedPart(RangeStreamResponseSchema, message));
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
-    yield bytesOf(format.lastPart(await confirmedError(call, error.error)));
+    yield toBytes(format.lastPart(await confirmedError(call, error.error)));
   }
 }

@@ -10,7 +10,7 @@ import { inBatches } from '../../backup/parts.ts';
 import { BackupLost, type OpenBackup, openBackup } from '../../group/snapshot/read.ts';
 import { streamBytes } from '../http/byte-stream.ts';
 import { streamRefusal } from './errors.ts';
-import { bytesOf, type MessageFormat } from './format.ts';
+import { type MessageFormat, toBytes } from './format.ts';
 import { type GatewayCall, readRequest } from './request.ts';
 
 const { storage: version } = etcdVersions;
@@ -44,12 +44,12 @@ async function* partsOf(backup: OpenBackup, format: MessageFormat): AsyncGenerat
       // The exact size is unknown until the end, so at least 1 is reported before then.
       const remaining = isLast ? 0 : Math.max(1, backup.aboutBytes - sent);
       const response = { remainingBytes: BigInt(remaining), blob, version };
-      yield bytesOf(format.part(SnapshotResponseSchema, response));
+      yield toBytes(format.part(SnapshotResponseSchema, response));
     }
-    yield bytesOf(format.part(SnapshotResponseSchema, { blob: backup.checksum(), version }));
+    yield toBytes(format.part(SnapshotResponseSchema, { blob: backup.checksum(), version }));
   } catch (error) {
     if (!(error instanceof BackupLost)) throw error;
-    yield bytesOf(format.lastPart('Stopped'));
+    yield toBytes(format.lastPart('Stopped'));
   }
 }
 

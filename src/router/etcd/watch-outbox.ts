@@ -32,7 +32,7 @@ export class WatchOutbox {
       for (const event of response.events) last.events.push(event);
       last.header = response.header;
     } else this.waiting.push(response);
-    this.waitingBytes += bytesOf(response);
+    this.waitingBytes += responseSize(response);
     this.flushing ??= this.flush();
     if (this.waitingBytes >= waitingBytesMax) await this.flushing;
     return this.isOpen;
@@ -50,7 +50,7 @@ export class WatchOutbox {
 
   private async flush(): Promise<void> {
     for (let next = this.waiting.shift(); next && this.isOpen; next = this.waiting.shift()) {
-      this.waitingBytes -= bytesOf(next);
+      this.waitingBytes -= responseSize(next);
       if (!(await this.write(next))) this.isOpen = false;
     }
     this.flushing = null;
@@ -64,7 +64,7 @@ function isJoinable(last: WatchResponse, next: WatchResponse): boolean {
 }
 
 /** Estimates a response's size. The size of two merged responses is the sum of their sizes. */
-function bytesOf({ events }: WatchResponse): number {
+function responseSize({ events }: WatchResponse): number {
   let bytes = eventBytes * events.length;
   for (const { kv, prevKv } of events)
     bytes += (kv?.value.length ?? 0) + (prevKv?.value.length ?? 0);

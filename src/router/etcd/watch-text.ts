@@ -4,7 +4,7 @@ import { EventSchema } from '../../api/gen/mvcc_pb.js';
 import { type WatchResponse, WatchResponseSchema } from '../../api/gen/rpc_pb.js';
 import { formatOncePerEvent } from '../../watch/large-events.ts';
 import { oncePerResponse } from '../../watch/once-per-response.ts';
-import { bytesOf, jsonFormat, jsonOptions, type MessageFormat } from './format.ts';
+import { jsonFormat, jsonOptions, type MessageFormat, toBytes } from './format.ts';
 
 /** Encodes one message of the stream. */
 export function watchPart(format: MessageFormat, response: WatchResponse): Uint8Array | string {
@@ -12,7 +12,7 @@ export function watchPart(format: MessageFormat, response: WatchResponse): Uint8
 }
 
 export const watchText = oncePerResponse(textOf);
-const watchLine = oncePerResponse((response) => bytesOf(`${textOf(response)}\n`));
+const watchLine = oncePerResponse((response) => toBytes(`${textOf(response)}\n`));
 
 function textOf(response: WatchResponse): string {
   const { events } = response;

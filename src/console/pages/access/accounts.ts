@@ -1,5 +1,5 @@
 /** Reads and changes users and roles through etcd's auth API, in which keys are base64. */
-import { bytesOf, displayName, nameOf } from '../../core/names.ts';
+import { displayName, nameOf, nameToBytes } from '../../core/names.ts';
 import { baseOf, call, RequestError } from '../../core/service.ts';
 import { decode } from '../keys/state/wire.ts';
 
@@ -97,7 +97,7 @@ const everything = 'AA==';
 /** Returns the range of keys with a prefix, or all keys if the prefix is empty. */
 export function prefixRange(prefix: string): Pick<Permission, 'key' | 'range_end'> {
   if (prefix === '') return { key: everything, range_end: everything };
-  return { key: encode(bytesOf(prefix)), range_end: rangeEndOf(bytesOf(prefix)) };
+  return { key: encode(nameToBytes(prefix)), range_end: rangeEndOf(nameToBytes(prefix)) };
 }
 
 function rangeEndOf(prefix: Uint8Array): string {

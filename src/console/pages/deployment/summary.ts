@@ -39,18 +39,18 @@ export async function fetchSummary(signal: AbortSignal): Promise<Summary> {
 export function withDefault(summary: Summary, defaultRecord: Tenant | null): Summary {
   if (!defaultRecord) return summary;
   const { totals, largest, troubled, builtIn } = summary;
-  const bytesOf = ({ usage }: Tenant) => usage?.bytes ?? 0;
+  const storedSize = ({ usage }: Tenant) => usage?.bytes ?? 0;
   const troubledDefault = [defaultRecord].filter(needsAttention);
   return {
     ...summary,
     totals: {
       ...totals,
       tenants: totals.tenants + 1,
-      bytes: totals.bytes + bytesOf(defaultRecord),
+      bytes: totals.bytes + storedSize(defaultRecord),
       attention: totals.attention + troubledDefault.length,
     },
     largest: [...largest, defaultRecord]
-      .sort((a, b) => bytesOf(b) - bytesOf(a))
+      .sort((a, b) => storedSize(b) - storedSize(a))
       .slice(0, rankedMax),
     troubled: [...troubledDefault, ...troubled],
     builtIn: remainingBuiltIn(builtIn, defaultRecord),

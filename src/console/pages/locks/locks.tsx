@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { V1 } from '../../../api/responses/v1.ts';
 import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
-import { bytesOf, displayName } from '../../core/names.ts';
+import { displayName, nameToBytes } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { hrefOf, navigate, route } from '../../core/route.ts';
 import { baseOf, call } from '../../core/service.ts';
@@ -54,7 +54,7 @@ const pauseMaxMs = 3_600_000;
 
 export function Locks({ tenant, caller }: PageProps): JSX.Element {
   const { prefix = '' } = route.value.options;
-  const url = `${baseOf(tenant)}/v1/locks?limit=${shownMax}&prefix=${percentEncode(bytesOf(prefix))}`;
+  const url = `${baseOf(tenant)}/v1/locks?limit=${shownMax}&prefix=${percentEncode(nameToBytes(prefix))}`;
   const { data, fault, refetch } = useQuery(
     async (signal) => ({ ...(await call<V1['locks']>(url, { signal })), askedMs: Date.now() }),
     [url],
@@ -143,7 +143,7 @@ function LockRow({ tenant, lock, fetchedMs, mayRelease }: LockRowProps): JSX.Ele
   const labels = kinds[lock.kind];
   const isOpen = route.value.path === name;
   const release = async () => {
-    const url = `${baseOf(tenant)}/v1/locks/${percentEncode(bytesOf(name))}`;
+    const url = `${baseOf(tenant)}/v1/locks/${percentEncode(nameToBytes(name))}`;
     try {
       await call(url, { method: 'DELETE', headers: { 'if-match': `"${lock.token}"` } });
       notify({ text: labels.done(displayName(name)) });

@@ -41,7 +41,7 @@ export class AuthSizeLimits {
 
   /** Returns whether the record fits, and writes it only then. A change that does not make the record larger always fits. */
   put(kind: AuthKind, name: string, data: Uint8Array, index: number): boolean {
-    const addedBytes = bytesOf(name, data) - this.currentBytes(kind, name);
+    const addedBytes = recordSize(name, data) - this.currentBytes(kind, name);
     if (addedBytes > 0 && !this.canGrow(kind, name, addedBytes, this.progress.rulesVersion))
       return false;
     const totalBytes = this.total() + addedBytes;
@@ -68,7 +68,7 @@ export class AuthSizeLimits {
 
   private currentBytes(kind: AuthKind, name: string): number {
     const data = this.records.get(kind, name);
-    return data ? bytesOf(name, data) : 0;
+    return data ? recordSize(name, data) : 0;
   }
 
   private total(): number {
@@ -92,7 +92,7 @@ export class AuthSizeLimits {
   }
 }
 
-function bytesOf(name: string, data: Uint8Array): number {
+function recordSize(name: string, data: Uint8Array): number {
   return overheadBytes + encoder.encode(name).length + data.length;
 }
 

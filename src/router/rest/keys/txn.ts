@@ -91,7 +91,7 @@ function commandOf(body: TxnBody, txn: TxnRequest): Increments {
     (op) => op.type === 'put' || op.type === 'touch' || op.type === 'increment',
   );
   const increments = puts.flatMap((op, put) =>
-    op.type === 'increment' ? incrementOf(bytesOf(op.key, op.encoding), op, put) : [],
+    op.type === 'increment' ? incrementOf(decodeField(op.key, op.encoding), op, put) : [],
   );
   const ttls = puts.flatMap(({ type, ttl }, put) =>
     type !== 'increment' && ttl ? { put, ttlMs: BigInt(ttl) } : [],
@@ -103,7 +103,7 @@ type Encoding = 'utf8' | 'base64';
 
 const encoder = new TextEncoder();
 
-function bytesOf(text: string, encoding: Encoding): Uint8Array {
+function decodeField(text: string, encoding: Encoding): Uint8Array {
   if (encoding === 'base64') {
     const bytes = decodeBase64(text);
     if (bytes === null)
@@ -130,11 +130,11 @@ const numbers = {
 } as const;
 
 function conditionOf(compare: TxnCompare): Compare {
-  const key = bytesOf(compare.key, compare.encoding);
+  const key = decodeField(compare.key, compare.encoding);
   const more = { result: results[compare.op] };
   switch (compare.target) {
     case 'value':
-      return compareOf(key, 'value', bytesOf(compare.value, compare.encoding), more);
+      return compareOf(key, 'value', decodeField(compare.value, compare.encoding), more);
     case 'lease':
       return compareOf(key, 'lease', leaseOf(compare.value), more);
     default:
@@ -153,7 +153,7 @@ function operationOf(operation: TxnOperation): RequestOp {
   const { encoding } = operation;
   switch (operation.type) {
     case 'get': {
-      const key = bytesOf(operation.key, encoding);
+      const key = decodeField(operation.key, encoding);
       return readOp({ key, revision: BigInt(operation.revision ?? 0) });
     }
     case 'list':
@@ -165,17 +165,17 @@ function operationOf(operation: TxnOperation): RequestOp {
         revision: BigInt(operation.revision ?? 0),
       });
     case 'touch':
-      return putOp({ key: bytesOf(operation.key, encoding), ignoreValue: true });
+      return putOp({ key: decodeField(operation.key, encoding), ignoreValue: true });
     case 'put': {
       if (operation.ttl && operation.lease)
         throw new Refusal('bad-request', 'specify either lease or ttl, not both');
-      const key = bytesOf(operation.key, encoding);
-      const value = bytesOf(operation.value, encoding);
+      const key = decodeField(operation.key, encoding);
+      const value = decodeField(operation.value, encoding);
       return putOp({ key, value, prevKv: operation.prev, ...leaseOfPut(operation.lease) });
     }
     case 'increment':
       // A placeholder, which the state machine replaces (increment.proto).
-      return putOp({ key: bytesOf(operation.key, encoding) });
+      return putOp({ key: decodeField(operation.key, encoding) });
     case 'delete': {
       return deleteOp({ ...keysOf(operation), prevKv: operation.prev });
     }
@@ -203,11 +203,12 @@ export function keysOf({ key, ...range }: NamedInterval & { readonly key?: strin
       'range-required',
       'specify key, prefix, or start and end; an empty prefix selects every key',
     );
-  return key === undefined ? intervalIn(range) : { key: bytesOf(key, range.encoding) };
+  return key === undefined ? intervalIn(range) : { key: decodeField(key, range.encoding) };
 }
 
 function intervalIn({ prefix, start, end, encoding }: NamedInterval): Interval {
-  const read = (text: string | undefined) => (text === undefined ? null : bytesOf(text, encoding));
+  const read = (text: string | undefined) =>
+    text === undefined ? null : decodeField(text, encoding);
   return intervalOf({ prefix: read(prefix), start: read(start), end: read(end) });
 }
 

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { Duration } from '../../../../client/index.ts';
 import { msOf } from '../../../../client/time.ts';
 import { modifierName } from '../../../core/keyboard.ts';
-import { bytesOf, keyName, plainName } from '../../../core/names.ts';
+import { keyName, nameToBytes, plainName } from '../../../core/names.ts';
 import { isCurrentPage } from '../../../core/route.ts';
 import { clientOf, type RequestError } from '../../../core/service.ts';
 import { focusOnMount } from '../../../shared/focus.ts';
@@ -122,7 +122,7 @@ async function putWithTtl(
   ttl: Duration,
 ): Promise<boolean> {
   try {
-    await clientOf(tenant).put(bytesOf(name), value, { ifRevision: 0, ttl });
+    await clientOf(tenant).put(nameToBytes(name), value, { ifRevision: 0, ttl });
     notify({ text: 'Created.' });
     return true;
   } catch (error) {

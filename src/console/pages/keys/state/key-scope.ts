@@ -4,7 +4,7 @@
  */
 import type { Range } from '../../../../client/index.ts';
 import type { KeyRange } from '../../../core/caller.ts';
-import { bytesOf, displayName, folderOf, isBelow } from '../../../core/names.ts';
+import { displayName, folderOf, isBelow, nameToBytes } from '../../../core/names.ts';
 import { compareBytes } from '../write/steps.ts';
 import { nameIn, pathIn, percentEncode } from './wire.ts';
 
@@ -22,7 +22,7 @@ export interface KeyScope {
 }
 
 export function keyScopeOf(range: KeyRange): KeyScope {
-  const bytes = (key: string) => bytesOf(pathIn({ ...range, key }));
+  const bytes = (key: string) => nameToBytes(pathIn({ ...range, key }));
   if ('prefix' in range) {
     const path = pathIn({ ...range, key: range.prefix });
     const prefix = bytes(range.prefix);
@@ -58,7 +58,7 @@ export function covers(range: KeyRange, path: string): boolean {
   const key = (text: string) => pathIn({ ...range, key: text });
   if ('prefix' in range) return isBelow(key(range.prefix), path);
   if ('key' in range) return !isFolder && path === nameIn(range);
-  const last = isFolder ? Uint8Array.of(...bytesOf(path), 0xff) : bytesOf(path);
-  const isBefore = range.end === null || compareBytes(last, bytesOf(key(range.end))) < 0;
-  return isBefore && compareBytes(bytesOf(path), bytesOf(key(range.start))) >= 0;
+  const last = isFolder ? Uint8Array.of(...nameToBytes(path), 0xff) : nameToBytes(path);
+  const isBefore = range.end === null || compareBytes(last, nameToBytes(key(range.end))) < 0;
+  return isBefore && compareBytes(nameToBytes(path), nameToBytes(key(range.start))) >= 0;
 }

@@ -8,7 +8,7 @@ import type { V1 } from '../../../../api/responses/v1.ts';
 import type { Change as WatchChange } from '../../../../client/index.ts';
 import { isAwake } from '../../../core/awake.ts';
 import type { Caller, KeyRange } from '../../../core/caller.ts';
-import { bytesOf, nameOf } from '../../../core/names.ts';
+import { nameOf, nameToBytes } from '../../../core/names.ts';
 import {
   baseOf,
   call,
@@ -109,7 +109,7 @@ export class Store {
   /** Returns the query parameters for the page's whole range, or for a folder in it. */
   private queryOf(path: string): string {
     const isAll = path === '' || path === this.scope.folder;
-    return isAll ? this.scope.query : `prefix=${percentEncode(bytesOf(path))}`;
+    return isAll ? this.scope.query : `prefix=${percentEncode(nameToBytes(path))}`;
   }
 
   close(): void {
@@ -178,7 +178,7 @@ export class Store {
     const known = this.feeds.get(path);
     if (known) return known;
     const isRange = path === '' || path.endsWith('/');
-    const range = isRange ? this.queryOf(path) : `key=${percentEncode(bytesOf(path))}`;
+    const range = isRange ? this.queryOf(path) : `key=${percentEncode(nameToBytes(path))}`;
     const feed = new Feed(this.tenant, range, this.scheduleRender);
     // Only the root's feed and the latest few are kept, because those are the ones that the user
     // returns to.

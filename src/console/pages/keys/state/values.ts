@@ -2,7 +2,7 @@
  * Caches the full values of keys, at the current or a past revision. The values that a screen needs
  * are fetched in batches.
  */
-import { bytesOf } from '../../../core/names.ts';
+import { nameToBytes } from '../../../core/names.ts';
 import { baseOf, call, type RequestError } from '../../../core/service.ts';
 import { type Item, itemIn, type WireItem } from './wire.ts';
 
@@ -86,7 +86,7 @@ export class Values {
   private async read(batch: readonly (readonly [string, ValueRequest])[]): Promise<void> {
     const gets = batch.map(([, { name, at }]) => ({
       type: 'get',
-      key: btoa(String.fromCharCode(...bytesOf(name))),
+      key: btoa(String.fromCharCode(...nameToBytes(name))),
       encoding: 'base64',
       ...(at !== null && { revision: at }),
     }));

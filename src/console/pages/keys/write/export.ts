@@ -1,13 +1,13 @@
 /** Exports a folder to a file. This module loads on demand. */
 import { Export } from '../../../../transfer/export.ts';
-import { bytesOf } from '../../../core/names.ts';
+import { nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { notify } from '../../../shared/toasts.tsx';
 
 export async function download(tenant: string, path: string, at: number | null): Promise<void> {
   const job = new Export(clientOf(tenant), {
     tenant,
-    prefix: bytesOf(path),
+    prefix: nameToBytes(path),
     format: 'quorate',
     at: at ?? undefined,
   });

@@ -1,6 +1,6 @@
 /** Operations on a whole folder. Each returns a plan that the user reviews before it is written. */
 import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
-import { bytesOf, displayName, movedName } from '../../../core/names.ts';
+import { displayName, movedName, nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { companionOf, isSameMetadata, metadataIn, ownerOf } from '../state/metadata.ts';
 import { type Item, isSameValue, itemIn, itemOf } from '../state/wire.ts';
@@ -15,7 +15,7 @@ interface FolderContent {
 }
 
 async function readFolder(tenant: string, path: string): Promise<FolderContent> {
-  const { items, revision } = await clientOf(tenant).list({ prefix: bytesOf(path) });
+  const { items, revision } = await clientOf(tenant).list({ prefix: nameToBytes(path) });
   const named = items
     .map((item) => itemIn(item.toJSON()))
     .map((item) => [item.name, item] as const);

@@ -5,7 +5,7 @@ import type { Format } from '../../../../transfer/formats.ts';
 import { Import } from '../../../../transfer/import.ts';
 import { readKeyFile } from '../../../../transfer/read-file.ts';
 import { deletionOf, operationsOf, type Stored } from '../../../../transfer/stored.ts';
-import { bytesOf, displayName, nameOf } from '../../../core/names.ts';
+import { displayName, nameOf, nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { pluralize } from '../../../shared/text.ts';
 import { itemIn } from '../state/wire.ts';
@@ -18,7 +18,7 @@ export async function planImport(
   file: File,
   { format, overwrites }: { readonly format: Format | undefined; readonly overwrites: boolean },
 ): Promise<Plan> {
-  const [db, prefix] = [clientOf(tenant), bytesOf(path)];
+  const [db, prefix] = [clientOf(tenant), nameToBytes(path)];
   const keys = readKeyFile(new Uint8Array(await file.arrayBuffer()), file.name, { format, prefix });
   const { revision } = await db.list({ prefix }, { limit: 1, keysOnly: true });
   const mutations: Mutation[] = [];

@@ -5,7 +5,7 @@
  * either everything is written, or nothing.
  */
 import { base64 } from '../../../../client/item.ts';
-import { bytesOf } from '../../../core/names.ts';
+import { nameToBytes } from '../../../core/names.ts';
 import { baseOf, call, isRetryable, type RequestError } from '../../../core/service.ts';
 import { leaseAfter, type Mutation, sortByKey } from './steps.ts';
 
@@ -32,7 +32,7 @@ export async function writeLarge(
   const body = {
     compare: groups.map((group) => ({
       key: keyIn(group[0]),
-      range_end: base64(Uint8Array.of(...bytesOf(group.at(-1)?.name ?? ''), 0)),
+      range_end: base64(Uint8Array.of(...nameToBytes(group.at(-1)?.name ?? ''), 0)),
       target: 'MOD',
       result: 'LESS',
       mod_revision: String(seenAt + 1),
@@ -52,7 +52,7 @@ export async function writeLarge(
   }
 }
 
-const keyIn = (mutation: Mutation | undefined): string => base64(bytesOf(mutation?.name ?? ''));
+const keyIn = (mutation: Mutation | undefined): string => base64(nameToBytes(mutation?.name ?? ''));
 
 function operation(mutation: Mutation): object {
   const { before, after } = mutation;

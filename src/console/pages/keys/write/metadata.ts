@@ -1,7 +1,7 @@
 /** Keeps metadata with its key. A write of the value alone would make the companion key outdated. */
 import { writesOf } from '../../../../client/adapters/metadata.ts';
 import { deletionOf, operationsOf } from '../../../../transfer/stored.ts';
-import { bytesOf, nameOf } from '../../../core/names.ts';
+import { nameOf, nameToBytes } from '../../../core/names.ts';
 import { clientOf, type RequestError } from '../../../core/service.ts';
 import { companionOf, isSameMetadata, metadataIn } from '../state/metadata.ts';
 import { type Item, itemIn } from '../state/wire.ts';
@@ -51,7 +51,12 @@ export function creation(
 ): Mutation {
   const mutation = { name, before: null, after, metadata };
   if (!after || expiresAtMs <= Date.now()) return mutation;
-  const entry = { key: bytesOf(name), value: after, expiresAtMs, metadata: metadata ?? undefined };
+  const entry = {
+    key: nameToBytes(name),
+    value: after,
+    expiresAtMs,
+    metadata: metadata ?? undefined,
+  };
   const write = () => operationsOf(entry, true);
   return { ...mutation, attributes: { note: '', write, undo: () => deletionOf(entry.key) } };
 }
@@ -68,7 +73,7 @@ export async function repairsAfterRevert(
   { tenant, path, at }: { readonly tenant: string; readonly path: string; readonly at: number },
   revision: number,
 ): Promise<Mutation[]> {
-  const range = { prefix: bytesOf(path), from: revision, to: revision, keysOnly: true };
+  const range = { prefix: nameToBytes(path), from: revision, to: revision, keysOnly: true };
   const written = new Set<string>();
   for await (const { events } of clientOf(tenant).changes(range))
     for (const event of events) if (event.type === 'put') written.add(nameOf(event.item.keyBytes));
@@ -85,6 +90,6 @@ export async function repairsAfterRevert(
 }
 
 async function read(tenant: string, names: readonly string[], revision?: number) {
-  const items = await clientOf(tenant).getMany(names.map(bytesOf), { revision });
+  const items = await clientOf(tenant).getMany(names.map(nameToBytes), { revision });
   return items.map((item) => item && itemIn(item.toJSON()));
 }

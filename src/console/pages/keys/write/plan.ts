@@ -3,7 +3,7 @@
  * is unchanged since it was read, and each transaction is atomic.
  */
 import type { Operation } from '../../../../client/index.ts';
-import { bytesOf, displayName } from '../../../core/names.ts';
+import { displayName, nameToBytes } from '../../../core/names.ts';
 import { clientOf, type RequestError } from '../../../core/service.ts';
 import { confirmAction, productionName } from '../../../shared/confirm.tsx';
 import { pluralize } from '../../../shared/text.ts';
@@ -108,7 +108,7 @@ export async function write(
   const client = clientOf(tenant);
   const { succeeded, revision } = await client.txn({
     compare: mutations.map(({ name, before, replaces = 0 }) => ({
-      key: bytesOf(name),
+      key: nameToBytes(name),
       target: 'mod_revision',
       value: before?.revision ?? replaces,
     })),
@@ -120,10 +120,10 @@ export async function write(
 
 function operationOf(mutation: Mutation): Operation {
   const { name, before, after } = mutation;
-  if (!after) return { type: 'delete', key: bytesOf(name) };
+  if (!after) return { type: 'delete', key: nameToBytes(name) };
   const id = leaseAfter(mutation) ?? undefined;
   const lease = id && id === before?.lease ? 'keep' : id;
-  return { type: 'put', key: bytesOf(name), value: after, lease };
+  return { type: 'put', key: nameToBytes(name), value: after, lease };
 }
 
 function inverseOf(mutation: Mutation, revision: number): Mutation {

@@ -1,7 +1,7 @@
 /** Reverts a folder to a revision. The service writes all changes in one revision, or none. */
 import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
 import type { QuorateError, Reverted } from '../../../../client/index.ts';
-import { bytesOf, displayName, keyName } from '../../../core/names.ts';
+import { displayName, keyName, nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { confirmAction, productionName } from '../../../shared/confirm.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
@@ -26,7 +26,7 @@ const timeout = '60s';
  */
 export async function revert(target: Target, undoneRevision?: number): Promise<boolean> {
   const client = clientOf(target.tenant);
-  const request = { prefix: bytesOf(target.path), at: target.at, timeout } as const;
+  const request = { prefix: nameToBytes(target.path), at: target.at, timeout } as const;
   const preview = await client
     .revert({ ...request, dryRun: true })
     .catch((error) => notifyError(error, 'Could not preview the revert'));

@@ -1,6 +1,6 @@
 /** Splits a set of changes into steps that each fit in one transaction. */
 import type { Operation } from '../../../../client/index.ts';
-import { bytesOf } from '../../../core/names.ts';
+import { nameToBytes } from '../../../core/names.ts';
 import type { Item } from '../state/wire.ts';
 
 export interface Mutation {
@@ -72,7 +72,7 @@ export const partsOf = (mutation: Mutation): Mutation[] =>
   mutation.companion ? [mutation, mutation.companion] : [mutation];
 
 const requestBytesOf = ({ name, after }: Mutation): number =>
-  (after?.length ?? 0) + 2 * bytesOf(name).length + frameBytes;
+  (after?.length ?? 0) + 2 * nameToBytes(name).length + frameBytes;
 
 function splitIntoSteps(mutations: readonly Mutation[], keysMax: number): Mutation[][] {
   const steps: Mutation[][] = [];
@@ -93,7 +93,7 @@ function splitIntoSteps(mutations: readonly Mutation[], keysMax: number): Mutati
 
 /** Sorts by key, so that the steps' ranges do not overlap. */
 export function sortByKey(mutations: readonly Mutation[]): Mutation[] {
-  const keys = mutations.map((mutation) => ({ mutation, key: bytesOf(mutation.name) }));
+  const keys = mutations.map((mutation) => ({ mutation, key: nameToBytes(mutation.name) }));
   return keys.sort((a, b) => compareBytes(a.key, b.key)).map(({ mutation }) => mutation);
 }
 
