@@ -7,6 +7,7 @@
  */
 
 import * as runtime from 'cloudflare:workers';
+import { base64Encode } from '@bufbuild/protobuf/wire';
 import { configureClock } from './api/clock.ts';
 import { configOf, ownEnv, perEnv, withConfig } from './api/config.ts';
 import { perIsolate } from './api/isolate.ts';
@@ -398,7 +399,13 @@ export function openStore(
     key: string | Uint8Array,
     options = {},
     body?: string | Uint8Array,
-  ) => callJson(method, '/v1/kv', { ...options, key64: base64Url(toStrictBytes(key)) }, body);
+  ) =>
+    callJson(
+      method,
+      '/v1/kv',
+      { ...options, key64: base64Encode(toStrictBytes(key), 'url') },
+      body,
+    );
 
   const store: OwnStore = {
     fetch: asRemote(serveOwn),
@@ -411,7 +418,7 @@ export function openStore(
       callKey('PUT', key, options, toStrictBytes(value)) as Promise<Put>,
     delete: (key, options) => callKey('DELETE', key, options) as Promise<Deleted>,
     increment: async (key, { by, ttl, min, max, ...options } = {}) => {
-      const query = { ...options, key64: base64Url(toStrictBytes(key)) };
+      const query = { ...options, key64: base64Encode(toStrictBytes(key), 'url') };
       const body = JSON.stringify({ by, ttl, min, max });
       return (await callJson('POST', '/v1/increment', query, body)) as Counter;
     },
@@ -449,11 +456,6 @@ const headerOf: Readonly<Record<string, string>> = {
 };
 
 /** Encodes any key, including those that cannot appear in a path. */
-function base64Url(key: Uint8Array): string {
-  const binary = Array.from(key, (byte) => String.fromCharCode(byte)).join('');
-  return btoa(binary).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
-}
-
 function toStrictBytes(text: string | Uint8Array): Uint8Array {
   if (typeof text !== 'string') return text;
   // The encoder would silently replace an unpaired surrogate.

@@ -67,8 +67,6 @@ export interface CountedUse extends Pick<TenantUsage, 'id' | 'name' | 'bytes'> {
   readonly days: readonly CountedDay[];
 }
 
-export const dayMs = 86_400_000;
-
 export const usageEveryMs = 3_600_000;
 /** A smaller relative change is stored only with the hourly report. */
 const changeMin = 0.1;

@@ -6,7 +6,7 @@
  */
 
 import type { Rule } from '../api/settings.ts';
-import { dayMs } from '../api/usage.ts';
+import { dayMs } from '../api/util/parse-time.ts';
 import { type File, type Files, reasonOf } from './files.ts';
 import { retained } from './rule.ts';
 import { type Backup, chainOf, isFinished, parseListing } from './saved.ts';

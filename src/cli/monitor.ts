@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { decodeList, isRemoved, type NodeList } from '../api/cluster/node-list.ts';
 import { misdirectedStatus, nodeHeaders, pingStatus } from '../api/cluster/nodes.ts';
+import { dayMs } from '../api/util/parse-time.ts';
 import {
   type Certificates,
   type Period,
@@ -149,7 +150,6 @@ export class Outages {
   }
 }
 
-const dayMs = 24 * 3_600_000;
 const expiryCheckMs = 60_000;
 const soonMs = 30 * dayMs;
 /** The fraction of its lifetime at which a short-lived certificate counts as expiring. */

@@ -148,15 +148,15 @@ function authRecordsOf({ users, roles, authRevision }: EtcdSnapshot): SnapshotRe
 }
 
 /** An item that is larger than a chunk gets a batch of its own. */
-function* batches<Item>(items: Iterable<Item>, bytesOf: (item: Item) => number): Generator<Item[]> {
+function* batches<Item>(items: Iterable<Item>, sizeOf: (item: Item) => number): Generator<Item[]> {
   let batch: Item[] = [];
   let bytes = 0;
   for (const item of items) {
-    bytes += bytesOf(item);
+    bytes += sizeOf(item);
     if (batch.length === chunkItemsMax || (batch.length > 0 && bytes > chunkBytesMax)) {
       yield batch;
       batch = [];
-      bytes = bytesOf(item);
+      bytes = sizeOf(item);
     }
     batch.push(item);
   }

@@ -420,10 +420,7 @@ export class StateMachine extends StateReader {
     return true;
   }
 
-  /**
-   * Writes the chunk that `readChunk` returned for `cursor` into the inactive tables, and stores
-   * `next`. Nothing is written unless the result is 'received'.
-   */
+  /** Stores the chunk that `readChunk` returned for `cursor`, and `next`, but only if the result is 'received'. */
   receiveChunk(id: string, cursor: string, data: Uint8Array, next: string | null): ChunkResult {
     return this.receiver.receive(id, cursor, data, next);
   }

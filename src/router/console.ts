@@ -3,10 +3,12 @@
  * client. They need no authentication, because they contain no data of this deployment. `CONSOLE` =
  * "off" disables the console.
  */
+
+import { base64Decode } from '@bufbuild/protobuf/wire';
 import { type PageFile, pages } from '../api/gen/console.ts';
 import { getOnly, pageNotFound } from './etcd/headers.ts';
 import { acceptsGzip, prefers } from './http/accept.ts';
-import { packedBytes, unpacked } from './http/packed.ts';
+import { unpacked } from './http/packed.ts';
 
 const policy = [
   "default-src 'none'",
@@ -101,7 +103,7 @@ function serveFile(
 ): Response {
   const headers = { ...responseHeaders, 'content-type': type };
   if (isGzipped)
-    return new Response(packedBytes(gzip), {
+    return new Response(base64Decode(gzip), {
       headers: { ...headers, 'content-encoding': 'gzip' },
       encodeBody: 'manual',
     });

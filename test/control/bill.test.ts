@@ -1,6 +1,7 @@
 /** GET /admin/usage returns the usage that the members have counted, by tenant and day. */
 import { beforeEach, expect, test } from 'vitest';
-import { type CountedDay, dayMs } from '../../src/api/usage.ts';
+import type { CountedDay } from '../../src/api/usage.ts';
+import { dayMs } from '../../src/api/util/parse-time.ts';
 import { reportUse } from '../../src/control/usage/daily.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';

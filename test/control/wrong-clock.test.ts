@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import { systemTenant } from '../../src/api/member.ts';
-import { dayMs } from '../../src/api/usage.ts';
+import { dayMs } from '../../src/api/util/parse-time.ts';
 import { duePrefix, parseJobKey } from '../../src/control/jobs/job.ts';
 import { prefixEnd, readPage } from '../../src/control/registry.ts';
 import { runDueJobs } from '../../src/control/runner.ts';

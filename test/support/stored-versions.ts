@@ -56,8 +56,8 @@ export function falsify(
  * Schema 5 has no columns for times. Does nothing to a store that has such rows already.
  */
 export function rewriteAsRows(sql: Sql, schema: 5 | 6 = 6): void {
-  const { schema, activeSet } = loadStored(sql);
-  if (schema !== currentSchema) return;
+  const { schema: stored, activeSet } = loadStored(sql);
+  if (stored !== currentSchema) return;
   const { index, data } = tableSets[activeSet];
   for (const table of [index, data]) sql.run(`DELETE FROM ${table}`);
   sql.run('DROP TABLE IF EXISTS kv_sibling');

@@ -3,8 +3,8 @@
  * the registry merges each report with what it already has.
  */
 import { defaultTenant, systemTenant } from '../member.ts';
+import { dayMs } from '../util/parse-time.ts';
 
-const dayMs = 86_400_000;
 const warnAheadMs = 14 * dayMs;
 /** A token that is issued for less than this is meant to expire. */
 const lifetimeMinMs = dayMs;

@@ -3,6 +3,7 @@
  * random string with its request, and serves the string's hash at that URL, where the other node fetches it. Anyone
  * can read the hash, but cannot derive the string from it.
  */
+import { base64Encode } from '@bufbuild/protobuf/wire';
 
 export const proofPath = '/proof';
 export const proofTimeoutMs = 2_000;
@@ -11,7 +12,7 @@ export const proofRequiredStatus = 401;
 
 export async function hashOfProof(proof: string): Promise<string> {
   const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(proof));
-  return btoa(String.fromCharCode(...new Uint8Array(hash)));
+  return base64Encode(new Uint8Array(hash));
 }
 
 /** Returns null if the caller listens at `url`. `fetchJson` posts to a URL and returns the response's body. */

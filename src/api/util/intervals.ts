@@ -21,7 +21,7 @@ export function binaryString(bytes: Uint8Array): string {
 }
 
 /** The inverse of `binaryString`. */
-export function fromLatin1(text: string): Uint8Array {
+export function fromBinaryString(text: string): Uint8Array {
   const bytes = new Uint8Array(text.length);
   for (let at = 0; at < text.length; at += 1) bytes[at] = text.charCodeAt(at);
   return bytes;

@@ -9,7 +9,7 @@ export type PointInTime =
   /** `isDay` is set if the input had no time of day. `timeMs` is then the start of that day. */
   | { readonly timeMs: number; readonly isDay?: true };
 
-const dayMs = 864e5;
+export const dayMs = 86_400_000;
 const units: readonly (readonly [RegExp, number])[] = [
   [/^(ms|msecs?|milliseconds?)$/i, 1],
   [/^(s|secs?|seconds?)$/i, 1e3],

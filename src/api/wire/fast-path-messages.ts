@@ -113,7 +113,7 @@ export function plainPut(request: Uint8Array): KeyAndValue | null {
 
 /** Encodes a Command that puts a key, as the log stores it. */
 export function putCommand(put: KeyAndValue): Uint8Array {
-  const putBytes = bytesOfPut(put);
+  const putBytes = putSize(put);
   const command = new Uint8Array(fieldBytes(putBytes));
   writePut(command, writeFieldHeader(command, 0, putTag, putBytes), put);
   return command;
@@ -125,7 +125,7 @@ const ttlMsTag = numberTagOf(TtlPutSchema.field.ttlMs);
 /** Encodes a Command that puts a key with a TTL. */
 export function ttlPutCommand(put: KeyAndValue, ttlMs: number): Uint8Array {
   const ttlBytes = 1 + varintBytes(ttlMs);
-  const length = bytesOfPut(put) + ttlBytes;
+  const length = putSize(put) + ttlBytes;
   const command = new Uint8Array(varintBytes(ttlPutTag) + varintBytes(length) + length);
   writePut(command, writeVarint(command, writeVarint(command, 0, ttlPutTag), length), put);
   writeVarint(command, writeVarint(command, command.length - ttlBytes, ttlMsTag), ttlMs);
@@ -138,7 +138,7 @@ export function ttlPutCommand(put: KeyAndValue, ttlMs: number): Uint8Array {
  */
 export function countedPutCommand(put: KeyAndValue): Uint8Array {
   const rangeBytes = fieldBytes(put.key.length) + countOnly.length;
-  const putBytes = bytesOfPut(put);
+  const putBytes = putSize(put);
   const opBytes = [fieldBytes(rangeBytes), fieldBytes(putBytes)] as const;
   const txnBytes = fieldBytes(opBytes[0]) + fieldBytes(opBytes[1]);
   const command = new Uint8Array(fieldBytes(txnBytes));
@@ -215,7 +215,7 @@ function revisionIn(response: Uint8Array, { from, end }: Field): bigint {
 }
 
 /** An empty value is the default, which is not written. */
-function bytesOfPut({ key, value }: KeyAndValue): number {
+function putSize({ key, value }: KeyAndValue): number {
   return fieldBytes(key.length) + (value.length === 0 ? 0 : fieldBytes(value.length));
 }
 

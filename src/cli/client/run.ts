@@ -99,7 +99,7 @@ function adviceFor(error: Error): string {
 }
 
 /**
- * An argument that `bytesOf` has not converted is sent as a string, which would corrupt its invalid
+ * An argument that `decodeArgument` has not converted is sent as a string, which would corrupt its invalid
  * bytes.
  */
 function refuseInvalidUtf8(command: Command): void {

@@ -1,4 +1,6 @@
 /** Sends a request unchanged, and reports the response as it streams in. */
+
+import { joinBytes } from '../../api/util/bytes.ts';
 import { setReachable, token } from '../core/service.ts';
 import type { Request } from './request.ts';
 
@@ -44,7 +46,7 @@ export async function send(
   let timer: ReturnType<typeof setTimeout> | undefined;
   const report = () => {
     timer = undefined;
-    onUpdate({ ...head, body: concat(parts) });
+    onUpdate({ ...head, body: joinBytes(parts) as Uint8Array<ArrayBuffer> });
   };
   report();
   try {
@@ -65,14 +67,4 @@ export async function send(
     clearTimeout(timer);
     report();
   }
-}
-
-function concat(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
-  const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
-  }
-  return whole;
 }

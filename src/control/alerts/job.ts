@@ -10,7 +10,7 @@ import { dateMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
 import { systemTenant } from '../../api/member.ts';
 import { attentionReasons } from '../../api/responses/tenant.ts';
-import { dayMs } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import type { ControlEnv } from '../env.ts';
 import type { JobOutcome, Reconciler } from '../jobs/job.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';

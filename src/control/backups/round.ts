@@ -13,7 +13,7 @@ import { configOf } from '../../api/config.ts';
 import { isScratchId } from '../../api/drill.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { dayMs } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { isUpToDate } from '../../backup/rule.ts';
 import { startDeadline } from '../../group/deadline.ts';

@@ -4,7 +4,7 @@
  */
 import { dateMs } from '../../api/clock.ts';
 import type { Rule } from '../../api/settings.ts';
-import { dayMs } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { writeMarker } from '../../backup/markers.ts';
 import { discardParts } from '../../backup/parts.ts';

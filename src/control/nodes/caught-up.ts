@@ -6,12 +6,12 @@ import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
 import { isAcceptedByMajority, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
 import type { TenantId } from '../../api/member.ts';
+import { inParallel } from '../../api/util/in-parallel.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { lagsOf } from '../../group/lag.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
-import { forEachTenant } from './tenants.ts';
 
 const concurrentTenantsMax = 32;
 /** With the calls that are in progress by then, a check fits into a probe's timeout of 10 seconds. */
@@ -29,7 +29,7 @@ export async function hasCaughtUp(routerEnv: ControlEnv): Promise<boolean> {
   const env = await skipUnreachableNodes(routerEnv);
   const deadline = startDeadline(checkMs, steadyMs());
   const open = (await listLocalTenants(env)).filter((tenant) => !passed.has(tenant));
-  await forEachTenant(open, concurrentTenantsMax, async (tenant) => {
+  await inParallel(open, concurrentTenantsMax, async (tenant) => {
     if (!isExpired(deadline) && !(await isCatchingUp(env, tenant))) passed.add(tenant);
   });
   havePassedAll ||= open.every((tenant) => passed.has(tenant));

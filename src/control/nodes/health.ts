@@ -17,6 +17,7 @@ import {
 import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
 import { isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
+import { inParallel } from '../../api/util/in-parallel.ts';
 import { type Deadline, isExpired, startDeadline } from '../../group/deadline.ts';
 import { withoutLagging } from '../../group/lag.ts';
 import { hasLeader } from '../../group/leader.ts';
@@ -34,7 +35,7 @@ import { RegistryError } from '../registry.ts';
 import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
 import { readSizes, type Sizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
-import { forEachTenant, tenantsOf } from './tenants.ts';
+import { tenantsOf } from './tenants.ts';
 
 /**
  * A `ready` node has all the voters that it should have. On a `joining` node, some tenants have no
@@ -75,7 +76,7 @@ export async function clusterHealthOf(env: ControlEnv, only?: TenantId): Promise
   const outdated: string[] = [];
   const split: string[] = [];
   let isComplete = tenants !== null;
-  await forEachTenant(tenants ?? [], concurrentTenantsMax, async (tenant) => {
+  await inParallel(tenants ?? [], concurrentTenantsMax, async (tenant) => {
     if (isExpired(deadline)) {
       isComplete = false;
       return;
@@ -219,7 +220,7 @@ export async function joiningNodes(routerEnv: ControlEnv): Promise<ReadonlySet<n
   const deadline = startDeadline(joiningCheckMs, steadyMs());
   const sizes = await sizesIfAvailable(env, deadline);
   let isComplete = tenants !== null && sizes !== null;
-  await forEachTenant([...open], concurrentTenantsMax, async (tenant) => {
+  await inParallel([...open], concurrentTenantsMax, async (tenant) => {
     const awaited = isExpired(deadline)
       ? null
       : await nodesAwaitingVoter(env, tenant, await groupStatus(env, tenant), sizes?.get(tenant));

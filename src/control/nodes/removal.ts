@@ -18,6 +18,7 @@ import {
 } from '../../api/cluster/node-list.ts';
 import { hasFullDisk, tenantsOnNode } from '../../api/cluster/nodes.ts';
 import { isDefaultId, systemTenant, type TenantId, withMetrics } from '../../api/member.ts';
+import { inParallel } from '../../api/util/in-parallel.ts';
 import {
   type Deadline,
   isExpired,
@@ -35,7 +36,6 @@ import { hasServed } from '../rows/record.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, newestNodes, withLeavingNode, withoutNode } from './change.ts';
 import { readSizes, type Sizes } from './sizes.ts';
-import { forEachTenant } from './tenants.ts';
 
 const checksAtOnce = 32;
 
@@ -162,7 +162,7 @@ async function moveOff(
     if (hasMemberOn(env, await groupStatus(env, id), node)) left.push(id);
   });
   const errors: unknown[] = [];
-  await forEachTenant(left, movesAtOnce, async (id) => {
+  await inParallel(left, movesAtOnce, async (id) => {
     try {
       if (isExpired(context.deadline)) throw new Unfinished('tenants are still moving off it');
       await balanceGroup(context, await groupStatus(env, id), sizes.get(id));
@@ -180,7 +180,7 @@ function inspectEach(
   inspect: (id: TenantId) => Promise<void>,
 ) {
   const inspectAll = () =>
-    forEachTenant(tenants, checksAtOnce, async (id) => {
+    inParallel(tenants, checksAtOnce, async (id) => {
       if (isExpired(deadline)) throw new TimeIsUp();
       await inspect(id);
     });

@@ -4,20 +4,6 @@ import { tenantsOnNode } from '../../api/cluster/nodes.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
 import type { ControlEnv } from '../env.ts';
 
-/** Runs `work` for each tenant, with at most `concurrency` running at once. */
-export async function forEachTenant(
-  tenants: readonly TenantId[],
-  concurrency: number,
-  work: (tenant: TenantId) => Promise<void>,
-): Promise<void> {
-  const waiting = [...tenants];
-  const worker = async () => {
-    for (let tenant = waiting.shift(); tenant !== undefined; tenant = waiting.shift())
-      await work(tenant);
-  };
-  await Promise.all(Array.from({ length: concurrency }, worker));
-}
-
 /**
  * Returns the tenants of all nodes that respond, or null if those nodes have none but another node
  * may have some.

@@ -25,12 +25,13 @@ import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { systemTenant, type TenantId } from '../../api/member.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
+import { inParallel } from '../../api/util/in-parallel.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
 import { changeNodes, withoutNode } from '../nodes/change.ts';
 import { readSizes } from '../nodes/sizes.ts';
-import { forEachTenant, tenantsOf } from '../nodes/tenants.ts';
+import { tenantsOf } from '../nodes/tenants.ts';
 import { recordMissedReplacement } from '../tenants/missed.ts';
 import { findCopies, rebuildGroup } from './group.ts';
 
@@ -160,7 +161,7 @@ async function rebuildAll(env: ControlEnv, results: Map<TenantId, boolean>): Pro
       );
   const ids = new Set([...((await tenantsOf(env)) ?? []), ...slots.keys(), ...sizes.keys()]);
   const errors: string[] = [];
-  await forEachTenant([...ids], groupsAtOnce, async (id) => {
+  await inParallel([...ids], groupsAtOnce, async (id) => {
     const { name = id, deleted_at } = sizes.get(id)?.record?.tenant ?? {};
     const label = deleted_at ? `Deleted tenant ${name} (ID ${id})` : `Tenant ${name}`;
     await rebuild(id, label, sizes.get(id)).catch((error) =>

@@ -5,7 +5,7 @@
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
 import { systemTenant, type TenantId } from '../../api/member.ts';
-import { dayMs } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
 import { type RegistryBatch, readHeader } from '../backups/registry-file.ts';
 import { decodeTokens } from '../backups/tokens.ts';

@@ -9,7 +9,7 @@ import { configOf } from '../../api/config.ts';
 import { isScratchId } from '../../api/drill.ts';
 import { jurisdictionNames } from '../../api/jurisdiction.ts';
 import { defaultTenant } from '../../api/member.ts';
-import { dayMs } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import type { File, Files } from '../../backup/files.ts';
 import { Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';

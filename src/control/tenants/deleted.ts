@@ -2,7 +2,7 @@
 
 import { dateMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
-import { dayMs } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import { type Tenant, type TenantRecord, usageKey } from '../rows/record.ts';

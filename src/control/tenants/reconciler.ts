@@ -15,7 +15,7 @@ import { finishReplacement } from './replace.ts';
 import { finishChange, finishCreation, finishPurge, maintainDeleted } from './steps.ts';
 
 /** The longest that a purge waits for the final backup, so that the destination cannot prevent an erasure. */
-const finalBackupWaitMs = 6 * 3_600_000;
+export const finalBackupWaitMs = 6 * 3_600_000;
 const finalBackupPollMs = 300_000;
 
 export const tenantReconciler: Reconciler = {

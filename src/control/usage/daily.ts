@@ -8,7 +8,8 @@
 
 import { steadyMs } from '../../api/clock.ts';
 import { isScratchId } from '../../api/drill.ts';
-import { type CountedDay, type CountedUse, dayMs } from '../../api/usage.ts';
+import type { CountedDay, CountedUse } from '../../api/usage.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { agreedTime } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';

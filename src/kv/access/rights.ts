@@ -3,7 +3,7 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import type { CallerRightsSchema } from '../../api/gen/member_pb.js';
 import { TokenScope } from '../../api/gen/tenant_pb.js';
-import { endOfKeys, fromLatin1, IntervalSet } from '../../api/util/intervals.ts';
+import { endOfKeys, fromBinaryString, IntervalSet } from '../../api/util/intervals.ts';
 import type { Grants } from '../state/auth/grants.ts';
 import { claimsOf } from '../state/auth/tokens.ts';
 import type { Store } from '../state/store.ts';
@@ -53,8 +53,8 @@ function grantsOf({ auth, tokens }: Store, caller: Caller | null): Grants {
 
 function intervalsOf(set: IntervalSet): { key: Uint8Array; rangeEnd: Uint8Array }[] {
   return set.list().map(([begin, end]) => ({
-    key: begin === '' ? new Uint8Array(1) : fromLatin1(begin),
-    rangeEnd: end === endOfKeys ? new Uint8Array(1) : fromLatin1(end),
+    key: begin === '' ? new Uint8Array(1) : fromBinaryString(begin),
+    rangeEnd: end === endOfKeys ? new Uint8Array(1) : fromBinaryString(end),
   }));
 }
 

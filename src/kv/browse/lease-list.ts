@@ -6,7 +6,7 @@ import {
   type ListLeases,
   ShownLeaseSchema,
 } from '../../api/gen/browse_pb.js';
-import { endOfKeys, fromLatin1, type IntervalSet } from '../../api/util/intervals.ts';
+import { endOfKeys, fromBinaryString, type IntervalSet } from '../../api/util/intervals.ts';
 import { firstAttached } from '../state/attachments.ts';
 import { type AnyLease, listLeases } from '../state/key-leases.ts';
 import type { Store } from '../state/store.ts';
@@ -70,7 +70,10 @@ function keysOf(
   const keys: Uint8Array[] = [];
   for (const [begin, end] of readable.list()) {
     if (keys.length === atMost) break;
-    const bounds = [fromLatin1(begin), end === endOfKeys ? null : fromLatin1(end)] as const;
+    const bounds = [
+      fromBinaryString(begin),
+      end === endOfKeys ? null : fromBinaryString(end),
+    ] as const;
     keys.push(...firstAttached(store, id.toString(), bounds, atMost - keys.length));
   }
   return keys;

@@ -21,7 +21,7 @@ import {
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
 } from '../../api/gen/rpc_pb.js';
-import { binaryString, fromLatin1, type IntervalSet } from '../../api/util/intervals.ts';
+import { binaryString, fromBinaryString, type IntervalSet } from '../../api/util/intervals.ts';
 import type { SqlValue } from '../common/sql.ts';
 import { perSet } from '../common/table-sets.ts';
 import { timeOf } from '../reads/revision-times.ts';
@@ -90,7 +90,7 @@ export function* lockPage(
   for (const [at, name] of names.entries()) {
     const isFull = budget.bytesSpent >= pageBytesMax || store.sql.work - workBefore >= pageWorkMax;
     if (at === limit || (at > 0 && isFull)) {
-      page.next = fromLatin1(names[at - 1] as string);
+      page.next = fromBinaryString(names[at - 1] as string);
       break;
     }
     const lock = yield* lockOf(store, browse, name, budget, remainingTtlOf);
@@ -145,8 +145,8 @@ function* lockOf(
   remainingTtlOf: RemainingTtlOf,
 ): Generator<void, Outcome<ShownLock | null>> {
   const request = create(RangeRequestSchema, {
-    key: fromLatin1(`${lockName}/`),
-    rangeEnd: fromLatin1(`${lockName}0`),
+    key: fromBinaryString(`${lockName}/`),
+    rangeEnd: fromBinaryString(`${lockName}0`),
     limit: BigInt(contendersMax),
     sortTarget: SortTarget.CREATE,
     sortOrder: SortOrder.ASCEND,
@@ -162,6 +162,10 @@ function* lockOf(
     const sinceMs = BigInt(timeOf(store, Number(kv.createRevision)) ?? 0);
     return create(LockPlaceSchema, { kv, sinceMs, ttl: BigInt(lease ? remainingTtlOf(lease) : 0) });
   });
-  const lock = create(ShownLockSchema, { name: fromLatin1(lockName), places: contenders, count });
+  const lock = create(ShownLockSchema, {
+    name: fromBinaryString(lockName),
+    places: contenders,
+    count,
+  });
   return { ok: true, response: lock };
 }

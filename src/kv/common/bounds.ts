@@ -1,5 +1,5 @@
 /** The key interval that a request names by `key` and `range_end`, in etcd's notation. */
-import { compareBytes } from '../../api/util/bytes.ts';
+import { compareBytes, keyAfter } from '../../api/util/bytes.ts';
 
 /** A half-open interval in byte order. If `end` is null, it extends to the end of the key space. */
 export interface Bounds {
@@ -14,13 +14,6 @@ export function boundsOf(key: Uint8Array, rangeEnd: Uint8Array): Bounds {
   if (rangeEnd.length === 0) return { start: key, end: keyAfter(key), single: true };
   const unbounded = rangeEnd.length === 1 && rangeEnd[0] === 0;
   return { start: key, end: unbounded ? null : rangeEnd, single: false };
-}
-
-/** Returns the smallest key that is greater than `key`. */
-export function keyAfter(key: Uint8Array): Uint8Array {
-  const next = new Uint8Array(key.length + 1);
-  next.set(key);
-  return next;
 }
 
 export function isIn({ start, end }: Pick<Bounds, 'start' | 'end'>, key: Uint8Array): boolean {

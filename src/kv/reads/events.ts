@@ -1,7 +1,8 @@
 /** Encodes changes as etcd's watch events. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { Event_EventType, EventSchema, type KeyValue } from '../../api/gen/mvcc_pb.js';
-import { type Bounds, keyAfter } from '../common/bounds.ts';
+import { keyAfter } from '../../api/util/bytes.ts';
+import type { Bounds } from '../common/bounds.ts';
 import { markPastFixed } from '../state/ended-leases.ts';
 import { readLive } from '../state/lookup.ts';
 import { keyValue } from '../state/reply.ts';

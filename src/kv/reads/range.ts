@@ -17,8 +17,9 @@ import {
   RangeRequest_SortTarget as SortTarget,
 } from '../../api/gen/rpc_pb.js';
 import { valueBytesPerVersion } from '../../api/limits.ts';
+import { keyAfter } from '../../api/util/bytes.ts';
 import { deadlineRulesVersion, sizeLimitRulesVersion } from '../common/batch.ts';
-import { type Bounds, boundsOf, keyAfter } from '../common/bounds.ts';
+import { type Bounds, boundsOf } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
 import { TopN } from '../common/top-n.ts';
 import { markPastFixed } from '../state/ended-leases.ts';

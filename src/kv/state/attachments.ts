@@ -11,9 +11,9 @@
  * key that is attached and deleted between two saves never gets a row. Nor does the first key of a
  * fixed lease, which is stored with the lease.
  */
-import { bytesEqual, compareBytes } from '../../api/util/bytes.ts';
-import { binaryString, fromLatin1 } from '../../api/util/intervals.ts';
-import { isIn, keyAfter } from '../common/bounds.ts';
+import { bytesEqual, compareBytes, keyAfter } from '../../api/util/bytes.ts';
+import { binaryString, fromBinaryString } from '../../api/util/intervals.ts';
+import { isIn } from '../common/bounds.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { defaultPageLimits } from '../storage/limits.ts';
 import type { Progress } from '../storage/schema.ts';
@@ -148,7 +148,7 @@ export class Attachments {
     const { clearedTo } = unsaved;
     if (lastName === null) unsaved.clearedTo = 'end';
     else if (clearedTo === null || (clearedTo !== 'end' && binaryString(clearedTo) < lastName))
-      unsaved.clearedTo = fromLatin1(lastName);
+      unsaved.clearedTo = fromBinaryString(lastName);
   }
 
   /** An upper bound for the number of keys of a lease, capped at `atMost`. */
@@ -183,7 +183,7 @@ export class Attachments {
     const last = rows.at(-1);
     const next = last && (rows.length === rowsMax || bytes > bytesMax) ? keyAfter(last) : null;
     const keys = unsaved ? merged(rows, unsaved, start, next ?? end) : rows;
-    const key = inline === '' ? null : fromLatin1(inline);
+    const key = inline === '' ? null : fromBinaryString(inline);
     if (
       key &&
       isIn({ start, end: next ?? end }, key) &&
@@ -197,7 +197,7 @@ export class Attachments {
   /** The attachments that have no row yet. */
   *added(): Generator<Attachment, void> {
     for (const [lease, { added }] of this.unsaved)
-      for (const name of added) yield { lease, key: fromLatin1(name) };
+      for (const name of added) yield { lease, key: fromBinaryString(name) };
   }
 
   /** Must be called in the transaction that saves the progress. */
@@ -208,9 +208,9 @@ export class Attachments {
       if (cleared === 'end') sql.runIdempotent(deleteLease, lease);
       else {
         if (cleared) sql.runIdempotent(deleteUpTo, lease, cleared);
-        for (const name of removed) sql.runIdempotent(deleteRow, lease, fromLatin1(name));
+        for (const name of removed) sql.runIdempotent(deleteRow, lease, fromBinaryString(name));
       }
-      for (const name of added) sql.runIdempotent(insertRow, lease, fromLatin1(name));
+      for (const name of added) sql.runIdempotent(insertRow, lease, fromBinaryString(name));
     }
     this.discardUnsaved();
   }
@@ -259,7 +259,7 @@ function merged(
   }
   const [from, before] = [binaryString(start), end && binaryString(end)];
   for (const name of added)
-    if (name >= from && (before === null || name < before)) keys.set(name, fromLatin1(name));
+    if (name >= from && (before === null || name < before)) keys.set(name, fromBinaryString(name));
   return [...keys].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, key]) => key);
 }
 

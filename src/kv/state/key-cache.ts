@@ -7,7 +7,7 @@ import { CacheAccount } from '../../api/memory/account.ts';
 /** Keys are named by binary strings. */
 export class KeyCache<Value> {
   private readonly generationSize: number;
-  private readonly bytesOf: (value: Value) => number;
+  private readonly sizeOf: (value: Value) => number;
   private young = new Map<string, Value>();
   private old = new Map<string, Value>();
   private youngBytes = 0;
@@ -15,10 +15,10 @@ export class KeyCache<Value> {
   private oldBytes = 0;
   private readonly account = new CacheAccount(this);
 
-  /** `bytesOf` estimates the memory of an entry, apart from its name. */
-  constructor(generationSize: number, bytesOf: (value: Value) => number) {
+  /** `sizeOf` estimates the memory of an entry, apart from its name. */
+  constructor(generationSize: number, sizeOf: (value: Value) => number) {
     this.generationSize = generationSize;
-    this.bytesOf = bytesOf;
+    this.sizeOf = sizeOf;
   }
 
   /** Returns undefined on a cache miss. */
@@ -31,7 +31,7 @@ export class KeyCache<Value> {
   keep(name: string, value: Value): void {
     const { size } = this.young;
     if (this.young.set(name, value).size === size) return;
-    this.youngBytes += name.length + this.bytesOf(value);
+    this.youngBytes += name.length + this.sizeOf(value);
     if (this.young.size >= this.generationSize) {
       [this.old, this.oldBytes] = [this.young, this.youngBytes];
       [this.young, this.youngBytes] = [new Map(), 0];
@@ -44,7 +44,7 @@ export class KeyCache<Value> {
     const value = this.young.get(name);
     if (value === undefined) return;
     this.young.delete(name);
-    this.youngBytes -= name.length + this.bytesOf(value);
+    this.youngBytes -= name.length + this.sizeOf(value);
     this.account.set(this.youngBytes + this.oldBytes);
   }
 

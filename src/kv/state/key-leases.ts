@@ -1,7 +1,7 @@
 /** Operations that involve both ordinary and fixed leases, which share one space of IDs. */
 
 import { deadlineOf, fixedLeaseId, isFixedLeaseIdOf, minTtlMs } from '../../api/fixed-leases.ts';
-import { fromLatin1 } from '../../api/util/intervals.ts';
+import { fromBinaryString } from '../../api/util/intervals.ts';
 import { isShared } from './attachments.ts';
 import type { FixedLease } from './fixed-leases.ts';
 import type { Lease } from './leases.ts';
@@ -84,7 +84,7 @@ export function convertLease(
     ttl: Math.max(describe(lease).ttl, minTtl),
     grant: index,
   });
-  if (key !== '') attachments.add({ lease: id, key: fromLatin1(key) });
+  if (key !== '') attachments.add({ lease: id, key: fromBinaryString(key) });
 }
 
 function describe([id, ttlMs]: FixedLease): AnyLease {

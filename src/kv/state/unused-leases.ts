@@ -2,7 +2,7 @@
  * Finds the fixed leases that no key has at any readable revision (docs/decisions/deadlines.md). Members
  * remember different former keys of a lease, so the leader runs this search and replicates the result.
  */
-import { fromLatin1 } from '../../api/util/intervals.ts';
+import { fromBinaryString } from '../../api/util/intervals.ts';
 import { endOf, type Position } from '../common/position.ts';
 import { attachedKeys } from './attachments.ts';
 import type { FixedLease } from './fixed-leases.ts';
@@ -47,10 +47,10 @@ export function hasKeys(store: Store, id: string): boolean {
 function useOf(store: Store, [id, , key, hasRows]: FixedLease): 'used' | 'unused' | 'unknown' {
   if (key === '' || hasRows) return hasKeys(store, id) ? 'used' : 'unknown';
   const { versions, progress } = store;
-  const latest = versions.at(fromLatin1(key), progress.revision);
+  const latest = versions.at(fromBinaryString(key), progress.revision);
   if (latest?.lease === id) return 'used';
   if (!latest || latest.rev <= progress.compactRevision) return 'unused';
-  return versions.at(fromLatin1(key), latest.rev - 1)?.lease === id ? 'used' : 'unknown';
+  return versions.at(fromBinaryString(key), latest.rev - 1)?.lease === id ? 'used' : 'unknown';
 }
 
 /** A key has lost each of these leases. The history shows whether it did so after the compact revision. */

@@ -1,9 +1,9 @@
 /** Reads the keys of an interval as they were at one revision, in key order and in pages. */
 
 import { valueBytesPerVersion } from '../../api/limits.ts';
-import { compareBytes } from '../../api/util/bytes.ts';
+import { compareBytes, keyAfter } from '../../api/util/bytes.ts';
 import { binaryString } from '../../api/util/intervals.ts';
-import { type Bounds, isIn, keyAfter } from '../common/bounds.ts';
+import { type Bounds, isIn } from '../common/bounds.ts';
 import type { SetSql } from '../common/table-sets.ts';
 import type { PageLimits } from './limits.ts';
 import { keyCountDeltaOf, lastOf } from './memtable.ts';

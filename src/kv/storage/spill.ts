@@ -8,10 +8,10 @@
  * over the rows finds a key, and only one row is in memory at a time.
  */
 
-import { compareBytes } from '../../api/util/bytes.ts';
+import { compareBytes, keyAfter } from '../../api/util/bytes.ts';
 import { binaryString } from '../../api/util/intervals.ts';
 import { lowerBound } from '../../api/util/lower-bound.ts';
-import { type Bounds, keyAfter } from '../common/bounds.ts';
+import type { Bounds } from '../common/bounds.ts';
 import type { Sql } from '../common/sql.ts';
 import type { PackedLimits } from './limits.ts';
 import type { Latest } from './page-types.ts';

@@ -5,8 +5,7 @@
 
 import { dateMs } from '../../api/clock.ts';
 import { type Admin, dailyUsage } from '../../api/responses/admin.ts';
-import { dayMs } from '../../api/usage.ts';
-import { parsePointInTime } from '../../api/util/parse-time.ts';
+import { dayMs, parsePointInTime } from '../../api/util/parse-time.ts';
 import { type InvalidRow, parseEach } from '../../control/parse-row.ts';
 import { keyAfter, prefixEnd, type Row, readRows } from '../../control/registry.ts';
 import { parseUsageHistory, usedKey } from '../../control/rows/used.ts';

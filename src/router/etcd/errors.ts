@@ -55,8 +55,8 @@ export function codeOf(response: Response): GrpcCode | undefined {
 }
 
 export function namedError(name: EtcdErrorName, reason?: string): Response {
-  const { code, message } = etcdErrors[name];
-  const response = gatewayError(code, reason ? `${message}: ${reason}` : message);
+  const { code, message } = withReason(name, reason);
+  const response = gatewayError(code, message);
   if (name === 'RateLimited')
     for (const [header, value] of Object.entries(rateHeaders)) response.headers.set(header, value);
   return response;
@@ -67,8 +67,12 @@ export function namedError(name: EtcdErrorName, reason?: string): Response {
  * of all versions expect.
  */
 export function streamError(name: EtcdErrorName, reason?: string): string {
+  return lineOf(withReason(name, reason));
+}
+
+function withReason(name: EtcdErrorName, reason?: string): ErrorDefinition {
   const { code, message } = etcdErrors[name];
-  return lineOf({ code, message: reason ? `${message}: ${reason}` : message });
+  return { code, message: reason ? `${message}: ${reason}` : message };
 }
 
 function lineOf({ code, message }: ErrorDefinition): string {

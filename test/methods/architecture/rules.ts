@@ -127,7 +127,7 @@ const entry: Layer = {
     'node-do',
     'api',
   ],
-  packages: ['cloudflare:workers'],
+  packages: ['cloudflare:workers', '@bufbuild/protobuf/wire'],
   deterministic: false,
 };
 
@@ -159,8 +159,8 @@ const forbiddenNames: readonly RegExp[] = [
   /\bcloudflare:/,
 ];
 
-/** The console may import the types of the API's responses, which add nothing to its bundle. */
-const responseTypeImports = /^import type [^;]*\/api\/responses\/[^;]*;/gm;
+/** The console may import the types of the API's responses, which add nothing to its bundle, and its utilities. */
+const consoleApiImports = /^import (type [^;]*\/api\/responses|[^;]*\/api\/util)\/[^;]*;/gm;
 
 /** The code outside the Worker reads the environment of its own process. */
 const workerLayers = [null, 'api', 'control', 'group', 'node-do', 'router', 'watch'];
@@ -181,7 +181,7 @@ export function violations(path: string, source: string): string[] {
   const topLayer = { 'member-node.ts': memberEntry, 'kv-entrypoint.ts': kvEntry }[path] ?? entry;
   const layer = layerName === null ? topLayer : layers[layerName];
   if (layer === undefined) return [`${path}: src/${layerName} is not a layer`];
-  const checked = layerName === 'console' ? source.replace(responseTypeImports, '') : source;
+  const checked = layerName === 'console' ? source.replace(consoleApiImports, '') : source;
   const found = importsOf(checked).flatMap((specifier) => {
     const violation = importViolation(path, layerName, layer, specifier);
     return violation === null ? [] : [`${path}: ${violation}`];

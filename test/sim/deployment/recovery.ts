@@ -1,6 +1,7 @@
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
+import { finalBackupWaitMs } from '../../../src/control/tenants/reconciler.ts';
 import { isKnownAsDamaged } from '../damage.ts';
 import { hour } from '../disaster.ts';
 import { access, hurry, keys } from './clients.ts';
@@ -20,8 +21,6 @@ import { sourceOf } from './safety.ts';
 
 /** Longer than the longest backoff of a job. */
 const settleMs = 2 * hour;
-/** A purge waits this long for the final backup of a tenant that cannot be read. */
-const finalBackupWaitMs = 6 * hour;
 /** A router with an old cache may fail a request while it finds the tenant and its leader. */
 const attemptsMax = 3;
 

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { steadyMs } from '../../../api/clock.ts';
 import type { Tenant } from '../../../api/responses/tenant.ts';
 import { mapSettings } from '../../../api/tenant-settings.ts';
+import { inParallel } from '../../../api/util/in-parallel.ts';
 import { QuorateError } from '../../../client/index.ts';
 import { adminTimeoutMs, type Endpoint, requestJson, tenantPath } from '../requests.ts';
 import { exitCodeOf, explainError } from '../run.ts';
@@ -47,21 +48,14 @@ export async function execute(
   const deletions = steps.filter(({ action }) => action === 'delete');
   await inParallel(
     steps.filter(({ action }) => action !== 'delete'),
+    concurrency,
     attempt,
   );
   if (pending.length > 0 && process.stderr.isTTY)
     console.error(`waiting for ${pending.map(({ name }) => name).join(', ')}`);
   await waitFor(endpoint, file, pending, report);
   isStopped ||= hasFailed;
-  await inParallel(deletions, attempt);
-}
-
-async function inParallel(steps: readonly PlanStep[], work: (step: PlanStep) => Promise<void>) {
-  const queue = steps.values();
-  const worker = async () => {
-    for (const step of queue) await work(step);
-  };
-  await Promise.all(Array.from({ length: concurrency }, worker));
+  await inParallel(deletions, concurrency, attempt);
 }
 
 const ifMatch = ({ revision }: Tenant) => ({ 'if-match': `"${revision}"` });
@@ -124,7 +118,7 @@ async function waitFor(
   };
   for (let pauseMs = pollMs.first; waiting.size > 0; pauseMs = Math.min(2 * pauseMs, pollMs.max)) {
     await sleep(pauseMs);
-    await inParallel([...waiting.keys()], async (step) => {
+    await inParallel(waiting.keys(), concurrency, async (step) => {
       const result = await poll(step);
       if (result === null) return;
       waiting.delete(step);

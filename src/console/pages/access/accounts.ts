@@ -1,7 +1,9 @@
 /** Reads and changes users and roles through etcd's auth API, in which keys are base64. */
+
+import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
+import { prefixEnd } from '../../../api/util/bytes.ts';
 import { displayName, nameOf, nameToBytes } from '../../core/names.ts';
 import { baseOf, call, RequestError } from '../../core/service.ts';
-import { decode } from '../keys/state/wire.ts';
 
 export interface Permission {
   /** Defaults to READ. */
@@ -84,11 +86,11 @@ export const permissionLabel = ({ permType = 'READ' }: Permission): string =>
 
 /** Returns a label such as "config/…" or "all keys". */
 export function displayPermissionRange({ key, range_end: end }: Permission): string {
-  const name = displayName(nameOf(decode(key)));
+  const name = displayName(nameOf(base64Decode(key)));
   if (!end) return name;
   if (end === everything) return key === everything ? 'all keys' : `keys from ${name}`;
-  if (end === rangeEndOf(decode(key))) return `${name}…`;
-  return `${name} to ${displayName(nameOf(decode(end)))}`;
+  if (end === rangeEndOf(base64Decode(key))) return `${name}…`;
+  return `${name} to ${displayName(nameOf(base64Decode(end)))}`;
 }
 
 /** A single zero byte means both the start and the end of the key space. */
@@ -97,13 +99,7 @@ const everything = 'AA==';
 /** Returns the range of keys with a prefix, or all keys if the prefix is empty. */
 export function prefixRange(prefix: string): Pick<Permission, 'key' | 'range_end'> {
   if (prefix === '') return { key: everything, range_end: everything };
-  return { key: encode(nameToBytes(prefix)), range_end: rangeEndOf(nameToBytes(prefix)) };
+  return { key: base64Encode(nameToBytes(prefix)), range_end: rangeEndOf(nameToBytes(prefix)) };
 }
 
-function rangeEndOf(prefix: Uint8Array): string {
-  const last = prefix.findLastIndex((byte) => byte < 0xff);
-  if (last < 0) return everything;
-  return encode(prefix.slice(0, last + 1).map((byte, at) => (at === last ? byte + 1 : byte)));
-}
-
-const encode = (bytes: Uint8Array): string => btoa(String.fromCharCode(...bytes));
+const rangeEndOf = (prefix: Uint8Array): string => base64Encode(prefixEnd(prefix));

@@ -7,13 +7,13 @@ import type { KeyInterval } from '../../../api/gen/browse_pb.js';
 import { type CallerRights, CallerRightsSchema } from '../../../api/gen/member_pb.js';
 import { TokenScope } from '../../../api/gen/tenant_pb.js';
 import { defaultTenant, isDefaultId, tenantPattern } from '../../../api/member.ts';
-import { compareBytes } from '../../../api/util/bytes.ts';
+import { compareBytes, keyAfter } from '../../../api/util/bytes.ts';
 import { isProduction } from '../../../control/tenants/production.ts';
 import { prepareRead } from '../../../group/prepare.ts';
 import { isCustomer } from '../../auth/credentials.ts';
 import { utf8Text } from '../../http/query.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';
-import { isOpen, keyAfter, withPrefix } from '../keys/interval.ts';
+import { isOpen, withPrefix } from '../keys/interval.ts';
 
 const scopeNames = {
   [TokenScope.NONE]: null,

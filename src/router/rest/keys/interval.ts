@@ -3,7 +3,7 @@
  * in etcd, where the end "\0" means "to the last key".
  */
 
-import { compareBytes } from '../../../api/util/bytes.ts';
+import { compareBytes, prefixEnd } from '../../../api/util/bytes.ts';
 import { Refusal } from '../../routing/problems.ts';
 
 export interface Interval {
@@ -71,26 +71,6 @@ export function withPrefix(prefix: Uint8Array): Interval {
   return prefix.length === 0
     ? { key: zero, rangeEnd: zero }
     : { key: prefix, rangeEnd: prefixEnd(prefix) };
-}
-
-/** The first key after all keys that begin with `prefix`; "\0" if there is none. */
-export function prefixEnd(prefix: Uint8Array): Uint8Array {
-  for (let i = prefix.length - 1; i >= 0; i--) {
-    const byte = prefix[i] ?? 0;
-    if (byte < 0xff) {
-      const end = prefix.slice(0, i + 1);
-      end[i] = byte + 1;
-      return end;
-    }
-  }
-  return zero;
-}
-
-/** The smallest key after `key`. */
-export function keyAfter(key: Uint8Array): Uint8Array {
-  const next = new Uint8Array(key.length + 1);
-  next.set(key);
-  return next;
 }
 
 export function contains({ key, rangeEnd }: Interval, candidate: Uint8Array): boolean {

@@ -7,20 +7,12 @@
  */
 import { KeyCountsSchema } from '../../../api/gen/browse_pb.js';
 import type { KeyValue } from '../../../api/gen/mvcc_pb.js';
-import { compareBytes } from '../../../api/util/bytes.ts';
+import { compareBytes, keyAfter, prefixEnd } from '../../../api/util/bytes.ts';
 import { prepareRead } from '../../../group/prepare.ts';
 import { type Call, type GroupResponse, safeNumber, sendRequest } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { notBefore } from '../../routing/read-options.ts';
-import {
-  indexOfBytes,
-  isOpen,
-  keyAfter,
-  overlap,
-  prefixEnd,
-  startsWith,
-  withPrefix,
-} from '../keys/interval.ts';
+import { indexOfBytes, isOpen, overlap, startsWith, withPrefix } from '../keys/interval.ts';
 import { keyText, type ListedKey } from '../keys/item.ts';
 import { type Cursor, encodeCursor } from './cursor.ts';
 import { type Folder, type ListQuery, pageRequest, pageResponse, readPage } from './page.ts';

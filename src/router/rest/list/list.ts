@@ -3,6 +3,7 @@
  * at it, so the whole list is one consistent snapshot.
  */
 import { KeyListSchema } from '../../../api/gen/browse_pb.js';
+import { keyAfter } from '../../../api/util/bytes.ts';
 import { prepareRange, prepareRead } from '../../../group/prepare.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';
 import {
@@ -22,7 +23,7 @@ import {
   readOptions,
 } from '../../routing/read-options.ts';
 import { pastQuery, revisionOf, withReadRevision } from '../history/at.ts';
-import { contains, type Interval, intervalOf, keyAfter } from '../keys/interval.ts';
+import { contains, type Interval, intervalOf } from '../keys/interval.ts';
 import {
   type Cursor,
   cursor,

@@ -7,6 +7,7 @@ import {
   RangeRequestSchema,
   RangeRequest_SortTarget as Target,
 } from '../../../api/gen/rpc_pb.js';
+import { keyAfter } from '../../../api/util/bytes.ts';
 import { prepareRange } from '../../../group/prepare.ts';
 import { prefers } from '../../http/accept.ts';
 import {
@@ -18,7 +19,7 @@ import {
 } from '../../routing/call.ts';
 import { nextLink } from '../../routing/next-link.ts';
 import type { ReadOptions } from '../../routing/read-options.ts';
-import { type Interval, keyAfter } from '../keys/interval.ts';
+import type { Interval } from '../keys/interval.ts';
 import { type ListedKey, listedItemOf } from '../keys/item.ts';
 import type { Cursor } from './cursor.ts';
 

@@ -3,6 +3,7 @@
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { V1 } from '../../../../api/responses/v1.ts';
+import { dayMs } from '../../../../api/util/parse-time.ts';
 import { baseOf, call } from '../../../core/service.ts';
 import { useClock } from '../../../shared/clock.ts';
 import { useQuery } from '../../../shared/query.tsx';
@@ -10,7 +11,6 @@ import { formatRemaining, formatTimestamp } from '../../../shared/text.ts';
 
 /** The server needs some time to revoke an expired lease. */
 const graceMs = 2_000;
-const dayMs = 86_400_000;
 
 interface LeaseTimeProps {
   readonly tenant: string;

@@ -2,10 +2,11 @@
  * The key ranges that a caller may read or write. A token or user may have access to only parts of
  * a tenant.
  */
+
+import { compareBytes } from '../../../../api/util/bytes.ts';
 import type { Range } from '../../../../client/index.ts';
 import type { KeyRange } from '../../../core/caller.ts';
 import { displayName, folderOf, isBelow, nameToBytes } from '../../../core/names.ts';
-import { compareBytes } from '../write/steps.ts';
 import { nameIn, pathIn, percentEncode } from './wire.ts';
 
 /** A key range that the page displays as if it were the whole store. */

@@ -2,6 +2,8 @@
  * Caches the full values of keys, at the current or a past revision. The values that a screen needs
  * are fetched in batches.
  */
+
+import { base64Encode } from '@bufbuild/protobuf/wire';
 import { nameToBytes } from '../../../core/names.ts';
 import { baseOf, call, type RequestError } from '../../../core/service.ts';
 import { type Item, itemIn, type WireItem } from './wire.ts';
@@ -86,7 +88,7 @@ export class Values {
   private async read(batch: readonly (readonly [string, ValueRequest])[]): Promise<void> {
     const gets = batch.map(([, { name, at }]) => ({
       type: 'get',
-      key: btoa(String.fromCharCode(...nameToBytes(name))),
+      key: base64Encode(nameToBytes(name)),
       encoding: 'base64',
       ...(at !== null && { revision: at }),
     }));

@@ -1,4 +1,6 @@
 /** Converts the keys and items in `/v1` responses to the console's key names and items. */
+
+import { base64Decode } from '@bufbuild/protobuf/wire';
 import type { V1 } from '../../../../api/responses/v1.ts';
 import { textOf } from '../../../../transfer/entry.ts';
 import { keyName, nameOf, pathOf } from '../../../core/names.ts';
@@ -22,18 +24,18 @@ export interface Item extends Value {
 const encoder = new TextEncoder();
 
 export function nameIn({ key, key_encoding: encoding }: WireKey): string {
-  return encoding === 'base64' ? nameOf(decode(key)) : keyName(key);
+  return encoding === 'base64' ? nameOf(base64Decode(key)) : keyName(key);
 }
 
 /** Decodes a folder path or prefix. */
 export function pathIn({ key, key_encoding: encoding }: WireKey): string {
-  return encoding === 'base64' ? pathOf(decode(key)) : key;
+  return encoding === 'base64' ? pathOf(base64Decode(key)) : key;
 }
 
 export function itemIn(wire: WireItem): Item {
   const { value, encoding } = wire;
   const isText = value !== undefined && encoding !== 'base64';
-  const bytes = value === undefined ? null : isText ? encoder.encode(value) : decode(value);
+  const bytes = value === undefined ? null : isText ? encoder.encode(value) : base64Decode(value);
   return {
     name: nameIn(wire),
     revision: wire.mod_revision,
@@ -46,9 +48,6 @@ export function itemIn(wire: WireItem): Item {
     size: wire.size ?? bytes?.length ?? 0,
   };
 }
-
-export const decode = (text: string): Uint8Array =>
-  Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 
 /** Compares only the values, and ignores their keys and metadata. */
 export function isSameValue(first: Value, second: Value): boolean {

@@ -1,4 +1,6 @@
 /** Splits a set of changes into steps that each fit in one transaction. */
+
+import { compareBytes } from '../../../../api/util/bytes.ts';
 import type { Operation } from '../../../../client/index.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import type { Item } from '../state/wire.ts';
@@ -95,9 +97,4 @@ function splitIntoSteps(mutations: readonly Mutation[], keysMax: number): Mutati
 export function sortByKey(mutations: readonly Mutation[]): Mutation[] {
   const keys = mutations.map((mutation) => ({ mutation, key: nameToBytes(mutation.name) }));
   return keys.sort((a, b) => compareBytes(a.key, b.key)).map(({ mutation }) => mutation);
-}
-
-export function compareBytes(a: Uint8Array, b: Uint8Array): number {
-  const at = a.findIndex((byte, index) => byte !== b[index]);
-  return at < 0 ? a.length - b.length : (a[at] ?? 0) - (b[at] ?? -1);
 }
