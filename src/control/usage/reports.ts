@@ -93,7 +93,8 @@ export async function saveReport(
     return;
   // A higher revision would hide a deletion that the registry has lost, and reopen the group.
   const copies =
-    next.tenant.revision > record.tenant.revision && (await copiesAfterRecovery(context, id));
+    next.tenant.revision > record.tenant.revision &&
+    (await copiesAfterRecovery(context, record.tenant.id));
   if (copies && hasMissedClosure(record, copies.status, copies.newest)) return;
   const { modRevision } = record;
   const nowMs = dateMs();
