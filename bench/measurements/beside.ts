@@ -29,6 +29,8 @@ export interface BesideLine {
   readonly clients: number;
   readonly pairs: number;
   readonly errors: number;
+  /** The median of each side's requests per second. */
+  readonly opsPerSecond: Readonly<Record<keyof Pair, number>>;
   /** CPU time per request in microseconds. Null where /proc does not show it. */
   readonly cpuUs: { readonly own: number; readonly other: number } | null;
   /** Bytes per request that V8 promoted to its old generation. Null where that is not traced. */
@@ -51,7 +53,7 @@ interface BesideTask extends Pick<ThroughputTask, 'workload' | 'generators' | 'l
 const warmUpRounds = 2;
 const roundsMin = 3;
 /** Long enough for several full garbage collections. */
-const openLoopSeconds = 8;
+const openLoopSeconds = 30;
 
 interface Server extends Contender {
   /** Undefined for this checkout. */
@@ -90,7 +92,7 @@ export async function measureBeside(
       }
     }
   }
-  const contenders = servers.filter(({ name }) => name === 'quorate' || name === 'etcd');
+  const contenders = servers.filter(({ headers }) => !headers);
   const pace = { workload, perSecond: beside.rate, seconds: openLoopSeconds };
   const paced = beside.rate > 0 ? await measureOpenLoop({ contenders, ...pace, log }) : [];
   await stop();
@@ -128,12 +130,14 @@ function isBaseline(other: Server, own: Server): boolean {
 function lineOf(op: Operation, clients: number, own: Series, other: Series): BesideLine {
   const perRequest = ({ promotedBytes, rounds }: Series) =>
     Math.round(promotedBytes / rounds.reduce((sum, round) => sum + round.operations, 0)) || null;
+  const speed = ({ rounds }: Series) => Math.round(median(rounds.map((one) => one.opsPerSecond)));
   return {
     bench: 'beside',
     contender: own.server.name,
     other: other.server.checkout ?? other.server.name,
     op,
     clients,
+    opsPerSecond: { own: speed(own), other: speed(other) },
     promotedBytes: { own: perRequest(own), other: perRequest(other) },
     ...compare(own.rounds.map((round, at) => ({ own: round, other: other.rounds[at] as Round }))),
   };

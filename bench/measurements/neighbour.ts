@@ -66,7 +66,7 @@ export async function measureNeighbour({
       const loading = state.isLoaded ? load(seconds + 1) : null;
       const pace = { workload, perSecond, seconds, isRandom: true };
       const measure = async (op: Operation) => {
-        const { timesMs, errors } = await openLoop(`${service.url}/t/quiet`, op, pace);
+        const { timesMs, errors } = await openLoop([`${service.url}/t/quiet`], op, pace);
         if (errors > 0) throw new Error(`${errors} of the ${op}s failed`);
         results[index]?.[op].push(percentile(timesMs, 99));
       };

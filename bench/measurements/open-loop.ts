@@ -33,7 +33,7 @@ export interface Pace {
 }
 
 export interface OpenLoopTask extends Pace {
-  readonly contenders: readonly (Pick<Contender, 'name' | 'url'> &
+  readonly contenders: readonly (Pick<Contender, 'name' | 'url' | 'urls'> &
     Pick<OpenLoopLine, 'checkout'>)[];
   readonly log: (text: string) => void;
 }
@@ -47,7 +47,7 @@ export async function measureOpenLoop(task: OpenLoopTask): Promise<OpenLoopLine[
   for (const op of operations) {
     for (const contender of task.contenders) {
       if (protocolOf[contender.name] !== 'json') continue;
-      const { timesMs, errors } = await openLoop(contender.url, op, task);
+      const { timesMs, errors } = await openLoop(contender.urls ?? [contender.url], op, task);
       const [p50Ms, p99Ms] = [50, 99].map((percent) => {
         return Number(percentile(timesMs, percent).toFixed(2));
       }) as [number, number];
@@ -60,8 +60,9 @@ export async function measureOpenLoop(task: OpenLoopTask): Promise<OpenLoopLine[
   return lines;
 }
 
+/** The requests go to each of `urls` in turn. */
 export async function openLoop(
-  url: string,
+  urls: readonly string[],
   op: Operation,
   { workload, perSecond, seconds, isRandom = false }: Pace,
 ): Promise<{ timesMs: number[]; errors: number }> {
@@ -78,10 +79,12 @@ export async function openLoop(
     const early = due - performance.now();
     if (early > 0) await sleep(early);
     const body = bodies[Math.floor(Math.random() * bodies.length)] as string;
-    const call = post(agent, url + operationPath[op], body).then((isOk) => {
-      timesMs.push(performance.now() - due);
-      if (!isOk) errors += 1;
-    });
+    const call = post(agent, urls[calls.length % urls.length] + operationPath[op], body).then(
+      (isOk) => {
+        timesMs.push(performance.now() - due);
+        if (!isOk) errors += 1;
+      },
+    );
     calls.push(call);
   }
   await Promise.all(calls);

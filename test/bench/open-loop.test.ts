@@ -4,18 +4,19 @@ import type { AddressInfo } from 'node:net';
 import { expect, it } from 'vitest';
 import { measureOpenLoop } from '../../bench/measurements/open-loop.ts';
 
-it('an open loop sends every request that is due, and counts non-200 responses as errors', {
+it('an open loop sends every request that is due, to each node in turn, and counts non-200 responses as errors', {
   tags: 'long',
 }, async () => {
-  let requests = 0;
+  const requests = { a: 0, b: 0 };
   const server = createServer((request, response) => {
-    requests += 1;
-    response.statusCode = request.url === '/v3/kv/put' ? 503 : 200;
+    requests[request.url?.startsWith('/a/') ? 'a' : 'b'] += 1;
+    response.statusCode = request.url?.endsWith('/v3/kv/put') ? 503 : 200;
     response.end('{}');
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;
-  const contender = { name: 'etcd' as const, url: `http://127.0.0.1:${port}` };
+  const url = `http://127.0.0.1:${port}`;
+  const contender = { name: 'etcd' as const, url, urls: [`${url}/a`, `${url}/b`] };
   const workload = { bodies: { put: ['{}'], get: ['{}'] } };
   const lines = await measureOpenLoop({
     contenders: [contender],
@@ -25,7 +26,7 @@ it('an open loop sends every request that is due, and counts non-200 responses a
     log: () => {},
   });
   server.close();
-  expect(requests).toBe(200);
+  expect(requests).toEqual({ a: 100, b: 100 });
   expect(lines).toMatchObject([
     { op: 'put', errors: 100 },
     { op: 'get', errors: 0 },
