@@ -15,8 +15,8 @@ import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
 import type { SettingName } from './api/settings.ts';
 import { namespaceIdOf } from './api/stubs.ts';
 import { perTick } from './api/util/per-tick.ts';
-import { idOf, registeredIdOf } from './control/tenants/names.ts';
-import { ownIdOf } from './control/tenants/own.ts';
+import { cachedIdOf, idOf, registeredIdOf } from './control/tenants/names.ts';
+import { ownIdOf, unlessCreating } from './control/tenants/own.ts';
 import { serveAdmin } from './router/admin/table.ts';
 import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from './router/env.ts';
 import { withInstantBody, withInstantText } from './router/http/in-memory.ts';
@@ -326,7 +326,7 @@ export function openStore(
   const envFor = (request: Request, init?: RequestInit) =>
     init?.cf ? trustedEnv(storeEnv, request) : storeEnv;
 
-  async function serveOwn(url: string, init?: RequestInit): Promise<Response> {
+  async function serveOwn(url: string, init?: RequestInit & { attemptMs?: number }) {
     const request = ownRequest(url, init);
     const site = {
       name: tenant,
@@ -338,7 +338,14 @@ export function openStore(
     const located = envFor(request, init);
     const lookUp = () =>
       create ? ownIdOf(located, tenant, onCreate) : registeredIdOf(located, tenant);
-    return withInstantText(await send(request, site, located, () => sharedLookUp(lookUp), true));
+    const findId = () => {
+      const id = sharedLookUp(lookUp);
+      // Only the client library sets `attemptMs`. Other callers would not retry.
+      if (!init?.attemptMs || !create || cachedIdOf(located, tenant)) return id;
+      keepGoing(id.catch(() => {}));
+      return unlessCreating(tenant, id, init.attemptMs);
+    };
+    return withInstantText(await send(request, site, located, findId, true));
   }
 
   /** Serves `connectAdmin` without the router, which would add the console and etcd's API to the bundle. */

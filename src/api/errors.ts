@@ -334,3 +334,6 @@ export type EtcdErrorName = keyof typeof etcdErrors;
 export function isEtcdErrorName(name: string): name is EtcdErrorName {
   return Object.hasOwn(etcdErrors, name);
 }
+
+/** The detail of a NoLeader error that is not an outage. Routers of other versions compare it. */
+export const beingCreated = 'the tenant is being created; retry the request';

@@ -8,9 +8,9 @@
 import { cacheOwnerOf } from './cache-owner.ts';
 import { type CallOptions, Calls } from './calls.ts';
 import { type Items, readItems, settingOf, valuesOf } from './config.ts';
-import { abortedBy, deadline, type Limits, timedOut, within } from './deadline.ts';
+import { abortedBy, deadline, type Limits, startsOver, timedOut, within } from './deadline.ts';
 import { QuorateError } from './errors.ts';
-import { isOutOfSubrequests } from './failures.ts';
+import { isCreating, isOutOfSubrequests } from './failures.ts';
 import { type Heartbeat, heartbeat } from './heartbeat.ts';
 import { parsed } from './item.ts';
 import { rangeQuery } from './query.ts';
@@ -132,10 +132,12 @@ export async function cachedConfig<T extends object>(
   const source = { settings, prefix, entry, waitUntil };
   const hasFallback = entry.latest || options[hasDefaults];
   const limits = client.begin(
-    { ...whole, timeout: timeout ?? (hasFallback ? revalidateWithin : undefined) },
+    { ...whole, ...(!timeout && hasFallback && { timeout: revalidateWithin, [startsOver]: true }) },
     settings.listMs,
   );
-  const failure = await refresh(source, maxAgeMs, limits, options);
+  let failure = await refresh(source, maxAgeMs, limits, options);
+  if (startsOver in limits && isCreating(failure))
+    failure = await revalidate(source, { ...whole, timeout: '10s' });
   if (entry.denial || !entry.latest) throw entry.denial ?? failure;
   const outage = failure ?? entry.outage?.error ?? null;
   if (!schema) return configOf(entry, entry.latest, outage);

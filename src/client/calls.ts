@@ -8,13 +8,14 @@
  * response that the service stores under the idempotency key settles the call.
  */
 
-import { abortedBy, deadline, type Limits, timedOut, within } from './deadline.ts';
+import { abortedBy, deadline, type Limits, startsOver, timedOut, within } from './deadline.ts';
 import { type Failure, invalid, type QuorateError } from './errors.ts';
 import {
   type AttemptFailure,
   amended,
   errorOf,
   interruption,
+  isCreating,
   isNodeFailure,
   isOutage,
   isOutOfSubrequests,
@@ -193,6 +194,7 @@ async function retry(
     const isSafe = isUncertain ? apiRequest.kind === 'once' && isTransient : isRetryable;
     failures += 1;
     const backoff = failsOver ? 0 : Math.max(backoffMs(failures), failure.waitMs ?? 0);
+    if (startsOver in limits && isCreating(error)) throw error;
     if (isAborted || !isSafe || nowMs() + backoff >= untilMs) throw error;
     const request = `${apiRequest.method} ${apiRequest.path}`;
     calls.settings.emit({ type: 'retry', request, failures, waitMs: backoff, error });
@@ -295,7 +297,8 @@ async function attemptAt(
   const controller = new AbortController();
   const exchange = async (): Promise<AttemptResult> => {
     try {
-      const response = await send(calls.settings, base + path, request, controller.signal);
+      const url = base + path;
+      const response = await send(calls.settings, url, request, controller.signal, serviceMs);
       calls.unusable.delete(base);
       request.onHeaders?.(response.headers, response.status);
       if (request.mayBeEmpty && response.status === 204) return { value: undefined };

@@ -5,6 +5,9 @@ import { after, nowMs, onAbort } from './time.ts';
 /** A symbol, so that spreading the options copies the deadline, but no caller can set it. */
 export const deadline: unique symbol = Symbol();
 
+/** An option of callers that start over with a new time limit if the tenant is being created. */
+export const startsOver: unique symbol = /* @__PURE__ */ Symbol();
+
 export interface Limits {
   readonly [deadline]: number;
   readonly signal?: AbortSignal | undefined;

@@ -98,9 +98,15 @@ export interface AttemptFailure extends Failure {
 /** A full tenant is not an outage, because it still reads and deletes. */
 export const isFull = ({ code }: Pick<Failure, 'code'>) => code === 'space-quota';
 
+/** Whether the tenant's first request is still creating it. The call has had no effect. */
+export const isCreating = (error: unknown): boolean =>
+  Object(error).details?.creating && Object(error).retryable;
+
 /** Whether a failure counts against the service. */
-export function isOutage({ status = 0, code }: Failure): boolean {
-  return (status === 0 || status === 429 || status >= 500) && !isFull({ code });
+export function isOutage({ status = 0, code, details }: Failure): boolean {
+  return (
+    (status === 0 || status === 429 || status >= 500) && !isFull({ code }) && !details?.creating
+  );
 }
 
 const tooManyCalls = /(^|Error: )Too many (subrequests|API requests)/;

@@ -6,8 +6,9 @@
 // biome-ignore lint/performance/noBarrelFile: the root of a bundle
 export { cacheOwnerOf } from './cache-owner.ts';
 export { hasDefaults } from './cached-config.ts';
+export { startsOver } from './deadline.ts';
 export { invalid } from './errors.ts';
-export { isFull } from './failures.ts';
+export { isCreating, isFull } from './failures.ts';
 export * from './index.ts';
 export { inPath } from './item.ts';
 export { callsTo } from './options.ts';

@@ -6,7 +6,7 @@
 import type { Calls } from './calls.ts';
 import { abortedBy, deadline, within } from './deadline.ts';
 import { QuorateError } from './errors.ts';
-import { amended, isOutOfSubrequests } from './failures.ts';
+import { amended, isCreating, isOutOfSubrequests } from './failures.ts';
 import { type Contender, join, keyOf, lockHeld } from './join.ts';
 import { Keys } from './keys.ts';
 import { keepRenewing, renewalOf, revokeLease } from './lease.ts';
@@ -24,7 +24,7 @@ export interface Turn {
 
 /** With less time left, a client does not queue. */
 const waitMinMs = 100;
-/** However short the wait, a request whose outcome is unknown is repeated for this long. */
+/** However short the wait, a request is repeated this long if its outcome is unknown or its tenant is new. */
 const settleMs = 10_000;
 /** How long a caller that gives up waits for its lease to be revoked. */
 const leaveMs = { aborted: 1_000, failed: 5_000 };
@@ -68,7 +68,8 @@ export async function whenFirst<T>(
       const failure = error instanceof QuorateError ? error : undefined;
       isUncertain ||= failure?.outcome === 'unknown' || !!inFlight;
       const isHeld = failure?.code === 'lock-held';
-      const limitMs = isUncertain && !isHeld ? Math.max(untilMs, settleUntilMs) : untilMs;
+      const isUnsettled = (isUncertain && !isHeld) || isCreating(failure);
+      const limitMs = isUnsettled ? Math.max(untilMs, settleUntilMs) : untilMs;
       const mayRetry =
         failure && isTransient(failure) && !isOutOfSubrequests(failure, calls.settings.binding);
       if (!mayRetry || nowMs() + waitMinMs >= limitMs) {

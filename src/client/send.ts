@@ -6,6 +6,7 @@ export async function send(
   url: string,
   { method, headers, body, kind }: ApiRequest,
   signal: AbortSignal,
+  attemptMs?: number,
 ): Promise<Response> {
   const fetchWith = (redirect: 'follow' | 'manual', body: unknown) =>
     (binding ?? (globalThis as Binding)).fetch(url, {
@@ -16,7 +17,7 @@ export async function send(
       redirect,
       ...uncached,
       ...(body instanceof ReadableStream && { duplex: 'half' }),
-      ...(binding && cf ? { cf } : {}),
+      ...(binding && { attemptMs, ...(cf ? { cf } : {}) }),
     }) as Promise<Response>;
   // When a reused connection breaks, Bun and Deno send the request again and report only the second
   // result. They cannot do that with a stream. `S3Client` identifies Bun 1.2, which can send one.

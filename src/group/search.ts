@@ -10,7 +10,7 @@
  * write.
  */
 import { steadyMs } from '../api/clock.ts';
-import type { EtcdErrorName } from '../api/errors.ts';
+import { beingCreated, type EtcdErrorName } from '../api/errors.ts';
 import { type Failure, type Redirect, Redirect_Reason, type Server } from '../api/gen/member_pb.js';
 import { foundingSlots } from '../api/limits.ts';
 import { type Attempt, callMember, type MemberResult, replyMarginMs } from './call.ts';
@@ -48,6 +48,8 @@ const openMax = 4;
 const hintCheckMs = 100;
 /** How long a write waits for a deposed leader, which may still report the write's outcome. */
 const graceMs = 500;
+/** With less time left, a new group might accept a write too late to report its outcome. */
+const foundingMinMs = 1_000;
 
 interface Call extends PendingCall {
   readonly suspect: boolean;
@@ -86,6 +88,8 @@ export class LeaderSearch {
   private isNamed: boolean;
   /** When the request learned that the member that has the write is no longer the leader. */
   private supersededMs: number | null = null;
+  /** The group will not be ready in time, so the request ends once no member has its write. */
+  private missesFounding = false;
   private lastRefusal: Refused | null = null;
   private lastFault = '';
   /** The slots whose calls have failed because of the Worker's configuration. */
@@ -251,6 +255,17 @@ export class LeaderSearch {
       if (carriesRequest)
         return { ok: true, response, servedBy, membersMs: steadyMs() - this.startedMs };
     }
+    const isFounding = reply.kind === 'failure' && reply.failure.detail === beingCreated;
+    if (isFounding && !this.once.isOutstanding) {
+      this.budget.refund();
+      this.goTo(slot, false, true);
+      this.publishHint();
+      this.missesFounding = remainingMs(request.deadline) < foundingMinMs;
+      if (this.missesFounding) this.pauseMs = null;
+    }
+    if (this.missesFounding && this.once.isCertainlyUnproposed)
+      return refused('NoLeader', false, beingCreated);
+    if (isFounding) return this.keepWaiting();
     if (reply.kind === 'failure' && carriesRequest)
       return this.handleFailure(call, reply.failure, reply.servedBy);
     if (reply.kind === 'redirect') {

@@ -37,6 +37,7 @@ import {
 } from '../../src/node-do/platform.ts';
 import type { Tuning } from '../../src/node-do/replica/host.ts';
 import { defaultSettings, type MemberSettings } from '../../src/node-do/settings.ts';
+import { progressAfterMs } from '../../src/node-do/slot/founder.ts';
 import { Slot } from '../../src/node-do/slot/slot.ts';
 import { writeRefusal } from '../../src/node-do/write-refusals.ts';
 import { NodeSql } from '../support/node-sql.ts';
@@ -632,9 +633,9 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
       });
     },
     yieldTurn: (pauseMs = 0) => {
-      // A member that polls a shared link, or keeps its read lease renewed, has to let time pass.
+      // A member that polls a shared link, keeps its read lease renewed or founds its group has to let time pass.
       const takesTime = cluster.sharedLink || cluster.settings.readLeaseRenewalMs > 0;
-      const ms = Math.max(cluster.yieldMs, takesTime ? pauseMs : 0);
+      const ms = Math.max(cluster.yieldMs, takesTime || pauseMs === progressAfterMs ? pauseMs : 0);
       return new Promise((resolve) => world.schedule(ms, () => !instance.isStopped && resolve()));
     },
     sharedLink: (to) => cluster.sharedLink?.(slot, to) ?? null,

@@ -25,7 +25,7 @@ import type {
   Operation,
   TxnResult,
 } from '../index.ts';
-import { invalid, isFull, msOf, QuorateError } from '../internal.ts';
+import { invalid, isCreating, isFull, msOf, QuorateError, startsOver } from '../internal.ts';
 
 export type { Guard, Guarded } from '../adapters/guard.ts';
 export type { Budget, Decision, Limit, Rate, TimedDecision } from '../adapters/limits.ts';
@@ -39,7 +39,7 @@ export interface RateLimiterOptions<Name extends string> {
   readonly prefix?: string | undefined;
   /** What happens to requests while Quorate is unavailable. By default, `consume` throws. */
   readonly onOutage?: 'admit' | 'refuse' | undefined;
-  /** A check that takes longer counts as an outage. Default: `3s`. */
+  /** A check that takes longer counts as an outage, unless it is creating the tenant. Default: `3s`. */
   readonly timeout?: Duration | undefined;
 }
 
@@ -67,6 +67,8 @@ export interface GuardingLimiter<Name extends string = string> extends RateLimit
 const outageRetryMs = 1_000;
 /** Under contention, a check takes two or three rounds. */
 const roundsMax = 32;
+/** How often a call starts over, with a new timeout, while its tenant is being created. */
+const restartsMax = 4;
 
 /** Sends no request, so you can create a limiter for each request. */
 export function rateLimiter<Name extends string>(
@@ -103,10 +105,10 @@ export function rateLimiter<Name extends string>(
     return { name, id, keyOf, limit: limits[name] };
   }
 
-  async function reset(ids: Partial<Ids<Name>>, { signal }: CheckOptions = {}): Promise<void> {
+  async function reset(ids: Partial<Ids<Name>>, { signal }: CheckOptions): Promise<void> {
     const named = names.filter((name) => typeof ids !== 'string' && name in Object(ids));
     const subjects = (named.length > 0 ? named : names).map((name) => subjectOf(ids, name));
-    const options = { timeout, signal };
+    const options = { timeout, signal, [startsOver]: true };
     const clockKey = subjects.find(({ limit }) => limit.usesClock)?.keyOf('clock');
     const nowMs = clockKey ? await serviceTime(db, clockKey, options).catch(ownTimeIfFull) : 0;
     const demand = { guess: () => undefined, cost: 1, nowMs, slackMs };
@@ -122,11 +124,18 @@ export function rateLimiter<Name extends string>(
     });
   }
 
+  const resetAgain = (ids: Partial<Ids<Name>>, options: CheckOptions, restarts: number) =>
+    reset(ids, options).catch((error): Promise<void> => {
+      if (!isCreating(error) || restarts === restartsMax) throw error;
+      return resetAgain(ids, options, restarts + 1);
+    });
+
   async function check(
     ids: Ids<Name>,
     { cost = 1, signal }: CheckOptions,
     guarded: readonly Operation[],
     isPeek = false,
+    restarts = 0,
   ): Promise<Outcome<Name>> {
     let nowMs = 0;
     let clockKey: string | undefined;
@@ -138,9 +147,10 @@ export function rateLimiter<Name extends string>(
       return (guess: Guess) => limit.plan({ keyOf, guess, cost, nowMs, slackMs });
     });
     const endMs = performance.now() + timeoutMs;
-    const callOptions = (): CallOptions => ({
-      timeout: `${Math.max(1, Math.ceil(endMs - performance.now()))}ms`,
+    const callOptions = () => ({
+      timeout: `${Math.max(1, Math.ceil(endMs - performance.now()))}ms` as const,
       signal,
+      [startsOver]: true,
     });
     const all = subjects.map(({ name, id }) => [name, limits[name].settings, id, lastResetOf(id)]);
     const refusal = refusalOf<TimedBudget[]>(db, [prefix, cost, all], callOptions());
@@ -160,6 +170,8 @@ export function rateLimiter<Name extends string>(
       else await refusal.remember(budgets, decision.retryInMs);
       return { ...response, decision };
     } catch (error) {
+      if (isCreating(error) && restarts < restartsMax)
+        return check(ids, { cost, signal }, guarded, isPeek, restarts + 1);
       if (!onOutage || !isUnavailable(error)) throw error;
       // A full tenant cannot count, but still reads and deletes.
       const addsNothing = guarded.length > 0 && guarded.every(({ type }) => type !== 'put');
@@ -188,7 +200,7 @@ export function rateLimiter<Name extends string>(
   return {
     consume: async (ids, options = {}) => (await check(ids, options, [])).decision,
     peek: async (ids, options = {}) => (await check(ids, options, [], true)).decision,
-    reset,
+    reset: (ids, options = {}) => resetAgain(ids, options, 0),
     guard: (ids, options = {}) => guardOf((operations) => check(ids, options, operations)),
   };
 }

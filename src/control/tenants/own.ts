@@ -3,9 +3,12 @@
  * has ever had becomes a tenant with its first call. HTTP finds the same tenant from then on.
  */
 import { sleep, steadyMs } from '../../api/clock.ts';
+import { beingCreated } from '../../api/errors.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
+import { RecentMap } from '../../api/util/recent-map.ts';
 import { operator } from '../../group/credentials.ts';
-import { isExpired, startDeadline } from '../../group/deadline.ts';
+import { isExpired, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { refused } from '../../group/result.ts';
 import type { ControlEnv } from '../env.ts';
 import { type ControlContext, RegistryError, readRow, tenantKey } from '../registry.ts';
@@ -25,6 +28,17 @@ import {
 
 const creationMs = 30_000;
 const retryDelayMs = 50;
+/** A creation that takes longer counts as an outage. */
+const progressMs = 10_000;
+const startTimes = perIsolate(() => new RecentMap<string, number>(1_000));
+
+/** Awaits `ownIdOf`. After `waitMs`, throws RegistryError if the tenant's creation causes the delay. */
+export async function unlessCreating<T>(name: string, id: Promise<T>, waitMs: number): Promise<T> {
+  if (await withTimeout(waitMs, () => Promise.allSettled([id])).catch(() => null)) return id;
+  if (steadyMs() - (startTimes().get(name) ?? -Infinity) < progressMs)
+    throw new RegistryError(refused('NoLeader', false, beingCreated));
+  return unlessCreating(name, id, retryDelayMs);
+}
 
 /**
  * The tenant's id, or null if the name is invalid or its tenant was deleted. `onCreate` is called before a new
@@ -63,6 +77,7 @@ async function tryToCreate(
     // The tenant may have data that the registry does not know of.
     const adopt = (await countVoters(context.env, firstIdOf(name))) > 0;
     if (!adopt) onCreate();
+    if (!startTimes().has(name)) startTimes().set(name, steadyMs());
     return (await createTenant(context, name, { labels: {}, adopt })).isFinished;
   } catch (error) {
     if (error instanceof TenantError && error.problem !== 'invalid') return false;

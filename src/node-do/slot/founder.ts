@@ -1,5 +1,6 @@
 /** How slot 1 creates a tenant's group, after it has checked that none exists (consensus-rules.md 2). */
 import { create } from '@bufbuild/protobuf';
+import { beingCreated } from '../../api/errors.ts';
 import { type MemberReply, Redirect_Reason } from '../../api/gen/member_pb.js';
 import { type BirthAnswer, BirthRecordSchema, Tombstone_Kind } from '../../api/gen/peer_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
@@ -13,6 +14,8 @@ import type { SlotState } from './state.ts';
 export const birthTimeoutMs = 2_000;
 /** Routers repeat a request several times a second, which must not reach the registry each time. */
 const heldForMs = 2_000;
+/** Cloudflare takes seconds to create the objects. Without a reply, a router would assume an outage. */
+export const progressAfterMs = 400;
 
 const heldDetail =
   'the tenant has not been restored from its backup yet; an operator can run `quorate tenants restore --all` to follow or retry the restore';
@@ -26,6 +29,7 @@ export class Founder {
   private readonly platform: Platform;
   private readonly state: SlotState;
   private heldUntil = Number.NEGATIVE_INFINITY;
+  private isFirstAttempt = true;
   private attempt: Promise<MemberReply | null> | null = null;
 
   constructor(state: SlotState) {
@@ -39,8 +43,12 @@ export class Founder {
       .catch(refusedBirth)
       .finally(() => {
         this.attempt = null;
+        this.isFirstAttempt = false;
       });
-    return this.attempt;
+    // After a failed attempt, the delay may well be an outage.
+    if (!this.isFirstAttempt || !this.platform.hasRegions) return this.attempt;
+    const progress = () => failure('NoLeader', false, beingCreated, foundingSlots.slice(0, size));
+    return Promise.race([this.attempt, this.platform.yieldTurn(progressAfterMs).then(progress)]);
   }
 
   /** The same check, for a group that is created from a snapshot. */

@@ -89,6 +89,7 @@ const problemSchema = {
       description: 'Whether the same request may succeed if you retry it',
     },
     outcome: { type: 'string', enum: ['not-applied', 'unknown'] },
+    creating: { type: 'boolean', description: 'Present if the tenant is still being created' },
   },
 } as const;
 

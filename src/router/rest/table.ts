@@ -371,6 +371,8 @@ export const routes: readonly Route[] = [
     serve: ({ call }) => usage(call),
   }),
   route('POST', '/v1/tokens', 'root', {
+    // The first token may have to create both the registry and the tenant.
+    timeoutMs: 10_000,
     body: tokenBody,
     responses: { 201: json(responseSchemas.newToken) },
     serve: ({ call, body }) => createToken(call, body),
