@@ -50,9 +50,9 @@ export async function serveChaos(
  */
 async function evict(stub: DurableObjectStub): Promise<Response> {
   // The import is dynamic because the module exists only with the compatibility flag
-  // `unsafe_module`. The name is not a literal, because wrangler's bundler would try to resolve it.
-  const name: string = 'workerd:unsafe';
-  const { default: unsafe } = await import(name as 'workerd:unsafe');
+  // `unsafe_module`. The name is computed, because bundlers try to resolve even a constant.
+  const name = ['workerd', 'unsafe'].join(':');
+  const { default: unsafe } = await import(/* @vite-ignore */ name as 'workerd:unsafe');
   const outcome = await withTimeout(timeoutMs, () =>
     unsafe.evict(stub, { webSockets: 'hibernate' }),
   ).then(

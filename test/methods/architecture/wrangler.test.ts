@@ -23,6 +23,6 @@ it.each(['wrangler.toml', 'examples/own-worker/wrangler.toml', 'docs/start/own-w
   '%s lets the service reach webhooks and identity providers in its own zone',
   (path) => {
     const text = readFileSync(join(import.meta.dirname, '../../..', path), 'utf8');
-    expect(text).toMatch(/^compatibility_flags = .*"global_fetch_strictly_public"/m);
+    expect(text).toMatch(/^ *"?compatibility_flags( =|":) .*"global_fetch_strictly_public"/m);
   },
 );

@@ -1,5 +1,5 @@
 // @module-tag long
-/** The Worker and the wrangler.toml of the embedding guide, with one mistake at a time, in Wrangler. */
+/** The configurations of the embedding guide and its example, with one mistake at a time, in Wrangler. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,9 +13,8 @@ const blockWith = (text: string) =>
     .split('```')
     .find((part, at) => at % 2 === 1 && part.includes(text))
     ?.replace(/.*\n/, '') ?? '';
-const toml = blockWith('[[migrations]]');
-/** The settings of the existing application that the guide's JSON is merged into. */
-const application = '"main": "worker.ts", "compatibility_date": "2026-10-15"';
+const jsonc = blockWith('"exports"');
+const toml = readFileSync('examples/own-worker/wrangler.toml', 'utf8').replace(/^#.*\n/gm, '');
 
 /** Each path makes one kind of first call, and responds with "works" or the error. */
 const source = `
@@ -85,7 +84,7 @@ function harnessOf(configs: readonly string[]): TestHarness {
     const isJson = config.startsWith('{');
     const configPath = join(directory, `${at}.${isJson ? 'jsonc' : 'toml'}`);
     const text = isJson
-      ? config.replace('{', `{ "name": "w${at}", "no_bundle": true, ${application},`)
+      ? config.replace('"own-worker"', `"w${at}", "no_bundle": true`)
       : config.replace('"own-worker"', `"w${at}"\nno_bundle = ${config.includes('worker.ts')}`);
     writeFileSync(configPath, text.replace('worker.ts', 'worker.js'));
     return { configPath };
@@ -106,7 +105,7 @@ const noSqlite = /misconfigured.*new_sqlite_classes/;
 const otherClass = /misconfigured.*set class_name to RaftNode/;
 
 const setups: [name: string, config: string, expected: RegExp, paths?: string[]][] = [
-  ['the configuration as JSON, with exports', blockWith('"exports"'), works],
+  ['the configuration as JSON, with exports', jsonc, works],
   ['the oldest date, and no flags', dated('2022-11-30'), works],
   ['a date without streams', dated('2022-11-29'), /misconfigured.*2022-11-30/, ['watch']],
   ['a date without URL.canParse', dated('2022-10-30'), /compatibility_date/],
@@ -134,7 +133,7 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ],
   [
     'a service that is not running',
-    `${toml}${blockWith('[[services]]')}`,
+    jsonc.replace('{', `{ ${blockWith('"services"')},`),
     /^not-applied Worker "quorate" not found/,
     bound,
   ],
