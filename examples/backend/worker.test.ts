@@ -21,6 +21,7 @@ const statusOf = async (credential: Credential) => (await hello(credential)).sta
 
 async function keyIn(response: Response) {
   expect(response.status).toBe(201);
+  expect(response.headers.get('cache-control')).toBe('no-store');
   const body = await response.json<{ customer: string; id: string; key: string }>();
   return { ...body, auth: { 'x-api-key': body.key } };
 }

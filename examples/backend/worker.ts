@@ -42,6 +42,12 @@ const app = new Hono<Env>();
 const quorate = serviceAt('/quorate');
 app.all('/quorate/*', (c) => quorate.fetch(c.req.raw, c.env, c.executionCtx));
 
+/** Without this header, Workers Cache would serve one customer's response to the next. */
+app.use(async (c, next) => {
+  await next();
+  c.header('cache-control', 'no-store');
+});
+
 app.use('/signup', (c, next) => bearerAuth<Env>({ token: c.env.INVITE_CODE ?? [] })(c, next));
 
 app.post('/signup', async (c) => {

@@ -10,8 +10,10 @@ export { RaftNode } from 'quorate/worker';
 const api = serviceAt('/quorate');
 const limits = { visitor: fixedWindow({ limit: 20, per: '10m' }) };
 const couponLimits = { coupon: fixedWindow({ limit: 5, per: '1d' }) };
-const tooMany = () => new Response('Too many requests', { status: 429 });
-const noSession = () => new Response('No session', { status: 401 });
+const headers = { 'cache-control': 'no-store' };
+const text = (body: string, status = 200) => new Response(body, { status, headers });
+const tooMany = () => text('Too many requests', 429);
+const noSession = () => text('No session', 401);
 
 const open = (env: QuorateEnv, home: string) => connect(openStore(env, home, { create: false }));
 
@@ -19,7 +21,7 @@ const open = (env: QuorateEnv, home: string) => connect(openStore(env, home, { c
 async function redeem(env: QuorateEnv, coupon: string): Promise<Response> {
   const db = open(env, await homeOfKey(coupon));
   const { allowed, remaining } = await rateLimiter(db, { limits: couponLimits }).consume(coupon);
-  return allowed ? Response.json({ remaining }) : new Response('Used up', { status: 409 });
+  return allowed ? Response.json({ remaining }, { headers }) : text('Used up', 409);
 }
 
 export default {
@@ -38,7 +40,7 @@ export default {
       const id = newSessionId(home);
       const limited = limiterAt(home).guard(ip);
       const { allowed } = await limited.put(`sessions/${id}`, { cart: [] }, { ttl: '30m' });
-      return allowed ? new Response(id) : tooMany();
+      return allowed ? text(id) : tooMany();
     }
 
     const id = request.headers.get('x-session') ?? '';
@@ -46,11 +48,9 @@ export default {
     if (!home) return noSession();
     const limited = limiterAt(home).guard(ip);
     if (request.method === 'DELETE')
-      return (await limited.delete(`sessions/${id}`)).allowed
-        ? new Response('Signed out')
-        : tooMany();
+      return (await limited.delete(`sessions/${id}`)).allowed ? text('Signed out') : tooMany();
     const { allowed, result: session } = await limited.get(`sessions/${id}`);
     if (!allowed) return tooMany();
-    return session ? Response.json(session.json()) : noSession();
+    return session ? Response.json(session.json(), { headers }) : noSession();
   },
 } satisfies ExportedHandler<QuorateEnv>;

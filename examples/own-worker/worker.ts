@@ -16,7 +16,7 @@ app.all('/kv/*', (c) => kv.fetch(c.req.raw, c.env, c.executionCtx));
 /** Counts each visit exactly once, even when requests are concurrent. */
 app.post('/visits', async (c) => {
   const { value } = await openStore(c.env).increment('visits');
-  return c.json({ visits: value });
+  return c.json({ visits: value }, 200, { 'cache-control': 'no-store' });
 });
 
 export default app;

@@ -9,6 +9,8 @@ interface Env {
   readonly QUORATE_TOKEN: string;
 }
 
+const headers = { 'cache-control': 'no-store' };
+
 /** Returns the stored greeting for the language in the path, such as /en or /de. */
 export default {
   async fetch(request, { QUORATE, QUORATE_TOKEN }) {
@@ -18,9 +20,10 @@ export default {
       const greeting = await db.get(`greetings/${language}`);
       return new Response(greeting?.text() ?? 'no such language\n', {
         status: greeting ? 200 : 404,
+        headers,
       });
     } catch {
-      return new Response('try again\n', { status: 503 });
+      return new Response('try again\n', { status: 503, headers });
     }
   },
 } satisfies ExportedHandler<Env>;

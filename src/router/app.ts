@@ -126,7 +126,8 @@ export function createRouter(prefix = ''): RouterApp {
     const { path } = site;
     const handler = path.startsWith('/v3/kv/') ? etcd : path.startsWith('/v1/kv/') ? rest : null;
     // Hono removes the body from the response to HEAD.
-    if (handler === null || request.method === 'HEAD') return fetch(request, env, ctx);
+    if (handler === null || request.method === 'HEAD')
+      return Promise.resolve(fetch(request, env, ctx)).then(uncachedByDefault);
     return handler({
       request,
       env,
@@ -136,6 +137,13 @@ export function createRouter(prefix = ''): RouterApp {
     });
   };
   return app;
+}
+
+/** Workers Cache shares a response that has no policy. To save time, the handlers for keys set their own. */
+function uncachedByDefault(response: Response): Response {
+  const { status, headers } = response;
+  if (status !== 101 && !headers.has('cache-control')) headers.set('cache-control', 'no-store');
+  return response;
 }
 
 /** Expected outcomes are returned, so only a bug gets here. */

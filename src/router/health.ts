@@ -28,7 +28,7 @@ import { groupOf } from '../group/group.ts';
 import { sendToGroup } from '../group/send.ts';
 import { groupStatus } from '../group/status.ts';
 import type { RouterEnv } from './env.ts';
-import { corsHeaders, getOnly, plainText } from './etcd/headers.ts';
+import { etcdHeaders, getOnly, plainText } from './etcd/headers.ts';
 import { countHealth } from './etcd/rpc-counts.ts';
 import { rawQuery } from './http/path.ts';
 
@@ -105,7 +105,7 @@ const readyzChecks: Readonly<Record<string, Check>> = {
 
 export function serveVersion(request: Request): Response {
   if (request.method !== 'GET' && request.method !== 'HEAD') return getOnly();
-  const headers = { ...corsHeaders, 'content-type': 'application/json' };
+  const headers = { ...etcdHeaders, 'content-type': 'application/json' };
   return new Response(JSON.stringify(etcdVersions), { headers });
 }
 
@@ -124,7 +124,7 @@ export async function serveHealth(probe: Probe): Promise<Response> {
         );
   if (probe.tenant !== null) countHealth(probe.tenant, reason === undefined);
   if (reason === undefined) {
-    const headers = { ...corsHeaders, 'content-type': 'text/plain; charset=utf-8' };
+    const headers = { ...etcdHeaders, 'content-type': 'text/plain; charset=utf-8' };
     return new Response(JSON.stringify({ health: 'true', reason: '' }), { headers });
   }
   return plainText(`${JSON.stringify({ health: 'false', reason })}\n`, 503);

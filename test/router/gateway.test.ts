@@ -289,6 +289,7 @@ describe('the wire format', () => {
       'access-control-allow-headers': 'accept, content-type, authorization',
       'access-control-allow-methods': 'POST, GET, OPTIONS, PUT, DELETE',
       'access-control-allow-origin': '*',
+      'cache-control': 'no-store',
       'content-type': 'application/json',
       'grpc-metadata-content-type': 'application/grpc',
     });

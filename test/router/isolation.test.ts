@@ -166,6 +166,35 @@ async function send(
   return null;
 }
 
+describe('a shared cache may not store the response to', () => {
+  const patterns = app.routes.map(({ path }) => path.replace(/[:*].*/, 'a'));
+  const others = [
+    ...new Set([...patterns, '/v1/kv/a', '/v3/kv/range', '/v3/kv//put', '/nothing']),
+  ].flatMap((path) =>
+    ['GET', 'HEAD'].map((method) => [`${method} ${path}`, { method, path }] as const),
+  );
+  /** These pages hold no data, and have their own policies. */
+  const pages = /^\/(console\/|docs\/?|llms\.txt|openapi\.json|tenants\.schema\.json)$/;
+  const all = [...rows, ...others].filter(([, { path }]) => path !== blockingPath);
+
+  test.each(all)('%s', async (_, row) => {
+    const fixture = await createWorld(false);
+    // The calls of /v3 would wait for the lock and the election.
+    if (row.path.startsWith('/v1/'))
+      for (const [method, path, body] of setup) await send(fixture, { method, path, body }, path);
+    const base = row.path.startsWith('/admin/') ? '' : '/t/acme';
+    for (const [url, caller] of [
+      [row.path, { authorization: '' }],
+      [base + row.path, operator],
+    ] as const) {
+      const response = await send(fixture, row, url, caller);
+      const policy = pages.test(row.path) ? /./ : /^no-store/;
+      expect(response?.headers.get('cache-control') ?? '', url).toMatch(policy);
+      await response?.body?.cancel();
+    }
+  });
+});
+
 describe('with a token for acme', () => {
   test.each(rows)('%s returns the same response whether or not globex exists', async (_, row) => {
     const responses: unknown[] = [];

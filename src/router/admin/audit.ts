@@ -15,5 +15,5 @@ export async function readOperatorAudit(
 ): Promise<Response> {
   if (await registryExists(call)) return readAudit(call, query);
   // A request to a registry that does not exist would create it.
-  return auditResponse(call, create(AuditPageSchema), { 'cache-control': 'no-store' }, 0);
+  return auditResponse(call, create(AuditPageSchema), {}, 0);
 }

@@ -69,7 +69,7 @@ export async function listBackups(
     throw new Refusal('bad-request', 'check requires the tenant parameter');
   const page =
     tenant === null ? await listNewest(call, query) : await listForTenant(call, tenant, check);
-  return json(page, { 'cache-control': 'no-store' });
+  return json(page);
 }
 
 /**

@@ -28,7 +28,7 @@ export async function serveJobs(call: Call, query: QueryOf<typeof jobsQuery>): P
   const jobs = await listJobs(call, { after, limit: limit + 1, onlyFailing: query.failing });
   const next_cursor = jobs.length > limit ? (jobs[limit - 1]?.position ?? null) : null;
   const items = jobs.slice(0, limit).map(itemOf);
-  return json({ items, next_cursor }, { 'cache-control': 'no-store' });
+  return json({ items, next_cursor });
 }
 
 function itemOf({ kind, subject, dueMs, failure }: ListedJob): Admin['jobs']['items'][number] {

@@ -39,7 +39,6 @@ const scannedMax = 5_000;
 /** The most records that an overview scans, which takes a few seconds. */
 const overviewMax = 20_000;
 const cursorMismatch = 'the cursor belongs to a different query';
-const noStore = { 'cache-control': 'no-store' };
 
 export const tenantsQuery = {
   label: param(
@@ -100,7 +99,7 @@ export async function listTenants(
       ...implicitField(call, query),
       ...(await builtInAttention(call, query)),
     };
-    return json({ items: await withUsage(call, items), next_cursor, ...more }, noStore);
+    return json({ items: await withUsage(call, items), next_cursor, ...more });
   };
   let scannedRows = 0;
   for await (const { records, rows, ...scanned } of pagesOf(call, query, query.cursor)) {
@@ -194,18 +193,15 @@ async function overview(
   const end = found.length > pageSize ? page.at(-1) : undefined;
   const next_cursor = end === undefined ? null : bySize ? `${end.bytes}.${end.name}` : end.name;
   const items = page.map(({ tenant }) => tenant);
-  return json(
-    {
-      items,
-      next_cursor,
-      totals,
-      ...invalidField(invalid),
-      ...implicitField(call, query),
-      ...(await builtInAttention(call, query, check)),
-      unchecked: check?.unchecked.size || undefined,
-    },
-    noStore,
-  );
+  return json({
+    items,
+    next_cursor,
+    totals,
+    ...invalidField(invalid),
+    ...implicitField(call, query),
+    ...(await builtInAttention(call, query, check)),
+    unchecked: check?.unchecked.size || undefined,
+  });
 }
 
 /**

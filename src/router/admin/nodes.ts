@@ -17,5 +17,5 @@ export async function listNodes({ env }: Call): Promise<Response> {
       return { name, url, state: unreachable.includes(number) ? 'unreachable' : 'reachable' };
     },
   );
-  return json({ nodes }, { 'cache-control': 'no-store' });
+  return json({ nodes });
 }

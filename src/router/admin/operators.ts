@@ -99,7 +99,7 @@ export async function requireApiToken({ request, env }: Call, name: string): Pro
 /** GET /admin/me: returns the caller's scope, and the invalid settings, which need no registry to report. */
 export async function serveAdminMe({ request, env }: Call): Promise<Response> {
   const [scope, warnings] = [await operatorAccessOf(request, env), configOf(env).problems];
-  return json({ scope, ...(warnings.length > 0 && { warnings }) }, { 'cache-control': 'no-store' });
+  return json({ scope, ...(warnings.length > 0 && { warnings }) });
 }
 
 export async function createOperatorToken(
@@ -113,7 +113,7 @@ export async function createOperatorToken(
 
 export async function listOperatorTokens(call: Call): Promise<Response> {
   const tokens = (await tokensOf(call)).map(operatorTokenJson);
-  return json({ tokens }, { 'cache-control': 'no-store' });
+  return json({ tokens });
 }
 
 export async function revokeOperatorToken(call: Call, id: string): Promise<Response> {

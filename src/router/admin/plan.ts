@@ -57,7 +57,7 @@ export async function servePlan(call: Call, { items }: { items: Item[] }): Promi
     );
     problems.push(...(await Promise.all(checks)).flat());
   }
-  return json({ default_size: groupSize(call.env), problems }, { 'cache-control': 'no-store' });
+  return json({ default_size: groupSize(call.env), problems });
 }
 
 function problemOf(error: unknown) {

@@ -7,12 +7,10 @@ import { groupSize } from '../../group/env.ts';
 import { type Call, json } from '../routing/call.ts';
 import { Refusal } from '../routing/problems.ts';
 
-const noStore = { 'cache-control': 'no-store' };
-
 export const registryPatch = v.strictObject({ regions, size: v.optional(size) });
 
 export async function serveRegistry(call: Call): Promise<Response> {
-  return json(await registryPlacement(call), noStore);
+  return json(await registryPlacement(call));
 }
 
 export async function serveRegistryMove(
@@ -30,5 +28,5 @@ export async function serveRegistryMove(
   if (problem !== null) throw new Refusal('bad-request', `regions: ${problem}`);
   const after = await moveRegistry(call, before, { size, regions });
   const warning = regionWarning(regions);
-  return json({ ...after, ...(warning && { warning }) }, noStore, after.move ? 202 : 200);
+  return json({ ...after, ...(warning && { warning }) }, {}, after.move ? 202 : 200);
 }

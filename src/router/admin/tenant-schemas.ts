@@ -32,7 +32,7 @@ export function tenantResponse(tenant: Tenant, status = 200): Response {
   const warnings = [tenant.warning, regionWarning(tenant.regions, tenant.replicas)];
   const warning = warnings.filter(Boolean).join(' ');
   const body = warning === '' ? tenant : { ...tenant, warning };
-  return json(body, { 'cache-control': 'no-store', etag: etag(tenant.revision) }, status);
+  return json(body, { etag: etag(tenant.revision) }, status);
 }
 
 /** The body of POST /admin/tenants/{name}/undelete. */

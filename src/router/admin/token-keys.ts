@@ -32,5 +32,5 @@ export async function dropTokenKey(call: Call, keyId: string): Promise<Response>
 
 async function keysResponse(call: Call, status: number): Promise<Response> {
   const keys = await keyNumbers(call);
-  return json({ keys, signs: keys.at(-1) ?? null }, { 'cache-control': 'no-store' }, status);
+  return json({ keys, signs: keys.at(-1) ?? null }, {}, status);
 }

@@ -89,7 +89,7 @@ function usageResponse(
   next_cursor: string | null,
   invalid: readonly InvalidRow[] = [],
 ): Response {
-  const headers = { 'cache-control': 'no-store', vary: 'accept', ...nextLink(call, next_cursor) };
+  const headers = { vary: 'accept', ...nextLink(call, next_cursor) };
   const isCsv = prefers(call.request, 'text/csv', 'application/json');
   if ((as ?? (isCsv ? 'csv' : 'json')) === 'json')
     return json({ items, next_cursor, ...invalidField(invalid) }, headers);

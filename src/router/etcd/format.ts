@@ -20,7 +20,7 @@ import type { ResponseStream } from '../http/response-stream.ts';
 import { BadMessage, tooManyOps } from './bad-message.ts';
 import { encodedToJson } from './encoded-json.ts';
 import { streamError } from './errors.ts';
-import { corsHeaders, gatewaySuccessHeaders } from './headers.ts';
+import { etcdHeaders, gatewaySuccessHeaders } from './headers.ts';
 import { readMessage } from './json-message.ts';
 import { values } from './json-text.ts';
 
@@ -72,7 +72,7 @@ export const jsonFormat: MessageFormat = {
   lastPart: streamError,
 };
 
-const protobufHeaders = new Headers({ ...corsHeaders, 'content-type': protobufType });
+const protobufHeaders = new Headers({ ...etcdHeaders, 'content-type': protobufType });
 
 export const protobufFormat: MessageFormat = {
   headers: protobufHeaders,

@@ -1,14 +1,15 @@
 /**
  * The headers of etcd's HTTP API, as recorded: CORS headers on every response, and the gateway's
- * own on successful ones.
+ * own on successful ones. Unlike etcd, Quorate also forbids caching.
  */
-export const corsHeaders = {
+export const etcdHeaders = {
   'access-control-allow-origin': '*',
   'access-control-allow-methods': 'POST, GET, OPTIONS, PUT, DELETE',
   'access-control-allow-headers': 'accept, content-type, authorization',
+  'cache-control': 'no-store',
 } as const;
 
-export const gatewayHeaders = { ...corsHeaders, 'content-type': 'application/json' } as const;
+export const gatewayHeaders = { ...etcdHeaders, 'content-type': 'application/json' } as const;
 
 /**
  * Created once, because a Response copies a Headers object three times as fast as an object
@@ -20,7 +21,7 @@ export const gatewaySuccessHeaders: Headers = new Headers({
 });
 
 const plainTextHeaders = {
-  ...corsHeaders,
+  ...etcdHeaders,
   'content-type': 'text/plain; charset=utf-8',
   'x-content-type-options': 'nosniff',
 } as const;
@@ -34,7 +35,7 @@ export function plainText(
 }
 
 export function preflight(): Response {
-  return new Response(null, { status: 200, headers: corsHeaders });
+  return new Response(null, { status: 200, headers: etcdHeaders });
 }
 
 /** The response of Go's mux for an unknown path. */
@@ -53,5 +54,5 @@ export function getOnly(): Response {
 export function redirectTo(path: string, query: string): Response {
   const location = path + (query === '' ? '' : `?${query}`);
   const body = `the path contains empty, . or .. segments; send the request to ${location}\n`;
-  return new Response(body, { status: 308, headers: { ...corsHeaders, location } });
+  return new Response(body, { status: 308, headers: { ...etcdHeaders, location } });
 }

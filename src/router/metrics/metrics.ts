@@ -16,7 +16,7 @@ import type { KeepAlive } from '../../group/env.ts';
 import { groupStatus, isInitialized, memberStatus } from '../../group/status.ts';
 import { scanTenants } from '../admin/list.ts';
 import type { RouterEnv } from '../env.ts';
-import { corsHeaders, getOnly, plainText } from '../etcd/headers.ts';
+import { etcdHeaders, getOnly, plainText } from '../etcd/headers.ts';
 import { acceptsGzip } from '../http/accept.ts';
 import { rawQuery } from '../http/path.ts';
 import { memberMetrics } from './member-metrics.ts';
@@ -88,7 +88,7 @@ async function groupMetrics(env: RouterEnv, tenant: TenantId): Promise<string> {
  * Compresses the response if the client accepts gzip. Prometheus does, and metrics compress well.
  */
 function metricsResponse(request: Request, text: string): Response {
-  const headers = new Headers({ ...corsHeaders, 'content-type': contentType });
+  const headers = new Headers({ ...etcdHeaders, 'content-type': contentType });
   headers.set('vary', 'accept-encoding');
   if (!acceptsGzip(request)) return new Response(text, { headers });
   headers.set('content-encoding', 'gzip');

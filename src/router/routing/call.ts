@@ -193,7 +193,7 @@ export function safeNumber(value: bigint): number {
 
 export function json(
   body: unknown,
-  headers: Readonly<Record<string, string>>,
+  headers: Readonly<Record<string, string>> = {},
   status = 200,
 ): Response {
   return textResponse(JSON.stringify(body), {

@@ -270,6 +270,7 @@ it('signs in and out', async () => {
   const headers = { cookie: (await send('POST')).headers.get('set-cookie').split(';')[0] };
   expect(await (await send('GET', headers)).json()).toEqual({ user: 'ann' });
   expect((await send('GET')).status).toBe(401);
+  expect((await send('GET', headers)).headers.get('cache-control')).toBe('no-store');
   await send('DELETE', headers);
   expect((await send('GET', headers)).status).toBe(401);
 });

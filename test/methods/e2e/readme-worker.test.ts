@@ -60,6 +60,7 @@ it('the Worker of the README is small, keeps a session, and limits each visitor'
   async function visit(ip: string, method: string, session = '') {
     const headers = { 'cf-connecting-ip': ip, 'x-session': session };
     const response = await fetch(url, { method, headers });
+    if (response.status < 500) expect(response.headers.get('cache-control')).toBe('no-store');
     return { status: response.status, text: await response.text() };
   }
   // On a busy machine, the group's creation can outlast the limiter's timeout.

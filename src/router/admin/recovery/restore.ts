@@ -20,7 +20,6 @@ import { param, type QueryOf, timeout } from '../../routing/params.ts';
 import { type ProblemCode, Refusal } from '../../routing/problems.ts';
 
 const pageSize = 1_000;
-const noStore = { 'cache-control': 'no-store' };
 
 export const restoreAllBody = v.strictObject({
   deployment: v.optional(v.string()),
@@ -77,7 +76,7 @@ export async function serveRestoreAll(call: Call, body: v.InferOutput<typeof res
   };
   if (!isDryRun) {
     const restore = await startRestore(call, options).catch(refuse);
-    return json(await progressOf(call, restore, ''), noStore, 202);
+    return json(await progressOf(call, restore, ''), {}, 202);
   }
   const { source, total, items, next } = await planRestore(
     call,
@@ -85,16 +84,13 @@ export async function serveRestoreAll(call: Call, body: v.InferOutput<typeof res
     Number(cursor ?? 0),
   ).catch(refuse);
   const counts = { ...countsOf(items), total };
-  return json(
-    {
-      state: 'planned',
-      ...sourceFields(source, items),
-      counts,
-      items: items.map(itemOf),
-      next_cursor: next?.toString() ?? null,
-    },
-    noStore,
-  );
+  return json({
+    state: 'planned',
+    ...sourceFields(source, items),
+    counts,
+    items: items.map(itemOf),
+    next_cursor: next?.toString() ?? null,
+  });
 }
 
 function timeOf(text: string): number {
@@ -112,18 +108,15 @@ export async function serveRestoreProgress(
   { cursor }: QueryOf<typeof restoreAllQuery>,
 ) {
   const restore = await readRestore(call);
-  if (restore) return json(await progressOf(call, restore, cursor ?? ''), noStore);
-  return json(
-    { state: 'none', warnings: [], counts: countsOf([]), items: [], next_cursor: null },
-    noStore,
-  );
+  if (restore) return json(await progressOf(call, restore, cursor ?? ''));
+  return json({ state: 'none', warnings: [], counts: countsOf([]), items: [], next_cursor: null });
 }
 
 export async function serveRestoreDismissal(call: Call): Promise<Response> {
   await dismissRestore(call).catch(refuse);
   if (await readDeployment(call))
     await updateDeployment(call, (known) => ({ ...known, foundMs: null }));
-  return new Response(null, { status: 204, headers: noStore });
+  return new Response(null, { status: 204 });
 }
 
 async function progressOf(call: Call, restore: Restore, after: string) {

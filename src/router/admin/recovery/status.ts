@@ -70,5 +70,5 @@ export async function serveBackupStatus(call: Call): Promise<Response> {
         ? { newest_backup_at: timestamp(deployment.foundMs) }
         : null,
   };
-  return json(status, { 'cache-control': 'no-store' });
+  return json(status);
 }
