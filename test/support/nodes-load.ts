@@ -2,8 +2,8 @@
  * Clients write and read at all nodes of a cluster while a test injects faults. The clients'
  * history must be linearizable.
  */
+import { ok } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect } from 'vitest';
 import { assertLinearizable } from '../../src/cli/linearizability/check.ts';
 import { get, History, put } from '../../src/cli/linearizability/history.ts';
 import { Gateway } from './gateway.ts';
@@ -13,16 +13,17 @@ import { Random } from './random.ts';
 const clients = 6;
 
 export class NodesLoad {
-  private readonly history = new History(() => performance.now());
+  readonly history = new History(() => performance.now());
   private readonly gateways: readonly Gateway[];
   private readonly running: readonly Promise<void>[];
   private isStopped = false;
   /** When the last acknowledged write began. */
   private begunMs = 0;
 
-  constructor(urls: readonly string[]) {
+  /** Each client pauses for `pauseMs` after each write and read. */
+  constructor(urls: readonly string[], pauseMs = 0) {
     this.gateways = urls.map((url) => new Gateway(url));
-    this.running = Array.from({ length: clients }, (_, name) => this.client(name));
+    this.running = Array.from({ length: clients }, (_, name) => this.client(name, pauseMs));
   }
 
   /**
@@ -39,17 +40,21 @@ export class NodesLoad {
     return (await this.gateways[index]?.status())?.leader ?? 1;
   }
 
-  /** Stops the clients and checks their history. */
-  async finish(): Promise<void> {
+  async stop(): Promise<void> {
     this.isStopped = true;
     await Promise.all(this.running);
+  }
+
+  /** Stops the clients and checks their history. */
+  async finish(): Promise<void> {
+    await this.stop();
     assertRevisions(this.history);
     assertLinearizable(this.history);
-    expect(this.history.operations.length).toBeGreaterThan(100);
+    ok(this.history.operations.length > 100, 'the clients sent too few requests');
     for (const gateway of this.gateways) gateway.close();
   }
 
-  private async client(name: number): Promise<void> {
+  private async client(name: number, pauseMs: number): Promise<void> {
     const random = new Random(name);
     // Each client uses one node, so a failed node blocks only its own clients.
     const gateway = this.gateways[name % this.gateways.length] as Gateway;
@@ -58,11 +63,12 @@ export class NodesLoad {
       if (await this.write(gateway, `register/${name}`, String(n)))
         this.begunMs = Math.max(this.begunMs, at);
       await this.read(gateway, name, `register/${random.integer(0, clients - 1)}`);
+      if (pauseMs > 0) await sleep(pauseMs);
     }
   }
 
   /** Returns whether the write was acknowledged. */
-  private async write(gateway: Gateway, key: string, value: string): Promise<boolean> {
+  async write(gateway: Gateway, key: string, value: string): Promise<boolean> {
     const call = this.history.begin(`writer of ${key}`, put(key, value));
     const outcome = await gateway.put(key, value);
     if (outcome.acknowledged) call.acknowledge(outcome.revision);

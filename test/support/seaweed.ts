@@ -50,6 +50,7 @@ export async function startSeaweed(directory: string) {
   }
 
   for (const untilMs = Date.now() + 60_000; ; await sleep(250)) {
+    if (weed.exitCode !== null) throw new Error(`weed exited with ${weed.exitCode}`);
     try {
       await request('PUT', 'plain');
       return { http, https, keys, request, stop };
