@@ -34,6 +34,9 @@ export const drillAction = v.variant('action', [
   v.strictObject({ action: v.literal('cut-off'), member, for_ms: between(0, cutOffMsMax) }),
   v.strictObject({ action: v.literal('clock'), member }),
   v.strictObject({ action: v.literal('ping'), member, peer: member }),
+  v.strictObject({ action: v.literal('binding') }),
+  v.strictObject({ action: v.literal('parallel'), member }),
+  v.strictObject({ action: v.literal('subrequests'), member, for_ms: between(0, 30_000) }),
 ]);
 export type DrillAction = v.InferOutput<typeof drillAction>;
 
@@ -41,6 +44,8 @@ export const drillResult = v.strictObject({
   was_cut_off: v.optional(v.boolean()),
   clock_ms: v.optional(v.number()),
   round_trip_ms: v.optional(v.number()),
+  calls: v.optional(v.number()),
+  error: v.optional(v.string()),
 });
 export type DrillResult = v.InferOutput<typeof drillResult>;
 

@@ -319,6 +319,7 @@ function executionContextOf(c: Ctx): ExecutionContext | undefined {
 function runtimeOf(ctx: ExecutionContext | undefined): RequestRuntime {
   const keepGoing = (work: Promise<unknown>) => ctx?.waitUntil(work);
   return {
+    ctx: ctx as RequestRuntime['ctx'],
     keepGoing,
     keepBatch: hasCrossRequestPromises ? keepGoing : null,
     // workerd treats a `retryable` error as a lost connection, and logs any other error.

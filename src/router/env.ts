@@ -30,6 +30,8 @@ export interface RequestRuntime {
   readonly keepBatch: KeepAlive | null;
   /** Aborts the request immediately, including its sockets and any unsent data. */
   readonly abort: (reason: string) => void;
+  /** Only a drill uses this, to call the Worker's own entry point `KV` through a binding. */
+  readonly ctx?: { readonly exports?: { KV?(options: object): KVNamespace } } | undefined;
 }
 
 /**

@@ -1,10 +1,16 @@
-/** The parts of a drill that depend on time, with given times. */
+/** The parts of a drill that depend on time, with given times, and its tests against faulty stores. */
 import { expect, test, vi } from 'vitest';
 import { memberPaths } from '../../src/api/member.ts';
+import type { Connection } from '../../src/cli/client/connection.ts';
 import type { Status } from '../../src/cli/client/deep/members.ts';
-import { driftOf, measureRoundTrips } from '../../src/cli/client/drill/probes.ts';
+import { startWatch, testLocks, testRateLimit } from '../../src/cli/client/drill/features.ts';
+import { driftOf, measureRoundTrips, redact } from '../../src/cli/client/drill/probes.ts';
 import { ScratchTenant } from '../../src/cli/client/drill/scratch.ts';
+import { type Client, connect, QuorateError } from '../../src/client/index.ts';
+import { callsTo } from '../../src/client/options.ts';
 import { Drill } from '../../src/node-do/peers/drill.ts';
+import { probeBinding, probeSubrequests } from '../../src/router/admin/drill-probes.ts';
+import { InvocationMeter, tooManyCalls } from '../support/platform-limits.ts';
 
 test.each([
   ['is exact, with any offset', (ms: number) => ms + 1e9, 100, 0],
@@ -53,11 +59,96 @@ test.each([
 
 test('a cut-off ends by itself', async () => {
   let now = 1_000;
-  const drill = new Drill({ now: () => now, isTimerDue: () => false, abort: vi.fn() }, vi.fn());
+  const drill = new Drill(
+    { now: () => now, isTimerDue: () => false, abort: vi.fn(), yieldTurn: vi.fn() },
+    vi.fn(),
+  );
   const body = JSON.stringify({ action: 'cut-off', member: 1, for_ms: 500 });
   await drill.intercept(new Request(memberPaths.drill, { method: 'POST', body }));
   now += 499;
   expect((await drill.intercept(new Request(memberPaths.peer)))?.status).toBe(503);
   now += 1;
   expect(drill.intercept(new Request(memberPaths.peer))).toBeNull();
+});
+
+test.each([
+  [[1, 2], true, null],
+  [[1], true, 'An abandoned lock was not released.'],
+  [[1, 2, 3], true, 'Two clients held a lock at once.'],
+  [[1, 2], false, "A lock's former holder was not fenced out."],
+])('locks with the tokens %j and fencing %s: %s', async (tokens, isFenced, problem) => {
+  const refuse = (code: string) => Promise.reject(new QuorateError({ code, message: code }));
+  const db = {
+    acquireLock: async () => (tokens.length > 0 ? { token: tokens.shift() } : refuse('lock-held')),
+    heldLock: ({ token }: { token: number }) => ({
+      put: async () => (isFenced && token === 1 ? refuse('fenced-out') : {}),
+      release: async () => {},
+    }),
+  };
+  expect(await testLocks(db as unknown as Client)).toBe(problem);
+});
+
+test('a rate limit that loses increments is found', async () => {
+  const counter = { type: 'increment', value: 1, exceeded: false, resetsInMs: 1 };
+  const db = Object.assign(connect({ fetch: vi.fn() }), {
+    txn: async () => ({ succeeded: true, revision: 2, results: [counter, { type: 'put' }] }),
+    list: async () => ({ items: Array(10) }),
+  });
+  expect(await testRateLimit(db)).toBe('A limit of 5 admitted 10 of 10 writes, and stored 10.');
+});
+
+test('a watch that skips a revision is found', async () => {
+  const text = [2, 4].map(
+    (id) => `id: ${id}\nevent: change\ndata: {"revision":${id},"events":[]}\n\n`,
+  );
+  const headers = { 'content-type': 'text/event-stream' };
+  const calls = callsTo({ fetch: async () => new Response(text.join(''), { headers }) }, {});
+  const db = {
+    put: () => ({ revision: 4 }),
+    list: () => [2, 3, 4].map((revision) => ({ revision })),
+  };
+  const ending = new AbortController();
+  const testWatch = startWatch({ calls, db } as unknown as Connection, ending.signal, vi.fn());
+  expect(await testWatch().finally(() => ending.abort())).toBe(
+    'A watch did not report revision 3.',
+  );
+});
+
+test.each([
+  [32, true, { calls: 32, error: 'Error: over the limit' }],
+  [99, false, { calls: 4, error: 'a read missed the preceding write' }],
+])('a binding that allows %i calls, and deletes: %s', async (limit, deletes, result) => {
+  const keys = new Map<string, string>();
+  const kv = {
+    put: (key: string, value: string) => void keys.set(key, value),
+    get: (key: string) => keys.get(key) ?? null,
+    list: () => ({ keys: [...keys.keys()].map((name) => ({ name })) }),
+    delete: (key: string) => void (deletes && keys.delete(key)),
+  };
+  let calls = 0;
+  const get = (_: object, name: keyof typeof kv) =>
+    ++calls > limit ? () => Promise.reject(new Error('over the limit')) : kv[name];
+  expect(await probeBinding(new Proxy({}, { get }) as KVNamespace)).toEqual(result);
+});
+
+test.each([
+  ['free', 1_000],
+  ['paid', 10_000],
+] as const)('the probe finds the subrequest limit of the %s plan', async (plan, calls) => {
+  const meter = new InvocationMeter(0, plan);
+  const call = async () => {
+    const refusal = meter.count('internal');
+    if (refusal) throw new Error(refusal);
+  };
+  expect(await probeSubrequests(call, Infinity)).toEqual({
+    calls,
+    error: `Error: ${tooManyCalls[0]}`,
+  });
+});
+
+test("redaction keeps the platform's wording, but no address or token", () => {
+  for (const text of tooManyCalls) expect(redact(`Error: ${text}`)).toBe(`Error: ${text}`);
+  expect(redact('sent swordfish to kv.example.com 10.0.0.1 https://a/b', 'swordfish')).toBe(
+    'sent * to * * *',
+  );
 });

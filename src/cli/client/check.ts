@@ -70,7 +70,9 @@ function fraction(text: string): number {
 const probeTimeoutMs = 10_000;
 
 async function check(connection: Connection, flags: Flags, command: Command): Promise<number> {
-  if (connection.login.token) await warnOfSettings(connection);
+  const warned = connection.login.token && warnOfSettings(connection);
+  // A drill starts at once, so that it reports even the earliest Ctrl-C.
+  if (!flags.drill) await warned;
   if (flags.deep || flags.drill) {
     const [forMs, everyMs] = [msOf(flags.for ?? '1m'), Math.max(1, msOf(flags.every))];
     const limits = { errors: flags.errors, p99Ms: flags.p99 && msOf(flags.p99) };

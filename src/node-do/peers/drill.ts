@@ -5,7 +5,7 @@ import type { MemberStub } from '../../api/stubs.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
 import type { Platform } from '../platform.ts';
 
-type Host = Pick<Platform, 'now' | 'isTimerDue' | 'abort'>;
+type Host = Pick<Platform, 'now' | 'isTimerDue' | 'abort' | 'yieldTurn'>;
 
 const pings = 5;
 const pingTimeoutMs = 10_000;
@@ -14,6 +14,7 @@ export class Drill {
   private readonly host: Host;
   private readonly stubOf: (slot: number) => MemberStub;
   private cutOffUntil = 0;
+  private openCalls = 0;
 
   constructor(host: Host, stubOf: (slot: number) => MemberStub) {
     this.host = host;
@@ -50,6 +51,12 @@ export class Drill {
         return this.host.isTimerDue() ? {} : { clock_ms: this.host.now() };
       case 'ping':
         return { round_trip_ms: await this.medianRoundTripMs(request.peer) };
+      case 'parallel':
+        this.openCalls += 1;
+        await this.host.yieldTurn(1_000);
+        return { calls: this.openCalls-- };
+      default:
+        return {};
     }
   }
 

@@ -3,7 +3,7 @@
 import * as v from 'valibot';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
-import { type DrillAction, isScratchId, type Scratch } from '../../api/drill.ts';
+import { type DrillAction, type DrillResult, isScratchId, type Scratch } from '../../api/drill.ts';
 import { memberPaths, tenantPattern, tenantRule } from '../../api/member.ts';
 import type { TenantRef } from '../../control/backups/save.ts';
 import { destinationFor } from '../../control/backups/storage.ts';
@@ -20,10 +20,12 @@ import {
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import { memberStub } from '../../group/post.ts';
+import type { RequestRuntime } from '../env.ts';
 import { restoreTenant } from '../rest/transfer/snapshot.ts';
 import { type Call, json } from '../routing/call.ts';
 import { problem, Refusal } from '../routing/problems.ts';
 import { openBackup } from './backup-list.ts';
+import { probeBinding, probeSubrequests, tenAtOnce } from './drill-probes.ts';
 import { tenantNameOf } from './tenant-schemas.ts';
 
 const noStore = { 'cache-control': 'no-store' };
@@ -53,14 +55,23 @@ export async function serveDrillAction(
   call: Call,
   raw: string,
   action: DrillAction,
+  ctx: RequestRuntime['ctx'],
 ): Promise<Response> {
-  const { id } = await requireScratch(call, raw);
+  const { id, name } = await requireScratch(call, raw);
+  if (action.action === 'binding') {
+    const kv = ctx?.exports?.KV?.({ props: { tenant: name, token: configOf(call.env).apiToken } });
+    return json(kv ? await probeBinding(kv) : {}, noStore);
+  }
   const init = { method: 'POST', body: JSON.stringify(action) };
+  const send = async (): Promise<DrillResult> =>
+    (await memberStub(call.env, id, action.member).fetch(memberPaths.drill, init)).json();
+  const run = async () => {
+    if (action.action === 'subrequests') return probeSubrequests(send, action.for_ms);
+    if (action.action !== 'parallel') return send();
+    return { calls: Math.max(...(await tenAtOnce(send)).map(({ calls = 0 }) => calls)) };
+  };
   try {
-    return await withTimeout(remainingMs(call.deadline), async () => {
-      const reply = await memberStub(call.env, id, action.member).fetch(memberPaths.drill, init);
-      return json((await reply.json()) as object, noStore);
-    });
+    return json(await withTimeout(remainingMs(call.deadline), run), noStore);
   } catch {
     // An abort also fails the call that requested it. Only the member's boot number confirms it.
     if (action.action === 'abort') return json({}, noStore, 202);

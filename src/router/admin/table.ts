@@ -226,7 +226,7 @@ export const adminRoutes: readonly Route[] = [
       200: { 'application/json': drillResult },
       202: { 'application/json': drillResult },
     },
-    serve: ({ call, pathParam, body }) => serveDrillAction(call, pathParam, body),
+    serve: ({ call, pathParam, body, ctx }) => serveDrillAction(call, pathParam, body, ctx),
   }),
   route('POST', '/admin/drills/{name}/restore', 'operator', {
     timeoutMs: creationMs,

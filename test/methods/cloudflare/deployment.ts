@@ -65,9 +65,10 @@ const origins = {
 };
 
 const entry = `
-  import { emulateObject, emulateWorker } from './platform.js';
-  import worker, { RaftNode as Base } from './worker.js';
+  import { emulateBinding, emulateObject, emulateWorker } from './platform.js';
+  import worker, { KV as Binding, RaftNode as Base } from './worker.js';
   export const RaftNode = emulateObject(Base);
+  export const KV = emulateBinding(Binding);
   export default emulateWorker(worker);`;
 
 /** Runs until the test ends, and prints its log if the test fails. */

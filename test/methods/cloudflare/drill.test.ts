@@ -1,10 +1,16 @@
 /** Runs `quorate check` against real deployments. test/control/drill.test.ts covers who may inject a fault. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { readCompatibility } from '../../../scripts/build-worker.ts';
 import type { DrillReport } from '../../../src/cli/client/drill/drill.ts';
 import { withNodes } from '../../support/nodes.ts';
+import { releasedScript } from '../../support/released-worker.ts';
+import { withServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
 import { apiToken, deploy } from './deployment.ts';
 
@@ -13,11 +19,16 @@ const LOCATION_HINTS = '1=weur,2=eeur,3=enam';
 function check(url: string, ...flags: string[]) {
   const limits = ['--for', '2s', '--every', '500ms', '--timeout', '60s', '--errors', '50%'];
   const args = ['test/support/quorate.ts', 'check', '--deep', url, '--token', apiToken, ...limits];
-  return new Promise<{ code: unknown; out: string; errors: string }>((resolve) =>
-    execFile(process.execPath, [...args, ...flags], (error, out, errors) =>
-      resolve({ code: error?.code ?? 0, out, errors }),
-    ),
+  const { promise, resolve } = Promise.withResolvers<{
+    code: unknown;
+    out: string;
+    errors: string;
+  }>();
+  const child = execFile(process.execPath, [...args, ...flags], (error, out, errors) =>
+    resolve({ code: error?.signal ?? error?.code ?? 0, out, errors }),
   );
+  onTestFinished(() => void child.kill('SIGKILL'));
+  return Object.assign(promise, { child });
 }
 
 /** Expects that the drill passes, and that a client of `default` sees no error meanwhile. */
@@ -40,6 +51,15 @@ async function passDrill(url: string, ...flags: string[]): Promise<DrillReport> 
   expect(report).toMatchObject({ linearizable: true, lost_writes: 0, findings: [] });
   expect(report.outages.map(({ survived }) => survived)).toEqual([true, true, true, true]);
   expect(report.round_trips).toHaveLength(3);
+  expect(report.features.filter(({ ok }) => ok).map(({ feature }) => feature)).toEqual([
+    'an idle watch',
+    'locks',
+    'rate limits',
+    'the KV binding',
+    'a watch under faults',
+  ]);
+  expect(report.probes[0]).toEqual({ probe: 'binding', calls: 40, error: null });
+  expect(report.restarts.some(({ restarts }) => restarts > 0)).toBe(true);
   return report;
 }
 
@@ -48,6 +68,9 @@ describe('a drill', { tags: 'long' }, () => {
     const deployment = await deploy({ vars: { LOCATION_HINTS, BACKUP_EVERY: '1h' } });
     const report = await passDrill(deployment.url);
     expect(report.backup_restored).toBe(true);
+    const [, parallel, subrequests] = report.probes;
+    for (const figure of [parallel?.calls, subrequests?.calls, report.puts_per_second])
+      expect(figure).toBeGreaterThan(0);
     expect(report.outages.slice(1).map(({ fault }) => fault)).toEqual(
       ['weur', 'eeur', 'enam'].map((region) => `loss of region ${region}`),
     );
@@ -80,6 +103,65 @@ describe('a drill', { tags: 'long' }, () => {
       undefined,
       { API_TOKEN: apiToken, OPEN_TENANTS: 'true' },
     ));
+});
+
+it('a drill of version 0.5.0 leaves out only the binding', { tags: 'nightly' }, async () => {
+  const code = {
+    script: releasedScript('worker-0.5.0.js.gz'),
+    compatibility: await readCompatibility(),
+  };
+  await withServer({ env: { API_TOKEN: apiToken }, worker: async () => code }, async ({ url }) => {
+    const report: DrillReport = JSON.parse((await check(url, '--drill', '--json')).out);
+    // All members share one process.
+    expect(report.findings.map(({ code }) => code)).toEqual(['majority', 'unavailable']);
+    expect(report.features.map(({ ok }) => ok)).toEqual([true, true, true, true]);
+    expect(report.notes).toContain('Not tested: the probe "binding" (it needs version 0.6.0).');
+  });
+});
+
+describe('a drill ends with a report', { tags: 'long' }, () => {
+  async function serve(listener: RequestListener): Promise<string> {
+    const server = createServer(listener).listen(0, '127.0.0.1');
+    onTestFinished(() => server.close().closeAllConnections());
+    await once(server, 'listening');
+    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  }
+
+  function expectIncomplete(out: string, reason: string): DrillReport {
+    for (const secret of [apiToken, '127.0.0.1']) expect(out).not.toContain(secret);
+    const report: DrillReport = JSON.parse(out);
+    expect(report).toMatchObject({ ok: false, linearizable: null, lost_writes: null });
+    expect(report.findings).toContainEqual({
+      code: 'incomplete',
+      detail: expect.stringContaining(reason),
+    });
+    return report;
+  }
+
+  it.for([
+    [401, 'unauthenticated', 'not-applied', 3],
+    [504, 'commit-timeout', 'unknown', 5],
+  ] as const)('after a %i, and keeps its exit code', async ([status, code, outcome, exitCode]) => {
+    const url = await serve((_, response) => {
+      response.writeHead(status, { 'content-type': 'application/problem+json' });
+      response.end(JSON.stringify({ code, outcome, detail: `${apiToken} at ${url}` }));
+    });
+    const result = await check(url, '--drill', '--json');
+    expect(result.code).toBe(exitCode);
+    expectIncomplete(result.out, code);
+  });
+
+  it.for(['SIGINT', 'SIGTERM'] as const)('after %s, although the service hangs', async (signal) => {
+    const url = await serve((request, response) => {
+      if (request.url === '/admin/drills')
+        response.end('{"name":"scratch","size":1,"replicas":[],"platform":"process"}');
+      else if (request.url?.includes('/v1/status')) drill.child.kill(signal);
+    });
+    const drill = check(url, '--drill', '--json');
+    const { code, out } = await drill;
+    expect(code).toBe(signal);
+    expect(expectIncomplete(out, 'interrupted').platform).toBe('process');
+  });
 });
 
 it("an interrupted drill's tenant needs no attention, and is not exported", {

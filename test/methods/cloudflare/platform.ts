@@ -170,6 +170,23 @@ export function emulateObject(Base: new (ctx: DurableObjectState, env: Env) => M
   };
 }
 
+/** Each call of the entry point `KV` is a request of its own, from an unknown region. */
+export function emulateBinding(Base: new (ctx: ExecutionContext, env: Env) => object) {
+  let ownEnv: Env | undefined;
+  class Binding extends Base {
+    constructor(ctx: ExecutionContext, env: Env) {
+      ownEnv ??= { ...env, RAFT_NODE: withRegions(env.RAFT_NODE) };
+      super(ctx, ownEnv);
+    }
+  }
+  for (const name of ['get', 'getWithMetadata', 'put', 'delete', 'list'])
+    Reflect.set(Binding.prototype, name, function (this: Binding, ...args: unknown[]) {
+      const context = { clock: new ContextClock(real), region: '' };
+      return contexts.run(context, () => Base.prototype[name].apply(this, args));
+    });
+  return Binding;
+}
+
 /** Paths below /platform/ are the test's own, and never reach the Worker. */
 export function emulateWorker(worker: Handler): Handler {
   let ownEnv: Env | undefined;

@@ -96,6 +96,12 @@ export function reportOf(
   };
 }
 
+export function emptyReport(options: ReportOptions): Report {
+  const leaders = { moves: [], tenures: [], notes: [] };
+  const none = { operations: [], codes: {}, isLeaseKept: true, leaders, rows: '', status: null };
+  return { ...reportOf(none, options), linearizable: null, notes: [] };
+}
+
 function notesOn({ leaders, rows, status }: Findings): string[] {
   return [
     ...leaders.notes,

@@ -1,117 +1,206 @@
 /**
  * `quorate check --drill`: runs the deep check on a scratch tenant, and then tests it under faults. The report
- * has only the codes of errors, because their messages may contain addresses.
+ * has only the codes of errors, or redacted messages, because messages may contain addresses.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { type Scratch, scratchLifetimeMs } from '../../../api/drill.ts';
+import { type DrillAction, type Scratch, scratchLifetimeMs } from '../../../api/drill.ts';
 import { QuorateError } from '../../../client/index.ts';
 import type { Connection } from '../connection.ts';
 import { type DeepOptions, measure, selectedTenant } from '../deep/check.ts';
 import { Load } from '../deep/load.ts';
-import { judge, printReport, type Report } from '../deep/report.ts';
+import { statusOrNull } from '../deep/members.ts';
+import { emptyReport, judge, printReport, type Report } from '../deep/report.ts';
 import { print, table } from '../output.ts';
 import { adminEndpoint, requestJson } from '../requests.ts';
 import { Faults, hasRestarted, type Outage } from './faults.ts';
-import { driftMsMax, driftOf, measureRoundTrips, type RoundTrip, sampleClock } from './probes.ts';
+import { startWatch, testLocks, testRateLimit } from './features.ts';
+import {
+  driftMsMax,
+  driftOf,
+  measurePutRate,
+  measureRoundTrips,
+  type RoundTrip,
+  redact,
+  sampleClock,
+} from './probes.ts';
 import { ScratchTenant } from './scratch.ts';
 
 /** A field is null if it was not measured. docs/start/deploy.md explains each code of a finding. */
-interface Results {
-  lost_writes: number | null;
-  expiry_late_ms: number | null;
-  clock_drift_ms: number | null;
-  backup_restored: boolean | null;
-  round_trips: RoundTrip[];
-  outages: Outage[];
-  findings: { code: string; detail: string }[];
-}
+const noResults = () => ({
+  platform: null as Scratch['platform'] | null,
+  founding_ms: null as number | null,
+  lost_writes: null as number | null,
+  expiry_late_ms: null as number | null,
+  clock_drift_ms: null as number | null,
+  backup_restored: null as boolean | null,
+  watch_reconnects: null as number | null,
+  puts_per_second: null as number | null,
+  features: [] as { feature: string; ok: boolean }[],
+  probes: [] as { probe: string; calls: number; error: string | null }[],
+  restarts: [] as { member: number; restarts: number }[],
+  round_trips: [] as RoundTrip[],
+  outages: [] as Outage[],
+  findings: [] as { code: string; detail: string }[],
+});
 
-export type DrillReport = Report & Results & Pick<Scratch, 'platform'>;
+export type DrillReport = Report & ReturnType<typeof noResults>;
 
 const forMsMax = scratchLifetimeMs / 3;
 const expiryLateMsMax = 5_000;
+const untested = Symbol();
+const codeOf = (error: Error) => (error instanceof QuorateError ? error.code : error.name);
 
-/** Returns the exit code. Throws QuorateError if the scratch tenant cannot be created or written to. */
+/** Always prints a report. Returns the exit code, or throws the error that stopped the drill. */
 export async function runDrill(connection: Connection, options: DeepOptions): Promise<number> {
   if (options.forMs > forMsMax)
     throw new Error(`--for must be at most ${forMsMax / 60_000}m with --drill`);
-  const body = { like: selectedTenant(connection) };
-  const scratch = await requestJson<Scratch>(
-    adminEndpoint(connection),
-    'POST',
-    '/admin/drills',
-    body,
-  );
-  const tenant = new ScratchTenant(connection, scratch);
-  console.error(
-    `The drill runs on the scratch tenant ${scratch.name}, with ${body.like ? `the placement of ${body.like}` : 'the default placement'}.\n` +
-      `If you interrupt it, the scratch tenant is purged after ${scratchLifetimeMs / 60_000} minutes.`,
-  );
-  try {
-    const report = await new Drill(tenant, options).run();
-    printDrill(connection.isJson, report);
-    return report.ok ? 0 : 1;
-  } finally {
-    await tenant.purge();
-  }
+  const drill = new Drill(connection, options);
+  const signals = ['SIGINT', 'SIGTERM'];
+  const interrupted = new Promise<string>((stop) => signals.map((name) => process.on(name, stop)));
+  const running = drill.run();
+  const signal = await Promise.race([running.catch((error) => drill.fail(error)), interrupted]);
+  if (signal) drill.find('incomplete', `The test of ${drill.current} was interrupted.`);
+  const report = drill.report();
+  printDrill(connection.isJson, report);
+  await new Promise((flushed) => process.stdout.write('', flushed));
+  for (const name of signals) process.removeAllListeners(name);
+  // A shell stops its script only if the command has died of the signal.
+  if (signal) process.kill(process.pid, signal);
+  await running.finally(() => drill.purge());
+  return report.ok ? 0 : 1;
 }
 
 class Drill {
-  private readonly tenant: ScratchTenant;
+  /** The name of the test that is running. */
+  current = 'creating a tenant';
+  private tenant!: ScratchTenant;
+  private readonly deployment: Connection;
   private readonly options: DeepOptions;
-  private readonly results: Results = {
-    lost_writes: null,
-    expiry_late_ms: null,
-    clock_drift_ms: null,
-    backup_restored: null,
-    round_trips: [],
-    outages: [],
-    findings: [],
-  };
+  private readonly ending = new AbortController();
+  private readonly results = noResults();
   private readonly notes = [
     'Not tested: a real outage, in which calls may hang, and routers and the registry fail too.',
-    'Not tested: watches, locks, alerts, a redeployment, and the loss of stored data.',
+    'Not tested: openStore, alerts, a redeployment, and the loss of stored data.',
   ];
+  private calm: Report | undefined;
   private underFaults: Pick<Report, 'linearizable' | 'contradiction'> = { linearizable: null };
 
-  constructor(tenant: ScratchTenant, options: DeepOptions) {
-    this.tenant = tenant;
+  constructor(deployment: Connection, options: DeepOptions) {
+    this.deployment = deployment;
     this.options = options;
   }
 
-  async run(): Promise<DrillReport> {
-    const { tenant, results } = this;
-    await tenant.healthyStatus();
+  async run(): Promise<void> {
+    const { deployment, results, options } = this;
+    const [admin, like] = [adminEndpoint(deployment), selectedTenant(deployment)];
+    const sinceMs = performance.now();
+    const scratch = await requestJson<Scratch>(admin, 'POST', '/admin/drills', { like });
+    results.founding_ms = Math.round(performance.now() - sinceMs);
+    results.platform = scratch.platform;
+    this.tenant = new ScratchTenant(deployment, scratch);
+    const { connection } = this.tenant;
+    console.error(
+      `The drill runs on the scratch tenant ${scratch.name}, with ${like ? `the placement of ${like}` : 'the default placement'}.\n` +
+        `If you interrupt it, the scratch tenant is purged after ${scratchLifetimeMs / 60_000} minutes.`,
+    );
+    await this.tenant.healthyStatus();
+    results.watch_reconnects = 0;
+    const testWatch = startWatch(connection, this.ending.signal, () => {
+      results.watch_reconnects = Number(results.watch_reconnects) + 1;
+    });
     await this.step('placement', () => this.testPlacement());
     await this.step('expiry in an idle tenant', () => this.testExpiry());
-    console.error('Testing latency and leadership transfers...');
-    const calm = await measure(tenant.connection, this.options);
-    if (calm.linearizable && !calm.ok)
+    await this.feature('an idle watch', testWatch);
+    await this.feature('locks', () => testLocks(connection.db));
+    await this.feature('rate limits', () => testRateLimit(connection.db));
+    await this.feature('the KV binding', () => this.probe({ action: 'binding' }));
+    this.begin('latency and leadership transfers');
+    this.calm = await measure(connection, options);
+    if (this.calm.linearizable && !this.calm.ok)
       this.find('limits', 'Without any fault, the requests exceeded --errors or --p99.');
     await this.step('faults', () => this.testFaults());
-    if (tenant.settings.has_backups) await this.step('a backup', () => this.testBackup());
+    await this.feature('a watch under faults', testWatch);
+    if (scratch.has_backups) await this.step('a backup', () => this.testBackup());
     else this.notes.push('Not tested: restoring a backup (backups are not configured).');
+    await this.step("the platform's limits", () => this.testLimits());
+  }
+
+  /** Returns the results so far. */
+  report(): DrillReport {
+    const { results, calm = emptyReport(this.options) } = this;
     const isWorse = calm.linearizable === true || this.underFaults.linearizable === false;
     const report = { ...calm, ...(isWorse && this.underFaults) };
     if (report.linearizable === false)
       this.find('not-linearizable', 'A read was stale, or a write was lost or applied twice.');
     if (report.linearizable === null) this.find('incomplete', 'The history could not be checked.');
     const [ok, notes] = [results.findings.length === 0, [...calm.notes, ...this.notes]];
-    return { ...report, platform: tenant.settings.platform, ...results, ok, notes };
+    return { ...report, ...results, ok, notes };
   }
 
-  private find(code: string, detail: string): void {
+  async purge(): Promise<void> {
+    this.ending.abort();
+    await this.tenant?.purge();
+  }
+
+  find(code: string, detail: string): void {
     this.results.findings.push({ code, detail });
   }
 
-  private async step(name: string, test: () => Promise<void>): Promise<void> {
+  fail(error: Error, name = this.current): void {
+    this.find('incomplete', `The test of ${name} stopped with the error ${codeOf(error)}.`);
+  }
+
+  private begin(name: string): void {
+    this.current = name;
     console.error(`Testing ${name}...`);
+  }
+
+  private async step(name: string, test: () => Promise<void>): Promise<void> {
+    this.begin(name);
     await test().catch((error) => {
       if (!(error instanceof QuorateError)) throw error;
       console.error(error.message);
-      this.find('incomplete', `The test of ${name} stopped with the error ${error.code}.`);
+      this.fail(error, name);
     });
+  }
+
+  private feature(feature: string, test: () => Promise<string | null | typeof untested>) {
+    return this.step(feature, async () => {
+      const problem = await test();
+      if (problem === untested) return;
+      this.results.features.push({ feature, ok: !problem });
+      if (problem) this.find('feature', problem);
+    });
+  }
+
+  /** Returns a call's error, unless it is a limit of the platform. Version 0.5.0 has no probes, and returns 400. */
+  private async probe(request: DrillAction) {
+    const probe = request.action;
+    const { calls, error } = await this.tenant.act(request).catch((failure) => ({
+      calls: undefined,
+      error: failure.status === 400 ? 'it needs version 0.6.0' : codeOf(failure),
+    }));
+    if (calls === undefined) {
+      this.notes.push(`Not tested: the probe "${probe}" (${error ?? 'KV is not in ctx.exports'}).`);
+      return untested;
+    }
+    const text = error ? redact(error, this.deployment.login.token) : null;
+    this.results.probes.push({ probe, calls, error: text });
+    const isLimit = calls >= 5 && /too many|limit/i.test(`${text}`);
+    return text && !isLimit ? `Call ${calls + 1} of the probe "${probe}" failed: ${text}` : null;
+  }
+
+  private async testLimits(): Promise<void> {
+    const { tenant, results } = this;
+    const { leader: member = 1, members = [] } = (await statusOrNull(tenant.connection)) ?? {};
+    results.restarts = members.map(({ place, boot }) => ({ member: place, restarts: boot - 1 }));
+    // A self-hosted server has no such limits, and the load would slow its other tenants.
+    if (results.platform !== 'cloudflare') return;
+    const for_ms = Math.min(30_000, Math.ceil(this.options.forMs / 2));
+    await this.probe({ action: 'parallel', member });
+    await this.probe({ action: 'subrequests', member, for_ms });
+    results.puts_per_second = await measurePutRate(tenant, for_ms);
   }
 
   private async testPlacement(): Promise<void> {
@@ -155,7 +244,9 @@ class Drill {
       this.find('expiry', `A key was not deleted within ${expiryLateMsMax} ms of its deadline.`);
     else if (lateMs < -driftMsMax) this.find('expiry', `A key was deleted ${-lateMs} ms early.`);
     if (!hasRestarted(before.leader, before, await tenant.healthyStatus()))
-      this.notes.push('Not tested: expiry after hibernation (the idle leader stayed in memory).');
+      this.notes.push(
+        'Not tested: expiry and watches after hibernation (the leader stayed awake).',
+      );
   }
 
   private async testFaults(): Promise<void> {
@@ -237,10 +328,10 @@ async function contentOf({ connection }: ScratchTenant) {
 }
 
 function printDrill(isJson: boolean, report: DrillReport): void {
-  const { round_trips, outages, findings, ...figures } = report;
+  const { features, probes, restarts, round_trips, outages, findings, ...figures } = report;
   printReport(isJson, isJson ? report : figures);
   if (isJson) return;
-  for (const list of [round_trips, outages]) {
+  for (const list of [round_trips, outages, restarts, features, probes]) {
     const rows = list.map((row) => ({ ...row }));
     if (rows[0]) print(false, null, [[], ...table(rows, Object.keys(rows[0]))]);
   }

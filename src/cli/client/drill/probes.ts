@@ -1,4 +1,4 @@
-/** Measures the distances between a scratch tenant's members, and the rates of their clocks. */
+/** Measures the distances between a scratch tenant's members, the rates of their clocks, and its throughput. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Status } from '../deep/members.ts';
 import { nullIfFailed, type ScratchTenant } from './scratch.ts';
@@ -49,7 +49,7 @@ export async function sampleClock(tenant: ScratchTenant, member: number, signal:
   const samples: ClockSample[] = [];
   for (; !signal.aborted; await sleep(sampleEveryMs)) {
     const sentMs = performance.now();
-    const clockMs = (await tenant.act({ action: 'clock', member }).catch(nullIfFailed))?.clock_ms;
+    const clockMs = (await tenant.act({ action: 'clock', member }).catch(() => null))?.clock_ms;
     if (clockMs !== undefined) samples.push({ sentMs, receivedMs: performance.now(), clockMs });
   }
   return samples;
@@ -73,3 +73,21 @@ export function driftOf(samples: readonly ClockSample[]): number | null {
     }
   return isPrecise || driftMs > driftMsMax ? Math.round(driftMs) : null;
 }
+
+/** The 2,000 puts fit into the free plan. The round trip to the service also limits the result. */
+export async function measurePutRate({ connection }: ScratchTenant, forMs: number) {
+  const sinceMs = performance.now();
+  let [sent, written] = [0, 0];
+  const client = async (_: unknown, name: number) => {
+    while (sent++ < 2_000 && performance.now() <= sinceMs + forMs)
+      if (await connection.db.put(`burst/${name}`, '').catch(nullIfFailed)) written += 1;
+  };
+  await Promise.all(Array.from({ length: 64 }, client));
+  return Math.round((1_000 * written) / (performance.now() - sinceMs));
+}
+
+/** Keeps only the plain words and small numbers of a message, so that it has no address, ID or token. */
+export const redact = (message: string, token = '*') =>
+  message
+    .replaceAll(token, '*')
+    .replace(/\S+/g, (word) => (/^([a-z-]{1,20}|\d{1,5})[.,:;]?$/i.test(word) ? word : '*'));
