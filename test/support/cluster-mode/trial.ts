@@ -64,7 +64,7 @@ async function run({ hosts, slowStorage }: Cluster, { fault, members }: Trial): 
       const { members } = await gateway.status();
       leaderTerm = members[0]?.term ?? 0;
       if (members.every((m) => m.leaderPlace === 1 && m.term === leaderTerm)) return true;
-      await gateway.send('POST', '/v1/leader', '{"to":1}');
+      await gateway.send('POST', '/v1/leader?timeout=5s', '{"to":1}');
       return false;
     });
     return leaderTerm;
