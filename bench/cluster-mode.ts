@@ -48,7 +48,11 @@ function describe(period: Period): string {
 const results = new Map(trials.map((trial) => [trial, [] as Result[]]));
 for (let run = 1; run <= Number(values.runs); run += 1)
   for (const [trial, list] of results) {
-    const result = await runTrial(trial);
+    const result = await runTrial(trial).catch((error) => {
+      console.error(`Run ${run}, ${nameOf(trial)}, ${trial.members} of 3 members: FAILED`, error);
+      process.exitCode = 1;
+    });
+    if (!result) continue;
     list.push(result);
     console.error(`Run ${run}, ${nameOf(trial)}, ${trial.members} of 3 members: checked ${result.operations} operations and ${result.revisions} revisions
   before: ${describe(result.before)}
@@ -56,9 +60,10 @@ for (let run = 1; run <= Number(values.runs); run += 1)
   }
 
 console.log(
-  '| Fault | Members in the process | Quorate (s) | Plain object (s) |\n|---|---|---|---|',
+  '| Fault | Members in the process | Completed runs | Quorate (s) | Plain object (s) |\n|---|---|---|---|---|',
 );
 for (const [trial, list] of results) {
+  if (list.length === 0) continue;
   const outages = stores.map((store) => spread(list.map(({ during }) => during[store].gapMs)));
-  console.log(`| ${[nameOf(trial), trial.members, ...outages].join(' | ')} |`);
+  console.log(`| ${[nameOf(trial), trial.members, list.length, ...outages].join(' | ')} |`);
 }

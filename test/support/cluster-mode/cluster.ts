@@ -48,7 +48,8 @@ export async function withCluster<T>(use: (cluster: Cluster) => Promise<T>): Pro
     const linesOf = (fd: number) => createInterface(child.stdio[fd] as Readable);
     for (const fd of [1, 2])
       linesOf(fd).on('line', (line) => {
-        output = `${output}${name}: ${line}\n`.slice(-8_000);
+        if (!/^\s+at /.test(line))
+          output = `${output}${name}: ${line.slice(0, 200)}\n`.slice(-8_000);
       });
     for await (const line of linesOf(3)) {
       const { socket, port } = JSON.parse(line);

@@ -40,7 +40,7 @@ interface Writes {
   readonly failures: number;
 }
 
-const probeEveryMs = 250;
+const probeEveryMs = 500;
 const calmMs = 5_000;
 const slowMs = 20_000;
 
@@ -76,7 +76,7 @@ async function run({ hosts, slowStorage }: Cluster, { fault, members }: Trial): 
   const ending = new AbortController();
   // The first watch starts at the victim, and has to reconnect. The routers resume the others.
   const watches = [urls, second.url, survivor.url].map((at) => watchAll(at, ending.signal));
-  const load = new NodesLoad(urls, 1_500);
+  const load = new NodesLoad(urls, 3_000);
   const quorate = new Probe((key) => load.write(gateway, key, key));
   const plain = new Probe(async (key) => (await plainGateway.put(key, key)).acknowledged);
   const bothWrite = (sinceMs = performance.now()) =>
@@ -110,6 +110,7 @@ async function run({ hosts, slowStorage }: Cluster, { fault, members }: Trial): 
     victim.signal('SIGCONT');
     await sleep(2_000);
     await bothWrite();
+    await until('the history is long enough', () => load.history.operations.length > 100);
     await Promise.all([quorate.stop(), plain.stop()]);
     await load.finish();
 
@@ -139,6 +140,11 @@ async function run({ hosts, slowStorage }: Cluster, { fault, members }: Trial): 
       operations: completed.length,
       revisions: revision - 1,
     };
+  } catch (error) {
+    // On an overloaded machine, slow commits prevent elections (docs/reference/benchmarks.md).
+    const { latenciesMs } = plain.since(performance.now() - 10_000);
+    console.error(`The plain object's last writes took [${latenciesMs.map(Math.round)}] ms.`);
+    throw error;
   } finally {
     ending.abort();
     await Promise.all([quorate.stop(), plain.stop(), load.stop()]);

@@ -23,7 +23,7 @@ export class PlainStore extends Plain {
   }
 }
 
-type Env = Parameters<typeof quorate.fetch>[1] & { PLAIN: DurableObjectNamespace<PlainStore> };
+type Env = { RAFT_NODE: DurableObjectNamespace; PLAIN: DurableObjectNamespace<PlainStore> };
 
 export default {
   async fetch(request: Request, env: Env, ctx: ExecutionContext) {
