@@ -321,4 +321,10 @@ export const regressions: readonly {
     seed: 1000150516329,
     found: "a retry's stored result from before a recovery counted as a new write (oracle)",
   },
+  {
+    seed: 1000193515783,
+    found: 'time passed while a read was about to send its first call (simulator)',
+    hasReadLeases: true,
+    hasMarkedReads: true,
+  },
 ];

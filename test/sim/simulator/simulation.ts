@@ -296,6 +296,8 @@ export class Simulation {
       if (this.events > eventsMax) this.fail(`the system spins: ${eventsMax} events`);
       return this.violation !== null || done();
     };
+    // A router's race for the nearest member sends its first call only after some promise reactions.
+    if (this.plan.shape.hasReadLeases) runReactions();
     if (!done()) this.world.runUntil(this.world.now + ms, runReactions, afterEvent);
     return this.violation === null;
   }
