@@ -47,6 +47,11 @@ export const applications = {
     classes: { LOCKS: 'Locks' },
     tenants: {},
   },
+  binding: onQuorate(
+    await bundleFile('bench/app/binding.worker.ts'),
+    { default: {} },
+    { QUORATE_KV_TENANTS: 'default', LOCATION_HINTS: '1=weur,2=eeur,3=enam' },
+  ),
   operations: onQuorate(operationsBundle),
 } satisfies Record<string, Application>;
 

@@ -3,7 +3,7 @@ import type { Site } from './applications.ts';
 import type { Usage } from './object.ts';
 
 /** List prices in dollars. An object is billed for 0.128 GB while it is active. */
-const prices: Usage = {
+export const prices: Usage = {
   workerRequests: 0.3e-6,
   objectRequests: 0.15e-6,
   rowsWritten: 1e-6,

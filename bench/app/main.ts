@@ -1,10 +1,12 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [locks] [prices]
- * By default, it runs all parts but the last two.
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [prices]
+ * By default, it runs all parts but the last three.
  */
+import { median } from '../support/statistics.ts';
 import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
+import { bindingRows, measureBinding } from './binding.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
 import {
   locks,
@@ -109,6 +111,18 @@ const parts: Record<string, () => Promise<void>> = {
       },
     );
   },
+  binding: () =>
+    printTable(
+      ['Workload', 'Europe', 'North America', 'Asia', 'A million'],
+      bindingRows,
+      async (row) => {
+        const { latencies, dollarsPerMillion } = await measureBinding(row, row.workload);
+        return [
+          ...latencies.map((list) => `${Math.round(median(list))} ms`),
+          dollarsPerMillion === undefined ? '' : `$${dollarsPerMillion.toFixed(2)}`,
+        ];
+      },
+    ),
   locks: () =>
     printTable(['Workload', ...billHeadings], locks, async (workload) =>
       billCells(await measurePrice(workload)),
@@ -132,5 +146,5 @@ if (!chosen.every((name) => Object.hasOwn(parts, name))) {
 console.log("All figures are emulated in virtual time. None was measured on Cloudflare's network.");
 console.log("Requests share no calls, which is openStore's default, unless a row says otherwise.");
 for (const [name, run] of Object.entries(parts))
-  if (chosen.length === 0 ? !['locks', 'prices'].includes(name) : chosen.includes(name))
+  if (chosen.length === 0 ? !['binding', 'locks', 'prices'].includes(name) : chosen.includes(name))
     await run();

@@ -3,6 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { type Application, applications, withSite } from '../../bench/app/applications.ts';
+import { firstGets, getsDuringPuts, measureBinding } from '../../bench/app/binding.ts';
 import type { Bundle } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
 import {
@@ -41,6 +42,14 @@ it.each([
     });
   await cloud.world.pass(999);
   expect(served).toBe(perSecond);
+});
+
+it.each([
+  ['in a new isolate', firstGets],
+  ['while other keys are written', getsDuringPuts],
+])('serves the binding locally on every continent %s', async (_, workload) => {
+  const { latencies } = await measureBinding({ replicas: ['apac'] }, workload);
+  expect(Math.max(...latencies.flat())).toBeLessThan(20);
 });
 
 async function latencyFromAsia(application: Application): Promise<number> {
