@@ -92,14 +92,17 @@ const gets = (perSecond: number, count: number) => (site: Site) => {
   );
 };
 
-/** Ten puts a second in total. */
-const puts = (props: object) => (site: Site) =>
-  priced(site, { perSecond: 10, count: 900 }, () =>
-    origins.map((origin) => {
-      const { put } = bind(site, origin, props);
-      return arrive(site, 10 / origins.length, 90, (n) => put(n % writtenKeys));
-    }),
-  );
+/** Ten puts a second in total. Puts wait only for members that have held a read lease, hence `readsFirst`. */
+const puts =
+  (props: object, { readsFirst = false } = {}) =>
+  (site: Site) =>
+    priced(site, { perSecond: 10, count: 900 }, () =>
+      origins.map(async (origin) => {
+        const { get, put } = bind(site, origin, props);
+        if (readsFirst) await get().then(get);
+        return arrive(site, 10 / origins.length, 90, (n) => put(n % writtenKeys));
+      }),
+    );
 
 /** Runs `work` while each origin reads ten times a second. */
 async function whileReading<T>(site: Site, seconds: number, work: () => Promise<T>) {
@@ -138,7 +141,7 @@ export const bindingRows: (BindingSetup & { name: string; workload: Workload })[
     ...local,
     vars: { READ_LEASE_RENEWAL: '60s' },
   },
-  ...bothWays('10 puts a second', puts({})),
-  { name: '… and three replicas', workload: puts({}), replicas: ['wnam', 'apac', 'oc'] },
+  { name: '10 puts a second', workload: puts({}) },
+  { name: '… with local reads', workload: puts({}, { readsFirst: true }), ...local },
   { name: '10 puts a second with `once`', workload: puts({ once: true }) },
 ];

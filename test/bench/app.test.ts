@@ -45,11 +45,12 @@ it.each([
 });
 
 it.each([
-  ['in a new isolate', firstGets],
-  ['while other keys are written', getsDuringPuts],
-])('serves the binding locally on every continent %s', async (_, workload) => {
+  ['in a new isolate', firstGets, 20],
+  // A round trip between continents takes at least 90 ms.
+  ['while other keys are written', getsDuringPuts, 80],
+])('serves the binding locally on every continent %s', async (_, workload, msMax) => {
   const { latencies } = await measureBinding({ replicas: ['apac'] }, workload);
-  expect(Math.max(...latencies.flat())).toBeLessThan(20);
+  expect(Math.max(...latencies.flat())).toBeLessThan(msMax);
 });
 
 async function latencyFromAsia(application: Application): Promise<number> {
