@@ -24,7 +24,7 @@ import { moveOf } from './router/admin/old-kv.ts';
 import { fetchHandlerAt } from './router/entry.ts';
 import { confinedEnv, type RouterEnv } from './router/env.ts';
 import { problem } from './router/routing/problems.ts';
-import { movingNamespace } from './transfer/move/fallback.ts';
+import { checkMove, movingNamespace } from './transfer/move/fallback.ts';
 
 export class KV extends WorkerEntrypoint<RouterEnv> {
   async get(key: string, type?: 'text') {
@@ -69,9 +69,12 @@ async function open(
   const isOpen = !token && configOf(env).kvTenants.includes(name);
   const routed = isOpen ? confinedEnv(env, name) : env;
   let next = namesAllKeys && !moveOf(env) ? ignoringRevision(routed) : routed;
-  async function fetch(url: string, init?: object) {
+  function send(url: string, init: object | undefined, to: RouterEnv) {
     serve ??= fetchHandlerAt('');
-    const response = await serve(new Request(url, init), next, ctx);
+    return serve(new Request(url, init), to, ctx);
+  }
+  async function fetch(url: string, init?: object) {
+    const response = await send(url, init, next);
     next = routed;
     if (response.status !== 401 || isOpen) return response;
     // The router's advice is for HTTP clients. The client appends the name of the prop.
@@ -90,12 +93,21 @@ async function open(
     warnOnce(
       `a binding has the prefix "${prefix}", but QUORATE_OLD_KV_TO has "${move.prefix}", so it does not see the old namespace`,
     );
-  if (move?.prefix !== prefix) return kvNamespace(db, { prefix, once });
+  const hasPrefix = move?.prefix === prefix;
   // A token can select its tenant without naming it.
-  if (token && !tenant && !tenantsByToken().has(token))
+  if (hasPrefix && token && !tenant && !tenantsByToken().has(token))
     tenantsByToken().set(token, (await db.me()).tenant);
-  const selected = token && !tenant ? tenantsByToken().get(token) : name;
-  if (selected !== move.tenant) return kvNamespace(db, { prefix, once });
+  const isDestination =
+    hasPrefix && move.tenant === (token && !tenant ? tenantsByToken().get(token) : name);
+  // The check has its own client, so that it does not take the mark of the call's first request.
+  const check = checkMove(`${tenant ?? token}/${prefix}`, { prefix, isDestination }, () =>
+    connect(
+      { fetch: async (url: string, init?: object) => send(url, init, routed) },
+      { token, tenant },
+    ),
+  );
+  if (check) ctx.waitUntil(check);
+  if (!isDestination) return kvNamespace(db, { prefix, once });
   // Because the tenant is named, the router checks that the token belongs to it.
   return movingNamespace({ ...move, once, db: connect({ fetch }, { token, tenant: move.tenant }) });
 }

@@ -90,6 +90,8 @@ export interface RevertOptions extends CallOptions {
   readonly dryRun?: boolean | undefined;
   /** Fails if any of the keys changed after this revision, such as the revision of a dry run. */
   readonly unchangedSince?: number | undefined;
+  /** Reverts even to a time before a move from Workers KV ended, which can lose its keys. */
+  readonly force?: boolean | undefined;
 }
 
 export interface Reverted {
@@ -109,7 +111,7 @@ export interface WireReverted extends Omit<Reverted, 'keys'> {
 
 /** Makes a single attempt, which may take the whole timeout. */
 export async function revert(calls: Calls, request: Range & RevertOptions): Promise<Reverted> {
-  const { at, dryRun, unchangedSince, timeout, signal, ...range } = request;
+  const { at, dryRun, unchangedSince, force, timeout, signal, ...range } = request;
   refuseLostBound(range);
   const { restored, deleted, leased, revision, keys } = await calls.json<WireReverted>({
     method: 'POST',
@@ -121,6 +123,7 @@ export async function revert(calls: Calls, request: Range & RevertOptions): Prom
       at,
       dry_run: dryRun,
       unchanged_since: unchangedSince,
+      force: force || undefined,
     }),
     shape: {
       restored: 'number',

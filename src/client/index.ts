@@ -83,7 +83,7 @@ export class Client extends Keys {
     this.calls.settings.checkOptions(
       'revert',
       range,
-      `key ${rangeNames} at dryRun unchangedSince ${callNames}`,
+      `key ${rangeNames} at dryRun unchangedSince force ${callNames}`,
     );
     return revert(this.calls, range);
   }

@@ -60,7 +60,7 @@ export function textOf(bytes: Uint8Array): string | null {
   }
 }
 
-export function bytesOf(text: string): Uint8Array {
+export function encodeUtf8(text: string): Uint8Array {
   if (!text.isWellFormed())
     throw new EntryError('the string is not valid Unicode; use base64 for binary data');
   return encoder.encode(text);
@@ -72,7 +72,7 @@ export const quoted = (key: Uint8Array): string => JSON.stringify(new TextDecode
 /** The entry for a property of a plain object. */
 export function plainEntry(name: string, value: string | null): Entry {
   if (value === null) throw new EntryError('the value is null; write "" or "null", or remove it');
-  return { key: bytesOf(name), value: bytesOf(value) };
+  return { key: encodeUtf8(name), value: encodeUtf8(value) };
 }
 
 /** The key and value for a format that holds only text. */

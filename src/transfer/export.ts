@@ -3,7 +3,7 @@ import { dateMs } from '../api/clock.ts';
 import { deadlineOf, isFixedLeaseIdOf } from '../api/fixed-leases.ts';
 import { isMetadataKey } from '../client/adapters/metadata.ts';
 import type { Client, Item } from '../client/index.ts';
-import { bytesOf, type Entry, EntryError, quoted, type Warn, type Writer } from './entry.ts';
+import { type Entry, EntryError, encodeUtf8, quoted, type Warn, type Writer } from './entry.ts';
 import { envWriter } from './env.ts';
 import type { Format } from './formats.ts';
 import { objectWriter, quorateWriter, workersKvWriter } from './json.ts';
@@ -51,10 +51,10 @@ export class Export {
       }
       this.count += 1;
       if (chunk.length < chunkLength) continue;
-      yield bytesOf(chunk);
+      yield encodeUtf8(chunk);
       chunk = '';
     }
-    yield bytesOf(chunk + writer.end);
+    yield encodeUtf8(chunk + writer.end);
   }
 
   private async *read(): AsyncGenerator<Stored> {

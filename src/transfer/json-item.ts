@@ -2,7 +2,7 @@
 import { dateMs } from '../api/clock.ts';
 import { parsePointInTime } from '../api/util/parse-time.ts';
 import { base64, withAllDigits } from '../client/item.ts';
-import { bytesOf, type Entry, EntryError, textOf, type Warn } from './entry.ts';
+import { type Entry, EntryError, encodeUtf8, textOf, type Warn } from './entry.ts';
 import type { JsonNode } from './json-node.ts';
 
 export type Fields = Record<string, unknown>;
@@ -59,7 +59,7 @@ export function parseItem(fields: Fields, warn: Warn): Entry {
 export function decodeField(name: string, text: unknown, encoding: unknown = 'utf8'): Uint8Array {
   if (typeof text !== 'string')
     throw new EntryError(`"${name}" ${text === undefined ? 'is missing' : 'must be a string'}`);
-  if (encoding === 'utf8') return bytesOf(text);
+  if (encoding === 'utf8') return encodeUtf8(text);
   if (encoding !== 'base64')
     throw new EntryError(`"${name}" has an unknown encoding; use "utf8" or "base64"`);
   try {

@@ -1,6 +1,6 @@
 /** Converts a file to UTF-8, and finds line numbers in it. */
 import { decodeText } from '../api/util/text.ts';
-import { bytesOf, type Source, textOf, type Warn } from './entry.ts';
+import { encodeUtf8, type Source, textOf, type Warn } from './entry.ts';
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 const chunkBytes = 16_384;
@@ -8,7 +8,7 @@ const chunkBytes = 16_384;
 export function sourceOf(file: Uint8Array, name: string, warn: Warn): Source {
   const mayBeUtf16 = file.subarray(0, 2).some((byte) => byte === 0 || byte === 0xff);
   const text = mayBeUtf16 ? decodeText(file) : null;
-  let bytes = text === null ? file : bytesOf(text);
+  let bytes = text === null ? file : encodeUtf8(text);
   while (textOf(bytes.subarray(0, 3)) === '\ufeff') bytes = bytes.subarray(3);
   const source = { name, bytes, warn };
   const offset = invalidOffset(bytes, chunkBytes) ?? bytes.indexOf(0);

@@ -7,6 +7,7 @@ import type { Connection } from '../../src/cli/client/connection.ts';
 import { type ExportFlags, exportKeys } from '../../src/cli/client/transfer/export.ts';
 import { type ImportFlags, importKeys } from '../../src/cli/client/transfer/import.ts';
 import { type Client, connect } from '../../src/client/index.ts';
+import { callsTo } from '../../src/client/options.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 
@@ -18,6 +19,7 @@ afterEach(() => void vi.restoreAllMocks());
 
 type Send = () => Promise<Response>;
 let db: Client;
+let calls: Connection['calls'];
 let output: string[];
 /** Replaces the first request whose URL or body contains `text`. */
 let interception: { text: string; run: (send: Send) => Promise<Response> } | null;
@@ -31,13 +33,14 @@ beforeEach(() => {
     interception = null;
     return run(send);
   };
+  calls = callsTo({ fetch }, { token: 'secret' });
   [db, output, interception] = [connect({ fetch }, { token: 'secret' }), [], null];
   for (const method of ['log', 'error'] as const)
     vi.spyOn(console, method).mockImplementation((line) => void output.push(line));
   vi.spyOn(process.stderr, 'write').mockReturnValue(true);
 });
 
-const connection = () => ({ db, login: { server: '' }, isJson: false }) as Connection;
+const connection = () => ({ db, calls, login: { server: '' }, isJson: false }) as Connection;
 
 async function load(content: unknown, flags: ImportFlags = {}) {
   writeFileSync(path, JSON.stringify(content));

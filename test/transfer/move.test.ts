@@ -3,7 +3,9 @@ import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { sleep } from '../../src/api/clock.ts';
 import { withConfig } from '../../src/api/config.ts';
+import { memberPaths } from '../../src/api/member.ts';
 import type { Connection } from '../../src/cli/client/connection.ts';
+import { requestJson, warnOfMoves } from '../../src/cli/client/requests.ts';
 import { type MoveFlags, moveKeys } from '../../src/cli/client/transfer/move.ts';
 import { connectAdmin } from '../../src/client/entries/admin.ts';
 import { type KvListOptions, type KvNamespace, kvNamespace } from '../../src/client/entries/kv.ts';
@@ -12,8 +14,9 @@ import { callsTo } from '../../src/client/options.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { problem } from '../../src/router/routing/problems.ts';
 import { Export } from '../../src/transfer/export.ts';
-import { movingNamespace } from '../../src/transfer/move/fallback.ts';
+import { checkMove, movingNamespace } from '../../src/transfer/move/fallback.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
+import { beginIsolate } from '../support/isolate.ts';
 import { Random } from '../support/random.ts';
 import { seedsFor } from '../support/seed.ts';
 
@@ -71,9 +74,16 @@ beforeEach(() => {
   [old, output, onBinding] = [new Values(), [], passOn];
   destination = `default/${prefix}`;
   const vars = { MEMBERS: '1', QUORATE_OLD_KV: old.namespace };
-  const { fake } = new ManualFleet(vars, { isRealTime: true });
+  const fleet = new ManualFleet(vars, { isRealTime: true });
+  const { fake } = fleet;
+  const { onOtherRequest } = fake;
+  // The fleet drops the headers that ask for a member's size.
+  fake.onOtherRequest = (name, path, body) =>
+    name === 'default/1' && path === memberPaths.status
+      ? Response.json(fleet.group('default').instance(1).member.status(true, true))
+      : onOtherRequest(name, path, body);
   const envFor = (url: string) =>
-    url.includes('/old-kv') ? withConfig(fake.env, { oldKvTo: destination }) : fake.env;
+    /old-kv|moves|revert/.test(url) ? withConfig(fake.env, { oldKvTo: destination }) : fake.env;
   serviceFor = (hook) => ({
     fetch: (url, init = {}) =>
       hook(`${url} ${init.body}`, async () => app.request(url, init, envFor(url))),
@@ -83,7 +93,7 @@ beforeEach(() => {
     { token: 'secret' },
   );
   kv = movingNamespace({ db, prefix, old: () => old.namespace });
-  for (const method of ['log', 'error'] as const)
+  for (const method of ['log', 'warn', 'error'] as const)
     vi.spyOn(console, method).mockImplementation((line) => void output.push(line));
   vi.spyOn(process.stderr, 'write').mockImplementation((line) => output.push(String(line)) > 0);
 });
@@ -102,6 +112,15 @@ const skip = (seconds: number) => vi.setSystemTime(Date.now() + seconds * 1_000)
 const isCopy = (request: string) => request.includes('"copied"');
 const killed = () => problem('permission-denied', 'killed');
 const storedKeys = async () => (await db.list({ prefix })).items.map(({ key }) => key);
+
+const revision = async () => (await db.list({ prefix }, { limit: 1 })).revision;
+
+/** Returns what `status`, `export` and `snapshot` print. */
+async function warnings(at?: number): Promise<string> {
+  output = [];
+  await warnOfMoves({ calls: callsTo(serviceFor(passOn), { token: 'secret' }) }, at);
+  return output.join();
+}
 
 /** Returns a hook that runs `work` before the first request that matches. */
 function before(matches: (request: string) => boolean, work: () => unknown): Hook {
@@ -204,6 +223,231 @@ it.each(seedsFor(1))(
   },
 );
 
+it.each(seedsFor(3))(
+  'matches a model under reverts, interruptions and changed settings, or warns (seed %i)',
+  { tags: ['long'] },
+  async (seed) => {
+    const random = new Random(seed);
+    const names = Array.from({ length: 50 }, (_, i) => `${'ab'[i % 2]}/${i}`);
+    const model = new Map(names.map((name, i) => [name, i < 45 ? `old ${i}` : null]));
+    for (const [name, value] of model) if (value) old.set(name, { value });
+    const history: { at: number; values: typeof model }[] = [];
+    /** The keys that were deleted in spite of the binding's warning, and so may return. */
+    const doubtful = new Set<string>();
+    let [isWarned, hasEnded] = [false, false];
+    const reverts = { refused: 0, applied: 0 };
+
+    async function deploy(to: string) {
+      [destination, output] = [to, []];
+      beginIsolate();
+      const isDestination = to === `default/${prefix}`;
+      kv = isDestination
+        ? movingNamespace({ db, prefix, old: () => old.namespace })
+        : kvNamespace(db, { prefix });
+      await checkMove('binding', { prefix, isDestination }, () => db);
+      expect(output).toHaveLength(hasEnded ? 0 : 1);
+      isWarned = output.join().includes('read as missing');
+      expect((await warnings()).includes('"ns/" is unfinished')).toBe(!hasEnded);
+    }
+    async function write() {
+      const name = random.pick(names);
+      const value = random.next() < 0.4 ? null : String(random.next());
+      await (value === null ? kv.delete(name) : kv.put(name, value));
+      model.set(name, value);
+      if (isWarned && value === null) doubtful.add(name);
+      history.push({ at: await revision(), values: new Map(model) });
+    }
+    async function revert({ at, values } = random.pick(history)) {
+      const range = random.pick(['', 'n', 'ns/', 'ns/a/', `ns/${random.pick(names)}`]);
+      const error = await db.revert({ prefix: range, at }).then(
+        () => null,
+        (cause) => cause,
+      );
+      reverts[error ? 'refused' : 'applied'] += 1;
+      if (error) return expect(error.code).toBe('move-unfinished');
+      for (const [name, value] of values)
+        if ((prefix + name).startsWith(range)) model.set(name, value);
+    }
+    async function run(requests = random.integer(1, 30)) {
+      await deploy(`default/${prefix}`);
+      await compare();
+      const dying: Hook = async (_, send) => {
+        if (--requests < 0) return killed();
+        const response = await send();
+        return requests === 0 ? killed() : response;
+      };
+      const result = await move({ skipExisting: true }, dying).catch(String);
+      if (result !== 0) expect(result).toContain('killed');
+      hasEnded = (await db.get('ns/\0move/ended')) !== null;
+    }
+    async function compare() {
+      const values = await kv.get(names);
+      if (isWarned) {
+        for (const [name, value] of values) expect([model.get(name), null]).toContain(value);
+        return;
+      }
+      for (const name of doubtful)
+        if (!model.get(name) && values.get(name)) model.set(name, old.live(name)?.value ?? null);
+      doubtful.clear();
+      expect(values).toEqual(model);
+      expect(await listAll(kv)).toEqual(names.filter((name) => model.get(name)).sort());
+    }
+
+    const change = () => deploy(random.pick(['', 'default/next/', `default/${prefix}`]));
+    const undo = () => revert(history.at(-1));
+    const steps = (count: number) =>
+      Array.from({ length: count }, () => random.pick([write, write, revert, change, run]));
+    const finish = () => run(Infinity);
+    const revertAfterEnd = () => deploy('').then(write).then(undo);
+    for (const step of [write, undo, ...steps(25), finish, ...steps(15), revertAfterEnd]) {
+      await step();
+      await compare();
+    }
+    expect(Math.min(reverts.refused, reverts.applied)).toBeGreaterThan(0);
+  },
+);
+
+it('refuses only the reverts that could lose moved keys', { tags: ['long'] }, async () => {
+  old.set('f/a', { value: 'old' });
+  const refused = { code: 'move-unfinished' };
+  await expect(db.revert({ key: 'ns/f/a', at: 1 })).rejects.toMatchObject(refused);
+  await db.revert({ prefix: 'other/', at: 1 });
+  const admin = connectAdmin(serviceFor(passOn), { token: 'secret' });
+  await admin.tenants.create('acme');
+  await connect(serviceFor(passOn), { token: 'secret', tenant: 'acme' }).revert({ prefix, at: 1 });
+  await move();
+  destination = '';
+  const end = (await db.get('ns/\0move/ended'))?.revision ?? 0;
+  for (const range of [{ prefix: '' }, { key: 'ns/f/a' }, { start: 'ns/f' }, { end: 'ns/g' }]) {
+    await expect(db.revert({ ...range, at: end - 1, dryRun: true })).rejects.toMatchObject(refused);
+    await db.revert({ ...range, at: end });
+  }
+  expect([await warnings(1), await warnings(end)]).toEqual([
+    expect.stringContaining(`revision ${end}`),
+    '',
+  ]);
+  const { token } = await admin.tokens.create('default', { scope: 'write', prefixes: ['ns/f/'] });
+  const scoped = connect(serviceFor(passOn), { token });
+  await expect(scoped.revert({ prefix, at: 1 })).rejects.toThrow('permission-denied');
+  await expect(scoped.revert({ prefix: 'ns/f/', at: 1 })).rejects.toMatchObject(refused);
+  expect(await scoped.revert({ prefix: 'ns/f/', at: 1, force: true })).toMatchObject({
+    deleted: 1,
+  });
+});
+
+it('finds an abandoned move behind a large folder', { tags: ['long'] }, async () => {
+  for (let first = 0; first < 8_200; first += 100) {
+    const put = (_: unknown, i: number) =>
+      ({ type: 'put', key: `a/${first + i}`, value: '' }) as const;
+    const then = Array.from({ length: 100 }, put);
+    await db.txn({ then });
+  }
+  await kv.delete('a');
+  destination = '';
+  expect(await warnings()).toContain('read as missing');
+  await expect(db.revert({ prefix: '', at: 1 })).rejects.toThrow('read as missing');
+});
+
+it('names differing keys before it copies, and never overwrites a marked one', async () => {
+  for (const name of ['stale', 'same', 'marked', 'new']) old.set(name, { value: 'old' });
+  await db.put('ns/stale', 'trial');
+  await db.put('ns/extra', 'trial');
+  await db.put('ns/same', 'old');
+  await kv.put('marked', 'mine');
+  const before = await revision();
+  for (const dryRun of [true, false]) {
+    output = [];
+    expect(await move({ dryRun })).toBe(1);
+    expect(output.filter((line) => line.startsWith('conflict'))).toEqual(['conflict\tstale']);
+    expect(output.join()).toMatch(/kept: 1, the oldest at 20.*lacks: 1, such as "ns\/extra"/s);
+  }
+  expect(await revision()).toBe(before);
+  await db.put('later', '');
+  const compaction = { revision: (await db.put('later', '')).revision };
+  await requestJson(
+    { calls: callsTo(serviceFor(passOn), { token: 'secret' }) },
+    'POST',
+    '/v1/compact',
+    compaction,
+  );
+  expect(await move({ overwrite: true })).toBe(0);
+  expect([...(await kv.get([...old.keys()])).values()]).toEqual(['old', 'old', 'mine', 'old']);
+});
+
+it('does not end over a conflict that appears after the check', async () => {
+  old.set('a', { value: 'old' });
+  expect(
+    await move(
+      {},
+      before(isCopy, () => db.put('ns/a', 'foreign')),
+    ),
+  ).toBe(1);
+  expect(await storedKeys()).not.toContain('ns/\0move/ended');
+});
+
+it.each([
+  [2_500, 100, false],
+  [120, 10_000, true],
+])(
+  'refuses %i values of %i bytes, and names a quota in which they fit',
+  { tags: ['long'] },
+  async (count, size, hasDetails) => {
+    const { tenants } = connectAdmin(serviceFor(passOn), { token: 'secret' });
+    await tenants.update('default', { quota_bytes: 2 ** 20, history: 'all' });
+    for (let i = 0; i < count; i += 1)
+      old.set(`session:${i}`, {
+        value: 'x'.repeat(size),
+        ...(hasDetails && { metadata: { i }, expiration: inSeconds(1_000 + i) }),
+      });
+    expect(await move()).toBe(1);
+    expect(await storedKeys()).toEqual([]);
+    const quota_bytes = Number(/--quota-bytes (\d+)/.exec(output.join())?.[1]);
+    await tenants.update('default', { quota_bytes });
+    expect(output.join().includes('free plan')).toBe(count >= 2_500);
+    expect(await move()).toBe(0);
+  },
+);
+
+it('needs room only for the uncopied keys', { tags: ['long'] }, async () => {
+  await connectAdmin(serviceFor(passOn), { token: 'secret' }).tenants.update('default', {
+    quota_bytes: 2 ** 21,
+  });
+  old.set('a', { value: 'x'.repeat(1_200_000) }).set('n\0l', { value: '' });
+  expect(await move({ skipLarge: true })).toBe(1);
+  expect(await move({ abandonSkipped: true })).toBe(0);
+});
+
+it('reads many values in a request, but not many large ones', { tags: ['long'] }, async () => {
+  for (let i = 0; i < 420; i += 1)
+    old.set(`${1_000 + i}`, { value: `${i}\n`.repeat(i < 20 ? 70_000 : i % 2) });
+  const sizes: number[] = [];
+  let requests = 0;
+  const counting: Hook = async (request, send) => {
+    const response = await send();
+    // This model's list has much shorter pages than Cloudflare's.
+    if (!request.includes('/old-kv?')) requests += 1;
+    if (request.includes('/values')) sizes.push((await response.clone().blob()).size);
+    return response;
+  };
+  for (const dryRun of [true, false]) expect(await move({ dryRun }, counting)).toBe(0);
+  expect(requests / old.size).toBeLessThan(0.35);
+  expect(Math.max(...sizes)).toBeLessThan(2 ** 21);
+  expect([...(await kv.get([...old.keys()])).values()]).toEqual(
+    [...old.values()].map(({ value }) => value),
+  );
+});
+
+it('a list returns a short page instead of following every empty page', async () => {
+  for (let i = 0; i < 500; i += 1) old.set(`s/${i}`, { value: '', expiration: 1 });
+  old.set('s/live', { value: '' });
+  const first = await kv.list({ prefix: 's/' });
+  expect(first).toMatchObject({ keys: [], list_complete: false });
+  const rest = { prefix: 's/', cursor: (first as { cursor: string }).cursor };
+  expect(await listAll(kv, rest)).toEqual(['s/live']);
+  await move();
+  expect(await listAll(kv, rest)).toEqual(['s/live']);
+});
+
 it('reads a key with the state of the move in one request, and marks it in its write', async () => {
   old.set('a', { value: 'old' });
   const requests: string[] = [];
@@ -260,7 +504,7 @@ it("keeps another client's value, and copies an old writer's late change", async
   old.set('a', { value: 'old' }).set('b', { value: 'old' });
   await db.put('ns/a', 'foreign');
   const late = before(isCopy, () => old.set('b', { value: 'late' }).set('c', { value: 'late' }));
-  expect(await move({}, late)).toBe(0);
+  expect(await move({ skipExisting: true }, late)).toBe(0);
   expect([...(await kv.get(['a', 'b', 'c'])).values()]).toEqual(['foreign', 'late', 'late']);
 });
 
@@ -304,7 +548,7 @@ it.each([{}, { dryRun: true }] as const)(
     await move();
     old.set('a', { value: 'another namespace' });
     output = [];
-    await move({ ...flags, force: false });
+    expect(await move({ ...flags, force: false })).toBe('dryRun' in flags ? 1 : 0);
     expect(output.join()).toContain('nothing was copied or compared');
     expect(output.join()).not.toContain('0 copied');
   },
@@ -383,7 +627,8 @@ it('a full tenant deletes only keys that need no marker, and resumes the move on
   await expect(fill()).rejects.toThrow('space-quota');
   await kv.delete('a');
   await expect(kv.delete(unmarked)).rejects.toThrow('space-quota');
-  await expect(move()).rejects.toThrow('space-quota');
+  expect(await move()).toBe(1);
+  await expect(move({ ignoreQuota: true })).rejects.toThrow('space-quota');
   expect([await kv.get('a'), await kv.get(unmarked)]).toEqual([null, 'old']);
   await tenants.update('default', {
     quota_bytes: 2 ** 22,

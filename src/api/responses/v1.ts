@@ -138,6 +138,9 @@ export const responseSchemas = {
   }),
   deleted: v.strictObject({ deleted: count, revision, prev: previous }),
   deletedRange: v.strictObject({ deleted: count, revision, dry_run: v.optional(v.literal(true)) }),
+  moves: v.strictObject({
+    moves: v.array(v.strictObject({ prefix: v.string(), detail: v.string() })),
+  }),
   reverted: v.strictObject({
     restored: count,
     deleted: count,

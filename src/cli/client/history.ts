@@ -62,6 +62,7 @@ export function defineHistory(program: Command): void {
       .option('--prefix <text>', "revert all keys with this prefix ('' for every key)", onePrefix)
       .requiredOption('--at <time>', `the point to revert to: ${momentHelp}`)
       .option('--dry-run', 'show what would change, without changing anything')
+      .option('--force', 'revert even to a time before a move from Workers KV ended')
       .option(
         '--unchanged-since <revision>',
         'fail if any of the keys changed after this revision',
@@ -155,6 +156,7 @@ interface RevertFlags {
   readonly prefix?: Key;
   readonly at: string;
   readonly dryRun?: true;
+  readonly force?: true;
   readonly unchangedSince?: number;
 }
 
@@ -169,12 +171,12 @@ type Reverted = Json & {
 async function revert(
   connection: Connection,
   key: Key | undefined,
-  { prefix, at, dryRun, unchangedSince }: RevertFlags,
+  { prefix, at, dryRun, unchangedSince, force }: RevertFlags,
 ): Promise<void> {
   if (key === undefined && prefix === undefined)
     throw new Error("specify a key or --prefix; use --prefix '' to revert every key");
   const range = wirePart(rangeOf(key, prefix));
-  const body = { ...range, at, dry_run: dryRun, unchanged_since: unchangedSince };
+  const body = { ...range, at, dry_run: dryRun, unchanged_since: unchangedSince, force };
   const report = await requestJson<Reverted>(connection, 'POST', '/v1/revert', body);
   const counts = ['restored', 'deleted', 'leased', 'reverted_to', 'revision'];
   print(connection.isJson, report, table([report], counts));

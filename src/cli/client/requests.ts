@@ -2,9 +2,11 @@
 
 import { isScratchId } from '../../api/drill.ts';
 import type { Tenant } from '../../api/responses/tenant.ts';
+import type { V1 } from '../../api/responses/v1.ts';
 import type { ApiRequest } from '../../client/calls.ts';
-import { inPath } from '../../client/item.ts';
+import { inPath, type Key } from '../../client/item.ts';
 import { type ConnectOptions, urlsIn } from '../../client/options.ts';
+import { queryOf, rangeQuery } from '../../client/query.ts';
 import { type Connection, callsWith } from './connection.ts';
 import { warn } from './flags.ts';
 
@@ -73,6 +75,19 @@ export async function warnOfImplicitTenants(connection: Connection): Promise<voi
     warn(
       'any implicit tenants (those created by their first request) are left out; to include one, run: quorate tenants create NAME --adopt',
     );
+}
+
+/** Warns of each move from Workers KV that had not ended at that time. Returns whether there is one. */
+export async function warnOfMoves(to: Endpoint, at?: string | number, prefix: Key = '') {
+  const path = `/v1/moves?${[rangeQuery({ prefix }), queryOf({ at })].filter(Boolean).join('&')}`;
+  const { moves = [] } = await requestJson<V1['moves']>(to, 'GET', path).catch((error) => {
+    // Version 0.5.0 lacks the route, and a token may not cover the keys.
+    if (![401, 403, 404].includes(error.status))
+      warn(`could not check for an unfinished move from Workers KV: ${error.message}`);
+    return { moves: [] };
+  });
+  for (const { detail } of moves) warn(detail);
+  return moves.length > 0;
 }
 
 const incomplete = new WeakSet<Connection>();

@@ -6,7 +6,7 @@ import type { V1 } from '../../api/responses/v1.ts';
 import { QuorateError } from '../../client/index.ts';
 import type { Connection } from './connection.ts';
 import { memberTable, print, table } from './output.ts';
-import { adminTimeoutMs, type Json, requestJson } from './requests.ts';
+import { adminTimeoutMs, type Json, requestJson, warnOfMoves } from './requests.ts';
 import { warnOfRestore } from './restore-all.ts';
 import { defineAction } from './run.ts';
 
@@ -45,6 +45,7 @@ export function defineStatus(program: Command): void {
         }
       }
       if (!status.members.some(({ born }) => born)) await warnOfRestore(connection);
+      else if (!fault) await warnOfMoves(connection);
       if (fault) throw fault;
     },
   );

@@ -126,7 +126,7 @@ export function kvNamespace(
       const json = JSON.stringify(options?.metadata) ?? 'null';
       if (encoder.encode(json).length > metadataBytesMax)
         throw invalid(`the metadata of ${name} exceeds the limit of ${metadataBytesMax} bytes`);
-      const value = await bytesOf(given);
+      const value = await readValue(given);
       if (value.length > valueBytesMax) throw tooLarge(name);
       const expiresInMs = lifetimeOf(options ?? {});
       const then = writesOf({ key, value, metadata: JSON.parse(json), expiresInMs });
@@ -165,7 +165,7 @@ function decode(item: Item | null | undefined, given: As<string> | undefined): u
 }
 
 /** Copies a buffer, because the caller may reuse it before the put has finished. */
-async function bytesOf(value: KvValue): Promise<Uint8Array> {
+async function readValue(value: KvValue): Promise<Uint8Array> {
   if (value instanceof ReadableStream) {
     // The rest of a value that is too large is not read, because it could exhaust the memory.
     let size = 0;
@@ -182,7 +182,8 @@ async function bytesOf(value: KvValue): Promise<Uint8Array> {
     return new Uint8Array(value as ArrayBuffer).slice();
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
-  if (['string', 'number', 'boolean'].includes(typeof value)) return encoder.encode(String(value));
+  // Like Workers KV, this stores any primitive as text, even null.
+  if (Object(value) !== value) return encoder.encode(`${value}`);
   throw invalid('a value must be a string, an ArrayBuffer, an ArrayBufferView or a ReadableStream');
 }
 
@@ -211,7 +212,8 @@ async function list<M>(db: Client, root: string, options: KvListOptions): Promis
   const prefix = root + (options.prefix ?? '');
   // No name starts with NUL, so the list need not scan the markers of a move.
   const first = prefix === root ? `${root}\x01` : prefix;
-  const start = options.cursor ? `${root}${positionIn(options.cursor)[0]}\x01` : first;
+  const after = options.cursor && positionIn(options.cursor)[0];
+  const start = after ? `${root}${after}\x01` : first;
   if (!start.startsWith(prefix)) throw invalid('the cursor belongs to a list with another prefix');
   // UTF-8 never contains the byte 0xff.
   const range = { start, end: Uint8Array.of(...encoder.encode(prefix), 0xff) };

@@ -1,17 +1,16 @@
 /** Lets `quorate move-kv` read the Workers KV namespace that is being moved. Nothing writes to it. */
+import * as v from 'valibot';
 import { configOf } from '../../api/config.ts';
+import { parseDestination, readCapped } from '../../api/kv-move.ts';
 import type { RouterEnv } from '../env.ts';
 import { type Call, json } from '../routing/call.ts';
 import { Refusal } from '../routing/problems.ts';
 
 /** Returns null unless the operator has named a destination. */
 export function moveOf(env: RouterEnv) {
-  const [bound, to] = [env.QUORATE_OLD_KV, configOf(env).oldKvTo];
-  if (!to) return null;
-  const [tenant = '', ...prefix] = to.split('/');
+  const to = parseDestination(configOf(env).oldKvTo);
   // Without the namespace, its keys must not look as if they did not exist.
-  const old = () => bound ?? incomplete();
-  return { old, tenant, prefix: prefix.join('/') };
+  return to && { ...to, old: () => env.QUORATE_OLD_KV ?? incomplete() };
 }
 
 function incomplete(): never {
@@ -35,15 +34,46 @@ export async function listOldKeys(call: Call, cursor: string | null): Promise<Re
   return json({ tenant, prefix, keys, next_cursor: next }, noStore);
 }
 
+const valueHeaders = (tenant: string, prefix: string) => ({
+  ...noStore,
+  'content-type': 'application/octet-stream',
+  'kv-destination': encodeURIComponent(`${tenant}/${prefix}`),
+});
+
+export const oldValuesBody = v.strictObject({
+  names: v.pipe(v.array(v.pipe(v.string(), v.nonEmpty())), v.maxLength(100)),
+});
+/** A Worker can wait for six responses at a time. */
+const concurrentReads = 6;
+/** No further reads start once a response has this size. */
+const responseBytes = 1024 * 1024;
+
+/** Reads each key by itself, because Workers KV's bulk get is not meant for binary values. */
+export async function readOldValues(call: Call, names: string[]): Promise<Response> {
+  const { old, tenant, prefix } = moveOf(call.env) ?? incomplete();
+  const namespace = old();
+  async function read(name: string) {
+    const { value, metadata } = await namespace.getWithMetadata(name, 'stream');
+    return value && { ...(await readCapped(value)), metadata };
+  }
+  const values: Awaited<ReturnType<typeof read>>[] = [];
+  for (let size = 0; values.length < names.length && size < responseBytes; ) {
+    const next = names.slice(values.length, values.length + concurrentReads);
+    values.push(...(await Promise.all(next.map(read)).catch(unavailable)));
+    size = values.reduce((sum, value) => sum + (value?.size ?? 0), 0);
+  }
+  const index = values.map((value) => value && { size: value.size, metadata: value.metadata });
+  const parts = [`${JSON.stringify(index)}\n`, ...values.flatMap((value) => value?.chunks ?? [])];
+  return new Response(new Blob(parts), { headers: valueHeaders(tenant, prefix) });
+}
+
 /** Streams the value, which can be 25 MiB. */
 export async function readOldValue(call: Call, name: string | null): Promise<Response> {
   const { old, tenant, prefix } = moveOf(call.env) ?? incomplete();
   if (!name) throw new Refusal('bad-request', 'name is required');
   const { value, metadata } = await old().getWithMetadata(name, 'stream').catch(unavailable);
   const headers = {
-    ...noStore,
-    'content-type': 'application/octet-stream',
-    'kv-destination': encodeURIComponent(`${tenant}/${prefix}`),
+    ...valueHeaders(tenant, prefix),
     'kv-metadata': encodeURIComponent(JSON.stringify(metadata)),
   };
   return new Response(value, { status: value === null ? 204 : 200, headers });

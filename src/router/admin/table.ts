@@ -30,7 +30,7 @@ import {
 import { jobsQuery, serveJobs } from './jobs.ts';
 import { listTenants, readTenant, tenantsQuery } from './list.ts';
 import { listNodes } from './nodes.ts';
-import { listOldKeys, readOldValue } from './old-kv.ts';
+import { listOldKeys, oldValuesBody, readOldValue, readOldValues } from './old-kv.ts';
 import {
   createOperatorToken,
   hasAccess,
@@ -283,6 +283,11 @@ export const adminRoutes: readonly Route[] = [
     query: { name: text, timeout },
     responses: { 200: { 'application/octet-stream': null }, 204: {} },
     serve: ({ call, query }) => readOldValue(call, query.name),
+  }),
+  route('POST', '/admin/old-kv/values', 'operator', {
+    body: oldValuesBody,
+    responses: { 200: { 'application/octet-stream': null } },
+    serve: ({ call, body }) => readOldValues(call, body.names),
   }),
 
   // The keys that sign all tokens.

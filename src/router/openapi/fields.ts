@@ -291,6 +291,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'registry.started_at': 'When the move started',
   'registry.to': 'The regions after the move',
   'registry.total_bytes': 'About how much each new member has to copy',
+  'revert.force': 'Revert even if keys from Workers KV may be lost',
   'revert.keys': 'The first keys that would change',
   'sign-in.link': 'The secret from the sign-in link, `link_…`',
   'tenants.copied_bytes': 'How much the slowest new member has copied',
@@ -333,6 +334,9 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'overview.days':
     'Usage on the last 30 days in UTC, or `null` if it is not recorded or unavailable',
   'tenants.revision': "The revision of the record. In `usage`, the revision of the tenant's data",
+  'moves.moves': 'The moves that had not ended at the given time, or have not ended yet',
+  'moves.prefix': 'The prefix that the keys get in the tenant',
+  'old-kv.names': 'The keys to read',
   'old-kv.keys': 'The keys, in byte order',
   'old-kv.prefix': 'The prefix that the keys get in the tenant',
   'old-kv.expiration': 'When the key expires, in seconds since the epoch',

@@ -7,7 +7,10 @@ export const groups: readonly { readonly name: string; readonly tags: readonly s
   { name: 'Leases', tags: ['leases'] },
   { name: 'Locks and elections', tags: ['locks', 'elections'] },
   { name: 'Access', tags: ['me', 'tokens', 'sign-in', 'tickets', 'audit'] },
-  { name: 'History and backups', tags: ['revert', 'compact', 'snapshot', 'restore', 'migration'] },
+  {
+    name: 'History and backups',
+    tags: ['revert', 'compact', 'snapshot', 'restore', 'migration', 'moves'],
+  },
   {
     name: 'Members',
     tags: ['overview', 'status', 'usage', 'members', 'leader', 'recover', 'nodes'],

@@ -59,6 +59,7 @@ import { joinLock } from './locks/join.ts';
 import { listLocks, locksQuery } from './locks/lock-list.ts';
 import { campaignBody, lockBody, lockName, readLock, release, renew } from './locks/locks.ts';
 import { overview } from './overview/overview.ts';
+import { listMoves, movesQuery } from './transfer/kv-moves.ts';
 import { migrate } from './transfer/migration.ts';
 import { restoreQuery, restoreTenant, takeSnapshot, uploadOf } from './transfer/snapshot.ts';
 import { serveWatch } from './watch/watch.ts';
@@ -355,6 +356,11 @@ export const routes: readonly Route[] = [
     takesBytes: true,
     responses: { 200: bytes },
     serve: ({ call }) => migrate(call),
+  }),
+  route('GET', '/v1/moves', 'caller', {
+    query: movesQuery,
+    responses: { 200: json(responseSchemas.moves) },
+    serve: ({ call, query }) => listMoves(call, query),
   }),
   route('GET', '/v1/status', 'user', {
     query: {},

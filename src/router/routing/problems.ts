@@ -49,6 +49,7 @@ export const problems = {
     retryable: false,
   },
   'restore-running': { status: 409, title: 'A restore is running', retryable: false },
+  'move-unfinished': { status: 409, title: 'Keys from Workers KV may be lost', retryable: false },
   'lease-exists': { status: 409, title: 'The lease already exists', retryable: false },
   'lock-held': { status: 409, title: 'The lock is held by another client', retryable: true },
   'not-an-integer': { status: 409, title: 'The value is not an integer', retryable: false },

@@ -3,14 +3,15 @@
  * and writes only if that is unchanged, so any number of runs can be interrupted or overlap.
  */
 import { dateMs, sleep } from '../../api/clock.ts';
+import { endKeyOf, markerOf } from '../../api/kv-move.ts';
 import { maxBatchBytes, maxRequestBytes, maxTxnOps } from '../../api/limits.ts';
 import { metadataKeyOf } from '../../client/adapters/metadata.ts';
 import { serviceTime } from '../../client/adapters/service-clock.ts';
 import type { Client, Operation } from '../../client/index.ts';
 import { encodeKey } from '../../client/item.ts';
 import type { Entry } from '../entry.ts';
-import { matches, operationsOf, requestBytesOf, storedOf } from '../stored.ts';
-import { endKeyOf, hasRevision, markerOf } from './state.ts';
+import { matches, operationsOf, requestBytesOf, type Stored, storedOf } from '../stored.ts';
+import { hasRevision } from './state.ts';
 
 export interface OldKey {
   readonly name: string;
@@ -18,8 +19,24 @@ export interface OldKey {
   readonly expiration?: number | undefined;
 }
 
-/** Returns null for a missing key. May truncate a value that is larger than a request. */
-export type ReadOld = (name: string) => Promise<Pick<Entry, 'value' | 'metadata'> | null>;
+/** Null for a missing key. A value that is larger than a request may be truncated. */
+export type OldValue = Pick<Entry, 'value' | 'metadata'> | null;
+type ReadOld = (names: readonly string[]) => Promise<OldValue[]>;
+
+/** What to do with a key that has no marker, and differs from the old namespace's. */
+type Existing = 'conflict' | 'overwrite' | 'skip';
+
+export class Tally {
+  /** The number of keys that the pass has written, or would write. */
+  written = 0;
+  /** A plan's estimate of the room that its writes need. */
+  bytes = 0;
+  /** The keys that cannot be stored. */
+  readonly skipped = new Set<string>();
+  readonly conflicts = new Set<string>();
+}
+
+export type Survey = Awaited<ReturnType<Move['survey']>>;
 
 /** `verify` also reads the keys that have been copied, and `plan` writes nothing. */
 export type Pass = 'plan' | 'copy' | 'verify';
@@ -36,16 +53,14 @@ const copied = 'copied';
 const batchKeysMax = Math.floor(maxTxnOps / 3);
 /** A transaction may have room for only one key. */
 const attemptsMax = 5 * batchKeysMax;
-const concurrentBatches = 2;
+const concurrentBatches = 3;
 /** A slow request could revive a key that expires this soon, so the move waits for it instead. */
 const soonMs = 30_000;
 const markersPerDelete = 1_000;
 
 export class Move {
-  /** The number of keys that the last pass has written, or would write. */
-  written = 0;
-  /** The keys that the last pass could not store. */
-  skipped = new Set<string>();
+  /** The result of the last pass. */
+  tally = new Tally();
   private lastExpiryMs = 0;
   private correctionMs = 0;
   /** A marker that was written before the last verification. A restore of an earlier state removes it. */
@@ -53,21 +68,37 @@ export class Move {
   private readonly db: Client;
   private readonly prefix: string;
   private readonly readOld: ReadOld;
+  private readonly existing: Existing;
 
-  constructor(db: Client, prefix: string, readOld: ReadOld) {
+  constructor(db: Client, prefix: string, readOld: ReadOld, existing: Existing = 'conflict') {
+    this.existing = existing;
     this.db = db;
     this.prefix = prefix;
     this.readOld = readOld;
   }
 
-  async hasEnded(): Promise<boolean> {
-    return (await this.db.get(endKeyOf(this.prefix))) !== null;
-  }
-
-  /** Returns whether a binding has written, or an earlier run has copied. */
-  async hasBegun(): Promise<boolean> {
-    const { items } = await this.db.list({ prefix: markerOf(this.prefix, '') }, { limit: 1 });
-    return items.length > 0;
+  /** Finds the marked keys, and the foreign ones, which are neither marked nor in the old namespace. */
+  async survey(keys: readonly OldKey[]) {
+    const { db, prefix } = this;
+    const markers = markerOf(prefix, '');
+    const known = new Set(keys.map(({ name }) => name));
+    const foreign: string[] = [];
+    let [marked, from] = [0, Infinity];
+    // The markers sort first.
+    for await (const { key, revision } of db.list({ prefix }, { keysOnly: true })) {
+      const isMarker = key.startsWith(markers);
+      const name = key.slice((isMarker ? markers : prefix).length);
+      if (name.includes('\0')) continue;
+      if (isMarker) {
+        known.add(name);
+        [marked, from] = [marked + 1, Math.min(from, revision)];
+      } else if (!known.has(name)) foreign.push(key);
+    }
+    let oldestMark: Date | null = null;
+    if (marked > 0)
+      for await (const change of db.changes({ prefix: markers, from, to: from, limit: 1 }))
+        oldestMark = change.time;
+    return { marked, oldestMark, foreign };
   }
 
   /** `onBatch` receives the number of keys that are done, and may throw to stop the pass. */
@@ -79,7 +110,7 @@ export class Move {
       const then = [{ type: 'put', key: this.witness, value: '' }] as const;
       await this.db.txn({ compare: [hasRevision(endKeyOf(this.prefix))], then });
     }
-    [this.written, this.skipped] = [0, new Set()];
+    this.tally = new Tally();
     let [next, done] = [0, 0];
     const errors: unknown[] = [];
     const work = async () => {
@@ -102,7 +133,7 @@ export class Move {
     while (this.nowMs < this.lastExpiryMs) await sleep(100);
     const end = { type: 'put', key: endKeyOf(this.prefix), value: '' } as const;
     await this.db.txn({ compare: [hasRevision(this.witness)], else: [end] }, { once: true });
-    if (!(await this.hasEnded()))
+    if (!(await this.db.get(end.key)))
       throw new Error('the verified keys have been deleted, or an earlier state has been restored');
   }
 
@@ -123,7 +154,10 @@ export class Move {
     for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
       const due = await this.findDue(pass, steps);
       steps = due.map(({ step }) => step);
-      if (pass === 'plan') this.written += steps.filter(({ entry }) => entry).length;
+      for (const { name, entry } of pass === 'plan' ? steps : []) {
+        if (entry) this.tally.written += 1;
+        this.tally.bytes += storedBytes(markerOf(this.prefix, name), entry);
+      }
       if (pass === 'plan' || due.length === 0) return;
       let bytes = 0;
       const sent = due.filter(({ step: { entry } }, index) => {
@@ -136,7 +170,7 @@ export class Move {
         ...(entry ? operationsOf(entry, false, this.nowMs) : []),
       ]);
       if (!(await this.db.txn({ compare, then })).succeeded) continue;
-      for (const { step } of sent) if (step.writes++ === 0 && step.entry) this.written += 1;
+      for (const { step } of sent) if (step.writes++ === 0 && step.entry) this.tally.written += 1;
     }
     throw new Error('other clients keep changing the same keys');
   }
@@ -149,33 +183,47 @@ export class Move {
     const keys = steps.flatMap(({ name }) => keysOf(name));
     const [end, ...items] = await db.getMany([endKeyOf(prefix), ...keys]);
     if (end) return [];
-    const checked = steps.map(async (step, index) => {
+    const open = steps.flatMap((step, index) => {
       const [item, companion, marker] = items.slice(3 * index, 3 * index + 3);
-      const [key, , markerKey] = keysOf(step.name);
-      const compare = [hasRevision(key, item?.revision), hasRevision(markerKey, marker?.revision)];
-      // Another client's value wins. It gets a marker, so that the old one cannot return later.
-      if (item && !marker) return { step: { ...step, entry: null }, compare };
       const isCopy = marker?.text() === copied && marker.revision === item?.revision;
       if (marker && !(isCopy && (pass === 'verify' || step.entry))) return [];
-      step.entry ??= await this.read(pass, step);
-      const { entry, writes } = step;
-      if (!entry) return [];
-      // A slow request postpones a deadline. That is corrected twice, and then accepted.
-      const mode = writes === 1 || writes === 2 ? 'exact' : 'resumed';
-      if (item && matches(entry, storedOf(item, companion), mode, this.nowMs)) return [];
-      if (item || (entry.expiresAtMs ?? Infinity) > this.nowMs + soonMs) return { step, compare };
-      this.lastExpiryMs = Math.max(this.lastExpiryMs, entry.expiresAtMs ?? 0);
+      const isForeign = Boolean(item && !marker);
+      const [key, , markerKey] = keysOf(step.name);
+      const compare = [hasRevision(key, item?.revision), hasRevision(markerKey, marker?.revision)];
+      return { step, stored: item ? storedOf(item, companion) : null, isForeign, compare };
+    });
+    const isKept = (isForeign: boolean) => isForeign && this.existing === 'skip';
+    const unread = open.filter(({ step, isForeign }) => !step.entry && !isKept(isForeign));
+    const values = await this.readOld(unread.map(({ step }) => step.name));
+    for (const [index, { step }] of unread.entries())
+      step.entry = this.toEntry(pass, step, values[index] ?? null);
+    return open.flatMap(({ step, stored, isForeign, compare }) => {
+      const differs = !isKept(isForeign) && this.needsWrite(step, stored);
+      if (!isForeign) return differs ? { step, compare } : [];
+      // Another client's value stays. It gets a marker, so that the old one cannot return later.
+      if (!differs && !this.tally.skipped.has(step.name))
+        return { step: { ...step, entry: null }, compare };
+      if (this.existing === 'overwrite' && differs) return { step, compare };
+      this.tally.conflicts.add(step.name);
       return [];
     });
-    return (await Promise.all(checked)).flat();
+  }
+
+  private needsWrite({ entry, writes }: Step, stored: Stored | null): boolean {
+    if (!entry) return false;
+    // A slow request postpones a deadline. That is corrected twice, and then accepted.
+    const mode = writes === 1 || writes === 2 ? 'exact' : 'resumed';
+    if (stored) return !matches(entry, stored, mode, this.nowMs);
+    if ((entry.expiresAtMs ?? Infinity) > this.nowMs + soonMs) return true;
+    this.lastExpiryMs = Math.max(this.lastExpiryMs, entry.expiresAtMs ?? 0);
+    return false;
   }
 
   private get nowMs(): number {
     return dateMs() + this.correctionMs;
   }
 
-  private async read(pass: Pass, { name, expiration }: OldKey): Promise<Entry | null> {
-    const found = await this.readOld(name);
+  private toEntry(pass: Pass, { name, expiration }: OldKey, found: OldValue): Entry | null {
     const expiresAtMs = expiration === undefined ? undefined : expiration * 1_000;
     if (!found && pass === 'verify' && (expiresAtMs ?? Infinity) > this.nowMs + soonMs)
       throw new Error(
@@ -184,9 +232,16 @@ export class Move {
     if (!found) return null;
     const entry = { ...found, key: encodeKey(this.prefix + name), expiresAtMs };
     if (bytesToCopy(entry) <= maxRequestBytes && !name.includes('\0')) return entry;
-    this.skipped.add(name);
+    this.tally.skipped.add(name);
     return null;
   }
+}
+
+/** Estimates the quota that a key takes with its marker and lease. The factors come from measurements. */
+function storedBytes(marker: string, entry: Entry | null | undefined): number {
+  const markerBytes = 4 * encodeKey(marker).length;
+  if (!entry) return markerBytes;
+  return markerBytes + 1.05 * requestBytesOf(entry) + (entry.expiresAtMs ? 100 : 0);
 }
 
 /** The marker and the comparisons take less room than two more entries without a value. */

@@ -1,4 +1,6 @@
 /** A namespace during a move: writes go to Quorate, and reads of unmarked keys go to the old namespace. */
+import { perIsolate } from '../../api/isolate.ts';
+import { endKeyOf, type MovePrefix, markerOf, moveWarning } from '../../api/kv-move.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
 import { cursorOf, positionIn } from '../../client/adapters/kv-cursor.ts';
 import {
@@ -10,7 +12,7 @@ import {
 import { isCode } from '../../client/errors.ts';
 import type { Client, Txn } from '../../client/index.ts';
 import { encodeKey, sizeOf } from '../../client/item.ts';
-import { endKeyOf, hasRevision, markerOf } from './state.ts';
+import { hasRevision, readMove } from './state.ts';
 
 type OldNamespace = Pick<KvNamespace, 'get' | 'getWithMetadata' | 'list'>;
 
@@ -26,6 +28,21 @@ type Read = [names: string | string[], type?: string | { readonly type?: string 
 const listKeysMax = 1_000;
 /** Workers KV throws for a longer key or prefix. */
 const oldKeyBytesMax = 512;
+/** Workers KV returns empty pages in place of expired keys, and each page takes several subrequests. */
+const oldPagesMax = 8;
+const checked = /* @__PURE__ */ perIsolate(() => new Set<string>());
+
+/** Logs an unfinished move. Returns null if this isolate has already checked the binding. */
+export function checkMove(binding: string, move: MovePrefix, connect: () => Client) {
+  // An isolate can outlive a change of its variables.
+  const id = `${move.isDestination}/${binding}`;
+  if (checked().has(id)) return null;
+  checked().add(id);
+  return readMove(connect(), move).then(
+    (state) => state === 'running' && console.warn(`quorate: ${moveWarning(move, state)}`),
+    (error) => error?.retryable && checked().delete(id),
+  );
+}
 
 export function movingNamespace(move: Move): KvNamespace {
   return {
@@ -114,7 +131,10 @@ async function list<M>(move: Move, options: KvListOptions): Promise<KvList<M>> {
   const keys: KvList<M>['keys'] = [];
   // One more key shows whether the list is complete.
   const page = { prefix, limit: Math.min(listKeysMax, Math.max(limit + 1, 100)) };
-  for (;;) {
+  const incomplete = (): KvList<M> => {
+    return { keys, list_complete: false, cursor: cursorOf([after, oldCursor]), cacheStatus: null };
+  };
+  for (let count = 0; count < oldPagesMax; count += 1) {
     const old: KvList<M> = await move.old().list({ ...page, cursor: oldCursor });
     const unseen = old.keys.filter(({ name }) => compareNames(name, after) > 0);
     const names = unseen.map(({ name }) => name).filter((name) => !name.includes('\0'));
@@ -130,13 +150,7 @@ async function list<M>(move: Move, options: KvListOptions): Promise<KvList<M>> {
       .filter(({ name }) => last === undefined || compareNames(name, last) <= 0)
       .sort((a, b) => compareNames(a.name, b.name));
     for (const key of merged) {
-      if (keys.length === limit)
-        return {
-          keys,
-          list_complete: false,
-          cursor: cursorOf([after, oldCursor]),
-          cacheStatus: null,
-        };
+      if (keys.length === limit) return incomplete();
       keys.push(key);
       after = key.name;
     }
@@ -144,4 +158,5 @@ async function list<M>(move: Move, options: KvListOptions): Promise<KvList<M>> {
     after = last;
     if (!old.list_complete && last === (unseen.at(-1)?.name ?? last)) oldCursor = old.cursor;
   }
+  return incomplete();
 }

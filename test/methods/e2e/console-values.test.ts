@@ -54,6 +54,15 @@ describe.skipIf(isBrowserMissing)('values in the console', () => {
   });
   afterAll(() => Promise.all([server?.stop(), browser?.close()]));
 
+  it('warns of an unfinished move from Workers KV, and explains its folder', async () => {
+    await put('users/\0move/keys/ann', '');
+    await open('users/%00move/', async (page) => {
+      await detail(page, '"users/" is unfinished');
+      await detail(page, 'Do not change these keys');
+    });
+    await fetch(`${server.url}/v1/kv?prefix=users/`, { method: 'DELETE' });
+  });
+
   it('shows Kubernetes objects as YAML, and their history field by field', async () => {
     await open('/registry/deployments/shop/web', async (page) => {
       await page.getByRole('treeitem').getByText('Deployment shop/web').waitFor();

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { buildWorker, workerBuild } from '../../../scripts/build-worker.ts';
 import { connectAdmin } from '../../../src/client/entries/admin.ts';
 import { connect } from '../../../src/client/index.ts';
+import { releasedScript } from '../../support/released-worker.ts';
 import { testSeed } from '../../support/seed.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-kv-'));
@@ -18,7 +19,7 @@ let miniflare: Miniflare;
 let url: string;
 const logs: string[] = [];
 
-async function optionsFor(tokens: Readonly<Record<string, string>>) {
+async function optionsFor(tokens: Readonly<Record<string, string>>, released?: string) {
   const { script, compatibility } = await buildWorker();
   const { outputFiles } = await build({
     ...workerBuild,
@@ -39,7 +40,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
       {
         ...common,
         name: 'quorate',
-        script,
+        script: released ?? script,
         compatibilityFlags: [...compatibility.flags],
         durableObjects: { RAFT_NODE: { className: 'RaftNode', useSQLite: true } },
         kvNamespaces: { QUORATE_OLD_KV: 'old' },
@@ -47,7 +48,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
           API_TOKEN: token,
           MEMBERS: '1',
           QUORATE_KV_TENANTS: 'other, open, locked',
-          QUORATE_OLD_KV_TO: 'acme/moved/',
+          QUORATE_OLD_KV_TO: released ? 'open/moved/' : 'acme/moved/',
         },
       },
       { ...application, name: 'before', kvNamespaces: ['NOTES'] },
@@ -66,6 +67,7 @@ async function optionsFor(tokens: Readonly<Record<string, string>>) {
           BORROWED: to({ token: tokens.open, tenant: 'acme', prefix: 'moved/' }),
           NO_TOKEN: to({ tenant: 'acme', prefix: 'moved/' }),
           LOCKED: to({ tenant: 'locked' }),
+          ABANDONED: to({ tenant: 'open', prefix: 'abandoned/' }),
           NO_PROPS: { name: 'quorate', entrypoint: 'KV' },
           WRONG_TOKEN: to({ token: 'wrong', tenant: 'open' }),
           NO_SLASH: to({ token: tokens.acme, prefix: 'moved' }),
@@ -85,6 +87,12 @@ async function post(path: string, body: object, worker = 'after') {
 
 const call = (binding: string, method: string, ...args: unknown[]) =>
   post('call', { binding, method, args });
+
+const quorate = (...words: string[]) =>
+  promisify(execFile)(process.execPath, ['test/support/quorate.ts', ...words], {
+    env: { ...process.env, QUORATE_URL: url, QUORATE_TOKEN: token },
+  }).catch((failure) => failure);
+const move = (...flags: string[]) => quorate('move-kv', ...flags);
 
 async function expectEqual(bindings: string[], seed: number, count: number) {
   const log = (await post('compare', { bindings, seed, count })) as unknown[][];
@@ -204,10 +212,6 @@ describe('the entry point KV', { tags: ['long'] }, () => {
       expect(await call(binding, 'get', 'kept é+')).toBeNull();
       expect(await call(binding, 'list')).toMatchObject({ keys: [] });
     }
-    const move = (...flags: string[]) =>
-      promisify(execFile)(process.execPath, ['test/support/quorate.ts', 'move-kv', ...flags], {
-        env: { ...process.env, QUORATE_URL: url, QUORATE_TOKEN: token },
-      }).catch((failure) => failure);
     expect(await move()).toMatchObject({ code: 2, stderr: expect.stringContaining('--force') });
     await expectEqual(['TWIN', 'MOVED'], testSeed + 2, 60);
 
@@ -228,5 +232,27 @@ describe('the entry point KV', { tags: ['long'] }, () => {
       metadata: { é: 1 },
     });
     await expectEqual(['TWIN', 'MOVED'], testSeed + 4, 60);
+  });
+
+  it('warns of a move that the variable no longer names, in the log and in commands', async () => {
+    await connect(url, { token, tenant: 'open' }).put('abandoned/\0move/keys/a', '');
+    const warning = '"abandoned/" is unfinished';
+    for (const name of 'abc') await call('ABANDONED', 'get', name);
+    for (const words of [['status'], ['export'], ['snapshot', '-']])
+      expect((await quorate(...words, '--tenant', 'open')).stderr).toContain(warning);
+    await expect.poll(() => logs.filter((line) => line.includes(warning))).toHaveLength(1);
+  });
+
+  it('moves a namespace into a deployment of 0.5.0', async () => {
+    await miniflare.setOptions(await optionsFor({}, releasedScript('worker-0.5.0.js.gz')));
+    url = String(await miniflare.ready);
+    await call('OLD', 'put', 'late', 'old', { metadata: 1 });
+    await call('OTHER_TENANT', 'put', 'visit', '1');
+    expect((await move()).stderr).toContain('has ended');
+    expect(await call('OTHER_TENANT', 'getWithMetadata', 'late')).toMatchObject({
+      value: 'old',
+      metadata: 1,
+    });
+    expect((await quorate('export', '--tenant', 'open')).stderr).toMatch(/^exported/);
   });
 });

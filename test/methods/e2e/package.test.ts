@@ -28,6 +28,7 @@ import {
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../../src/api/gen/rpc_pb.js';
+import { workersKvItem } from '../../../src/transfer/json-item.ts';
 import { GrpcClient } from '../../support/bridge.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
@@ -348,11 +349,53 @@ describe('the package quorate', () => {
 
   it('is the namespace in the tests of docs/develop/migrating-from-workers-kv.md', async () => {
     const project = createProject({ page: 'develop/migrating-from-workers-kv.md' });
-    const binding = '{ binding = "USERS", service = "quorate", entrypoint = "KV" }';
-    const toml = `name = "app"\ncompatibility_date = "2026-10-15"\nservices = [${binding}]`;
-    writeFileSync(join(project, 'wrangler.toml'), toml);
+    const config = JSON.parse(readFileSync(join(project, 'wrangler.jsonc'), 'utf8'));
+    config.compatibility_date = '2026-10-15';
+    config.services = [{ binding: 'USERS', service: 'app', entrypoint: 'KV' }];
+    writeFileSync(join(project, 'wrangler.jsonc'), JSON.stringify(config));
+    writeFileSync(join(project, 'app.js'), 'export default { fetch: () => new Response() };');
+    writeFileSync(
+      join(project, 'vitest.config.mts'),
+      `import { cloudflareTest } from '@cloudflare/vitest-plugin';
+      export default { plugins: [cloudflareTest({ wrangler: { configPath: './wrangler.jsonc' } })] };`,
+    );
     writeFileSync(join(project, 'kv.test.js'), namespaceTest);
     expect(await runVitest(project)).toContain('1 passed');
+  });
+
+  it("copies any value and metadata back to Workers KV with that page's script", async () => {
+    const project = createProject({ page: 'develop/migrating-from-workers-kv.md' });
+    writeFileSync(join(project, 'back.jsonc'), '{"kv_namespaces":[{"binding":"KV","id":"new"}]}');
+    const values = [[], [0xff, 0], [0xef, 0xbb, 0xbf, 0x31], [0x61], [0x62]];
+    const wanted = ['', 0, false, ['é'], { half: '\ud83d' }].map((metadata, i) => ({
+      metadata,
+      bytes: values[i] ?? [],
+    }));
+    const entries = wanted.map(({ metadata, bytes }, i) => ({
+      key: Buffer.from(`é/${i}`),
+      value: Buffer.from(bytes),
+      metadata,
+    }));
+    const expiring = { key: Buffer.from('soon'), value: Buffer.of(), expiresAtMs: Date.now() };
+    const items = [...entries, expiring].map((entry) => workersKvItem(entry, () => {}));
+    writeFileSync(join(project, 'all.json'), JSON.stringify(items));
+    const program = `
+      import './back.mjs';
+      import { getPlatformProxy } from 'wrangler';
+      const { env, dispose } = await getPlatformProxy({ configPath: 'back.jsonc' });
+      const found = [];
+      for (const { name, metadata } of (await env.KV.list()).keys)
+        found.push({ metadata, bytes: [...new Uint8Array(await env.KV.get(name, 'arrayBuffer'))] });
+      console.log(JSON.stringify(found));
+      await dispose();`;
+    writeFileSync(join(project, 'check.mjs'), program);
+    const env = {
+      ...environment(24),
+      CLOUDFLARE_CF_FETCH_ENABLED: 'false',
+      WRANGLER_SEND_METRICS: 'false',
+    };
+    const { stdout } = await run('node', ['check.mjs'], { cwd: project, env });
+    expect(stdout).toContain(JSON.stringify(wanted));
   });
 
   it('passes the tests of examples/backend', async () => {

@@ -14,13 +14,15 @@ const pick = (random, items) => items[random.integer(0, items.length - 1)];
 function randomValue(random, key) {
   const text = pick(random, bulkNames.includes(key) ? texts : [...texts, '\ufeff1']);
   const bytes = Uint8Array.from({ length: pick(random, [3, 2_000]) }, () => random.integer(0, 255));
+  const primitive = pick(random, [7, true, null, undefined, 7n]);
   return pick(random, [
     () => text,
     () => text,
     () => bytes.buffer,
     () => new DataView(bytes.buffer, 1, 2),
     () => new Response(text).body,
-    () => 7,
+    () => primitive,
+    () => primitive,
     () => ({ not: 'a value' }),
   ]);
 }
@@ -36,7 +38,7 @@ async function listAll(kv, options) {
 }
 
 function randomCall(random, startSeconds) {
-  const key = pick(random, [...names, '']);
+  const key = pick(random, [...names, '', pick(random, [7, null, undefined])]);
   const read = pick(random, ['get', 'getWithMetadata']);
   const typeFrom = (types) => {
     const type = pick(random, [undefined, 'text', 'json', ...types]);

@@ -75,6 +75,7 @@ const samples: Readonly<Record<string, Sample>> = {
   'POST /v1/elections/{+name}/renew': { path: '/v1/elections/e/renew', ...asElectionLeader },
   'GET /v1/elections/{+name}/observe': { path: '/v1/elections/e/observe' },
   'POST /v1/migration': { path: '/v1/migration', body: '' },
+  'GET /v1/moves': { path: '/v1/moves' },
   'GET /v1/me': { path: '/v1/me' },
   'POST /v1/compact': { path: '/v1/compact', body: '{"revision":2}' },
   'GET /v1/members': { path: '/v1/members' },

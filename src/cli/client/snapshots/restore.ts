@@ -12,7 +12,7 @@ import type { Connection } from '../connection.ts';
 import { integer, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
 import { inOneLine, print, table } from '../output.ts';
-import { type Json, requestJson } from '../requests.ts';
+import { type Json, requestJson, warnOfMoves } from '../requests.ts';
 import { reportRestored } from '../restore-all.ts';
 import { defineAction } from '../run.ts';
 import { noTimeout, warnOfTimeout } from '../snapshot.ts';
@@ -161,7 +161,9 @@ async function upload(
 /** The tenant exists by now, so the error must explain how to continue. */
 async function revert(connection: Connection, at: string): Promise<void> {
   try {
-    await requestJson(connection, 'POST', '/v1/revert', { at, prefix: '' });
+    // The file still has the later keys, so a warning is enough.
+    const force = (await warnOfMoves(connection, at)) || undefined;
+    await requestJson(connection, 'POST', '/v1/revert', { at, prefix: '', force });
   } catch (error) {
     console.error(
       "the snapshot was restored, but reverting to --at failed; run `quorate revert --prefix '' --at TIME` with a token for the new tenant",

@@ -13,6 +13,7 @@ import { limitYoungGeneration } from '../../../serving/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
+import { warnOfMoves } from '../requests.ts';
 import { defineAction } from '../run.ts';
 import {
   interruptedDownload,
@@ -59,10 +60,12 @@ async function snapshot(connection: Connection, file: string, flags: Flags): Pro
   const rootPasswordHash = rootPassword === undefined ? undefined : await hashOf(rootPassword);
   // Renaming a new file into place would replace a device or a pipe.
   const isRegular = file !== '-' && (await stat(file).catch(() => null))?.isFile() !== false;
-  const write = (source: Snapshot) =>
-    isRegular
+  const write = async (source: Snapshot) => {
+    await (isRegular
       ? saveSnapshot(source, file)
-      : pipeline(source.content, file === '-' ? process.stdout : createWriteStream(file));
+      : pipeline(source.content, file === '-' ? process.stdout : createWriteStream(file)));
+    await warnOfMoves(connection, at ?? source.revision);
+  };
   const taken = await openSnapshot(connection, at);
   if (format === 'quorate') {
     await write(taken);

@@ -48,7 +48,10 @@ export function defineTransfer(program: Command): void {
     program
       .command('move-kv')
       .description('finish a move from Workers KV, once the application uses the binding')
-      .option('--dry-run', 'count the keys to copy and name the large ones, but write nothing')
+      .option('--dry-run', 'check for conflicts, large values and room, but write nothing')
+      .option('--overwrite', 'replace differing keys that were not written through the binding')
+      .addOption(new Option('--skip-existing', 'keep those keys').conflicts('overwrite'))
+      .option('--ignore-quota', 'copy even if the keys are not expected to fit')
       .option('--skip-large', skipLargeHelp)
       .option(
         '--force',

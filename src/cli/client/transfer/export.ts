@@ -8,15 +8,17 @@ import { syntaxOfName } from '../../../transfer/formats.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { writeOutput } from '../output.ts';
+import { warnOfMoves } from '../requests.ts';
 import { ProgressLine } from '../snapshots/progress.ts';
 
 export type ExportFlags = Partial<ExportOptions>;
 
 export async function exportKeys(
-  { db, login, isJson }: Connection,
+  connection: Connection,
   path: string,
   flags: ExportFlags,
 ): Promise<void> {
+  const { db, login, isJson } = connection;
   if (path.endsWith('/'))
     throw new Error(`${path} is not a file name; to select keys, use --prefix ${path}`);
   limitYoungGeneration();
@@ -30,6 +32,7 @@ export async function exportKeys(
   }
   const { count, revision, warnings } = job;
   for (const warning of warnings) warn(warning);
+  await warnOfMoves(connection, revision, prefix);
   if (isJson && path !== '-') console.log(JSON.stringify({ count, revision }));
   else console.error(`exported ${count} ${count === 1 ? 'key' : 'keys'} at revision ${revision}`);
 }

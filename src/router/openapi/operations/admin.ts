@@ -302,6 +302,10 @@ export const adminOperations: Operations = {
     text: 'Read a value of that namespace, or get 204 if there is none. The header `kv-metadata` has its metadata as JSON, and `kv-destination` has `TENANT/PREFIX`. Both are percent-encoded.',
     path: '/admin/old-kv/value?name=ann',
   },
+  'POST /admin/old-kv/values': {
+    text: 'Read several values of that namespace. The first line is a JSON array with `{size, metadata}` or null for as many of the names as fit, and the values follow it. A value above 1.5 MiB may be truncated.',
+    body: { names: ['ann'] },
+  },
   'POST /admin/token-keys': {
     text: 'Add a signing key. The new key signs all tokens from now on.',
     status: 201,

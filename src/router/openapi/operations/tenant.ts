@@ -127,6 +127,10 @@ export const tenantOperations: Operations = {
       members: members.map((slot) => ({ place: slot, ...disk, applied_index: 15 })),
     },
   },
+  'GET /v1/moves': {
+    text: 'List unfinished moves from Workers KV. In a large tenant, the search can miss a move that `QUORATE_OLD_KV_TO` no longer names, unless you pass its prefix.',
+    response: { moves: [] },
+  },
   'GET /v1/snapshot': {
     text: 'Download a snapshot. The file contains the whole tenant.',
   },

@@ -10,9 +10,11 @@ import { type Reverted, RevertedSchema } from '../../../api/gen/history_pb.js';
 import { prepareRead, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';
 import { requirePointInTime } from '../../routing/point-in-time.ts';
+import { Refusal } from '../../routing/problems.ts';
 import { keyText } from '../keys/item.ts';
 import { keysOf } from '../keys/txn.ts';
 import { encoding, key, range, revision } from '../keys/txn-schema.ts';
+import { unfinishedMoves } from '../transfer/kv-moves.ts';
 import { sourceRevisionOf } from './at.ts';
 
 export const revertBody = v.strictObject({
@@ -22,6 +24,7 @@ export const revertBody = v.strictObject({
   encoding,
   dry_run: v.optional(v.boolean(), false),
   unchanged_since: v.optional(revision),
+  force: v.optional(v.boolean(), false),
 });
 
 export async function revert(
@@ -31,6 +34,13 @@ export async function revert(
   const at = requirePointInTime(body.at);
   const keys = keysOf(body);
   const target = await sourceRevisionOf(call, at);
+  const interval = { rangeEnd: new Uint8Array(), ...keys };
+  const [move] = body.force ? [] : await unfinishedMoves(call, interval, target, 'revert');
+  if (move)
+    throw new Refusal(
+      'move-unfinished',
+      `${move.detail}. A revert could lose those keys; to accept that, set force (\`quorate revert --force\`)`,
+    );
   const value = {
     ...keys,
     revision: BigInt(target ?? 0),

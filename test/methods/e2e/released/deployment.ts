@@ -61,10 +61,8 @@ export function adapterLimits({ fixedWindow, slidingWindow, tokenBucket }: typeo
 /** The keys of the Workers KV namespace that the tenant `moves` takes over, under two prefixes. */
 export const oldKeys = ['copied', 'deleted', 'overwritten', 'uncopied'].map((name) => ({ name }));
 
-export const readOld = async (name: string) => ({
-  value: new TextEncoder().encode(`old ${name}`),
-  metadata: { name },
-});
+export const readOld = async (names: readonly string[]) =>
+  names.map((name) => ({ value: new TextEncoder().encode(`old ${name}`), metadata: { name } }));
 
 export const oldNamespace = () =>
   ({ get: async (name: string) => `old ${name}` }) as unknown as KvNamespace;

@@ -182,8 +182,11 @@ async function moveFromWorkersKv(): Promise<void> {
     await kv.put('overwritten', 'new');
     await kv.delete('deleted');
   }
-  await new Move(db, 'running/', readOld).run('copy', oldKeys.slice(0, 1), () => {});
-  const ended = new Move(db, 'ended/', readOld);
+  // Version 0.5.0 reads one name at a time.
+  const read = async (names: string | string[]) =>
+    Array.isArray(names) ? readOld(names) : (await readOld([names]))[0];
+  await new Move(db, 'running/', read).run('copy', oldKeys.slice(0, 1), () => {});
+  const ended = new Move(db, 'ended/', read);
   for (const pass of ['copy', 'verify']) await ended.run(pass, oldKeys, () => {});
   await ended.end();
   await ended.removeMarkers();

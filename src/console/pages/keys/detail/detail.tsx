@@ -1,10 +1,13 @@
 /** The detail pane, which shows the selected key or folder, or the task in progress. */
 import type { JSX } from 'preact';
+import { isMoveKey } from '../../../../transfer/move/state.ts';
 import { route } from '../../../core/route.ts';
+import { useQuery } from '../../../shared/query.tsx';
 import { NewKey } from '../edit/new-key.tsx';
 import { PlanView } from '../edit/plan-view.tsx';
 import { Staged } from '../edit/staged.tsx';
 import { Transfer } from '../edit/transfer.tsx';
+import { moveWarnings } from '../state/moves.ts';
 import type { Store } from '../state/store.ts';
 import { task } from '../state/view.ts';
 import { FolderView } from './folder-view.tsx';
@@ -15,8 +18,19 @@ export function Detail({ store }: { readonly store: Store }): JSX.Element {
   const { path } = route.value;
   const activeTask = task.value;
   store.subscribe();
+  const { tenant, scope } = store;
+  const load = async () => ('prefix' in scope.range ? moveWarnings(tenant, scope.prefix) : []);
+  const { data: warnings } = useQuery(load, [store]);
   return (
     <section class="detail" aria-label="Selected" key={activeTask?.kind ?? path}>
+      {warnings?.map((warning) => (
+        <p key={warning} class="fault">
+          Warning: {warning}.
+        </p>
+      ))}
+      {isMoveKey(path) && (
+        <p class="hint">Quorate records a move from Workers KV here. Do not change these keys.</p>
+      )}
       {activeTask?.kind !== 'plan' && <Staged store={store} />}
       {activeTask?.kind === 'new' && <NewKey store={store} first={activeTask} />}
       {activeTask?.kind === 'plan' && <PlanView store={store} plan={activeTask.plan} />}

@@ -3,6 +3,7 @@ import { Export } from '../../../../transfer/export.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { notify } from '../../../shared/toasts.tsx';
+import { moveWarnings } from '../state/moves.ts';
 
 export async function download(tenant: string, path: string, at: number | null): Promise<void> {
   const job = new Export(clientOf(tenant), {
@@ -22,5 +23,6 @@ export async function download(tenant: string, path: string, at: number | null):
     .replace(/[^\w.-]/g, '_')}.json`;
   link.click();
   URL.revokeObjectURL(url);
-  for (const warning of job.warnings) notify({ text: `Warning: ${warning}.` });
+  const moves = await moveWarnings(tenant, path, job.revision).catch(() => []);
+  for (const warning of [...job.warnings, ...moves]) notify({ text: `Warning: ${warning}.` });
 }

@@ -1,0 +1,124 @@
+/**
+ * Finds the moves from Workers KV that affect a range. No index lists them, because a binding's token may
+ * write only under its own prefix.
+ */
+import { create } from '@bufbuild/protobuf';
+import { configOf } from '../../../api/config.ts';
+import {
+  RangeRequestSchema,
+  RangeResponseSchema,
+  TxnRequestSchema,
+  TxnResponseSchema,
+} from '../../../api/gen/rpc_pb.js';
+import {
+  moveFolder,
+  moveState,
+  moveWarning,
+  parseDestination,
+  stateRange,
+} from '../../../api/kv-move.ts';
+import { maxTxnOps } from '../../../api/limits.ts';
+import { keyAfter, prefixEnd } from '../../../api/util/bytes.ts';
+import { idOf } from '../../../control/tenants/names.ts';
+import { operator } from '../../../group/credentials.ts';
+import { prepareRange, prepareTxn } from '../../../group/prepare.ts';
+import { type Call, json, sendRequest } from '../../routing/call.ts';
+import { bytes, type QueryOf, timeout } from '../../routing/params.ts';
+import { Refusal } from '../../routing/problems.ts';
+import { readOp } from '../../txn-parts.ts';
+import { pastQuery, revisionOf } from '../history/at.ts';
+import { contains, type Interval, withPrefix } from '../keys/interval.ts';
+
+const pagesMax = 16;
+/** A revert's scan covers more keys than a revert may change. A quick scan skips large folders. */
+const pageKeys = { revert: 8_000, quick: 250 };
+/** A longer prefix that encloses the range is found only while it is the destination. */
+const prefixLengthMax = 256;
+const [encoder, decoder] = [new TextEncoder(), new TextDecoder()];
+
+export const movesQuery = { prefix: bytes, timeout, ...pastQuery };
+
+export async function listMoves(call: Call, query: QueryOf<typeof movesQuery>): Promise<Response> {
+  const range = withPrefix(query.prefix ?? new Uint8Array());
+  const moves = await unfinishedMoves(call, range, await revisionOf(call, query), 'quick');
+  return json({ moves }, { 'cache-control': 'no-store, no-transform' });
+}
+
+/** Returns the moves that had not ended at the revision. Throws unless the caller may read the range. */
+export async function unfinishedMoves(
+  call: Call,
+  range: Interval,
+  revision: number | null,
+  scan: keyof typeof pageKeys,
+) {
+  const prefixes = await prefixesInside(call, range, scan, revision ?? 0);
+  const start = decoder.decode(range.key);
+  for (let length = Math.min(start.length, prefixLengthMax); length >= 0; length -= 1)
+    prefixes.add(start.slice(0, length));
+  const to = parseDestination(configOf(call.env).oldKvTo);
+  const overlaps =
+    to && (start.startsWith(to.prefix) || contains(range, encoder.encode(to.prefix)));
+  const destination =
+    overlaps && (await idOf(call.env, to.tenant)) === call.tenant ? to.prefix : null;
+  if (destination !== null) prefixes.add(destination);
+  const unread = [...prefixes].map((prefix) => ({ prefix, isDestination: prefix === destination }));
+  // The state of an enclosing prefix may be outside the keys that the caller can read.
+  const asOperator = { ...call, credentials: operator };
+  const found: { prefix: string; detail: string }[] = [];
+  while (unread.length > 0) {
+    const moves = unread.splice(0, maxTxnOps);
+    const success = moves
+      .map(stateRange)
+      .map(({ start, end }) =>
+        readOp({ key: encoder.encode(start), rangeEnd: encoder.encode(end), limit: 1n }),
+      );
+    const txn = prepareTxn(create(TxnRequestSchema, { success }));
+    const { responses } = (await sendRequest(asOperator, txn, TxnResponseSchema)).message;
+    for (const [index, move] of moves.entries()) {
+      const response = responses[index]?.response;
+      const [kv] = response?.case === 'responseRange' ? response.value.kvs : [];
+      const first = kv && { key: decoder.decode(kv.key), revision: Number(kv.modRevision) };
+      const detail = moveWarning(move, moveState(move, first), revision || Infinity);
+      if (detail) found.push({ prefix: move.prefix, detail });
+    }
+  }
+  return found;
+}
+
+async function prefixesInside(
+  call: Call,
+  range: Interval,
+  scan: keyof typeof pageKeys,
+  revision: number,
+) {
+  const prefixes = new Set<string>();
+  const request = create(RangeRequestSchema, { ...range, keysOnly: true });
+  request.limit = BigInt(pageKeys[scan]);
+  // A revert can harm a move inside its range only if the move's state has changed since.
+  if (scan === 'revert') request.minModRevision = BigInt(revision + 1);
+  for (let page = 0; page < pagesMax; page += 1) {
+    try {
+      const prepared = prepareRange({ ...request });
+      const data = await sendRequest(call, prepared, RangeResponseSchema, { withoutCount: true });
+      const keys = data.message.kvs.map(({ key }) => key);
+      for (const name of keys.filter((key) => key.includes(0)).map((key) => decoder.decode(key)))
+        if (name.includes(moveFolder)) prefixes.add(name.slice(0, name.indexOf(moveFolder)));
+      const [first, last] = [keys[0], keys.at(-1)];
+      if (!data.message.more || !first || !last) break;
+      const folder = commonFolder(first, last);
+      const isSkipped = scan === 'quick' && folder.length > range.key.length;
+      request.key = isSkipped ? prefixEnd(folder) : keyAfter(last);
+    } catch (error) {
+      if (!(error instanceof Refusal && error.code === 'reply-too-large')) throw error;
+      request.limit = request.limit / 8n + 1n;
+    }
+  }
+  return prefixes;
+}
+
+/** Returns the longest common prefix that ends with a slash or a colon. */
+function commonFolder(first: Uint8Array, last: Uint8Array): Uint8Array {
+  const length = last.findIndex((byte, index) => byte !== first[index]);
+  const end = last.subarray(0, length).findLastIndex((byte) => byte === 0x2f || byte === 0x3a);
+  return last.slice(0, end + 1);
+}
