@@ -13,6 +13,8 @@ import type { Configuration, LogIndex, MemberId, Millis } from './types.ts';
 export const leaseMarginMs = 500;
 /** A member that has delayed a commit for this long gets no lease, which would prolong the delay. */
 const renewalLagMaxMs = 1_000;
+/** A cleared member that is at most this far behind gets a lease. It exceeds the interval between renewals. */
+const catchUpMs = 2_000;
 /** A wait is counted in steps of at most this length, so a clock that jumps ahead shortens it by one step. */
 const waitStepMs = 100;
 
@@ -104,9 +106,13 @@ export function admitHolder(
   lastIndex: LogIndex,
 ): boolean {
   if (role.cleared.has(id)) {
+    const progress = role.progress.get(id);
+    if (!progress || progress.readOnly || state.readOnly) return false;
+    // Under steady writes, the commit index has always advanced while the request was in flight.
+    if (!progress.leaseTarget || state.now > progress.leaseTarget.until)
+      progress.leaseTarget = { index: state.commit, until: state.now + catchUpMs };
     // A member that still lags would stall the next write again.
-    const isReady = lastIndex >= state.commit && role.progress.get(id)?.readOnly === false;
-    if (!isReady || state.readOnly) return false;
+    if (lastIndex < progress.leaseTarget.index) return false;
     role.cleared.delete(id);
     saveCleared(state, role);
   }

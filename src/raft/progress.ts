@@ -114,6 +114,8 @@ export interface Progress {
    * The follower is removed from the configuration and does not know yet that this is committed.
    */
   leaving: boolean;
+  /** A recent commit index, which a cleared member must reach to get a read lease (lease-holders.ts). */
+  leaseTarget: { readonly index: LogIndex; readonly until: Millis } | null;
 }
 
 export function newProgress(next: LogIndex, retransmitMs: number): Progress {
@@ -149,6 +151,7 @@ export function newProgress(next: LogIndex, retransmitMs: number): Progress {
     canApply: null,
     readOnly: false,
     leaving: false,
+    leaseTarget: null,
   };
 }
 

@@ -283,6 +283,33 @@ describe('rule 17: a commit waits for every member that may hold a read lease', 
     expect(await write(cluster, '3')).toBeLessThan(250);
   });
 
+  it('a cleared member gets a lease again although the writes never pause', async () => {
+    const cluster = await withLeases();
+    cutOff(cluster, replica);
+    await write(cluster, '2');
+    await heal(cluster);
+    for (let n = 0; n < 30; n += 1) {
+      void cluster.request(1, putOp('b', String(n)));
+      if (n > 5) void cluster.request(replica, getOp('a'), asLocalRead(cluster));
+      await cluster.world.pass(50);
+    }
+    expect(await readBatch(cluster, ['a', true])).toEqual(['2 locally']);
+  });
+
+  it('a member that gets a lease while it is behind does not use it yet', async () => {
+    const cluster = await withLeases();
+    cutOff(cluster, replica);
+    await write(cluster, '2');
+    await heal(cluster);
+    await write(cluster, '3');
+    expect(await read(cluster, replica)).toBe('3 by quorum');
+    cluster.drop = (call) => call.to === replica && carriesEntries(call);
+    expect(await write(cluster, '4')).toBeLessThan(50);
+    await read(cluster, replica);
+    expect(await readBatch(cluster, ['a', true])).toEqual(['not served']);
+    expect(await write(cluster, '5')).toBeGreaterThanOrEqual(clearedAfterMs);
+  });
+
   it('a restarted leader remembers which members it has cleared', async () => {
     const cluster = await withLeases();
     cutOff(cluster, replica);

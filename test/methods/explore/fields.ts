@@ -236,6 +236,7 @@ const progress = record<Progress>({
   canApply: oneOf<boolean | null>(null, true),
   readOnly: flag,
   leaving: flag,
+  leaseTarget: nothing(),
 });
 
 const pendingRead = record<PendingRead>({

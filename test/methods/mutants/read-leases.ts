@@ -125,9 +125,16 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
   {
     bug: 'a cleared member gets a lease although it lags',
     within: 'admitHolder',
-    find: 'lastIndex >= state.commit',
-    replace: 'true',
+    find: 'lastIndex < progress.leaseTarget.index',
+    replace: 'false',
     foundBy: 'a cleared member gets no lease while it lags',
+  },
+  {
+    bug: 'a cleared member must reach a commit index that keeps advancing',
+    within: 'admitHolder',
+    find: 'lastIndex < progress.leaseTarget.index',
+    replace: 'lastIndex < state.commit',
+    foundBy: 'although the writes never pause',
   },
   {
     bug: 'a restarted leader forgets which members it has cleared',
