@@ -39,6 +39,17 @@ describe.each(['false', 'true'])('with OPEN_TENANTS=%s', (open) => {
     scratch = (await send('POST', '/admin/drills')).json.name;
   });
 
+  test('a probe that reaches no limit in its longest time still returns its count', async () => {
+    const forward = fleet.fake.onOtherRequest;
+    fleet.fake.onOtherRequest = async (name, path, body) => {
+      if (path === memberPaths.drill) await fleet.sleep(700);
+      return forward(name, path, body);
+    };
+    const action = { action: 'subrequests', member: 1, for_ms: 30_000 };
+    const response = send('POST', `/admin/drills/${scratch}/actions`, action);
+    expect(await response).toMatchObject({ status: 200, json: { calls: hit.length } });
+  });
+
   test('every other credential is refused', async () => {
     const tokenFrom = async (path: string, body: object) => {
       const { token } = (await send('POST', path, body)).json;

@@ -66,7 +66,9 @@ export async function serveDrillAction(
   const send = async (): Promise<DrillResult> =>
     (await memberStub(call.env, id, action.member).fetch(memberPaths.drill, init)).json();
   const run = async () => {
-    if (action.action === 'subrequests') return probeSubrequests(send, action.for_ms);
+    // The probe leaves time for its last calls, because a timeout would lose its count.
+    if (action.action === 'subrequests')
+      return probeSubrequests(send, Math.min(action.for_ms, 0.8 * remainingMs(call.deadline)));
     if (action.action !== 'parallel') return send();
     return { calls: Math.max(...(await tenAtOnce(send)).map(({ calls = 0 }) => calls)) };
   };
