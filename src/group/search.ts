@@ -260,7 +260,8 @@ export class LeaderSearch {
     const isFounding = reply.kind === 'failure' && reply.failure.detail === beingCreated;
     if (isFounding && !this.once.isOutstanding) {
       this.budget.refund();
-      this.goTo(slot, false, true);
+      // The slot gets no write yet, whose outcome would be unknown if the founding failed.
+      this.goTo(slot, false);
       this.publishHint();
       this.missesFounding = remainingMs(request.deadline) < foundingMinMs;
       if (this.missesFounding) this.pauseMs = null;

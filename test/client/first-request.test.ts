@@ -13,6 +13,7 @@ import type { QuorateEnv } from '../../src/store.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
+import { releasedClient } from '../support/released-client.ts';
 import { testSeed } from '../support/seed.ts';
 
 const hooks = registerHooks({
@@ -163,7 +164,32 @@ it("the store's own methods, which do not retry, wait for the creation", async (
 it('a write whose own timeout is too short is known not to be applied', async () => {
   const fleet = new NewDeployment(1_000);
   const db = connect(fleet.store('default'));
+  const response = fleet.request('PUT', '/v1/kv/a?timeout=2s', 1);
   const error = await fleet.world.settle(db.put('a', 1, { timeout: '2s' }).catch((error) => error));
-  expect(error).toMatchObject({ outcome: 'not-applied', details: { creating: true } });
+  expect(error).toMatchObject({ outcome: 'not-applied' });
+  expect((await response)?.json).toMatchObject({ outcome: 'not-applied', creating: true });
   expect(await fleet.world.settle(db.get('a'))).toBeNull();
+});
+
+it.each([
+  ['this version', () => connect],
+  ['0.5.0', () => releasedClient().connect],
+])('a client of %s uses all of a short timeout', async (_, library) => {
+  const fleet = new NewDeployment(450);
+  const put = library()(fleet.binding, { token: 'secret' }).put('a', 1, { timeout: '2s' });
+  expect(await fleet.world.settle(put)).toMatchObject({ created: true });
+});
+
+it('a guarded write is refused, not left unknown, if the creation cannot finish', async () => {
+  const fleet = new NewDeployment(0);
+  fleet.isDown = (_, slot) => slot === 4;
+  const guard = limiterOf(connect(fleet.store('default'))).guard('ann');
+  expect(await fleet.world.settle(guard.put('a', 1))).toMatchObject({ allowed: false });
+});
+
+it('a write succeeds although slot 1 restarts during the creation', async () => {
+  const fleet = new NewDeployment(1_000);
+  void fleet.sleep(1_700).then(() => fleet.group('default').stop(1));
+  const put = connect(fleet.store('default')).put('a', 1);
+  expect(await fleet.world.settle(put)).toMatchObject({ created: true });
 });

@@ -235,7 +235,8 @@ export function problem(code: ProblemCode, detail: string, options: ProblemOptio
     ...options.headers,
   };
   if (status === 429) Object.assign(headers, rateHeaders);
-  if (status === 503) headers['retry-after'] = retryAfterSeconds;
+  // During a creation, the next request itself waits for the group.
+  if (status === 503) headers['retry-after'] = document.creating ? '0' : retryAfterSeconds;
   if (status === 401) headers['www-authenticate'] = 'Bearer';
   return textResponse(JSON.stringify(document), { status, headers });
 }
