@@ -374,6 +374,15 @@ it('names differing keys before it copies, and never overwrites a marked one', a
   expect([...(await kv.get([...old.keys()])).values()]).toEqual(['old', 'old', 'mine', 'old']);
 });
 
+it('explains how to keep a write that the binding made without QUORATE_OLD_KV_TO', async () => {
+  old.set('a', { value: 'old' });
+  await kvNamespace(db, { prefix }).put('a', 'new');
+  expect(await move()).toBe(1);
+  expect(output.at(-1)).toMatch(/your application wrote them[^;]*--skip-existing/);
+  expect(await move({ skipExisting: true })).toBe(0);
+  expect(await kv.get('a')).toBe('new');
+});
+
 it('does not end over a conflict that appears after the check', async () => {
   old.set('a', { value: 'old' });
   expect(
@@ -551,6 +560,7 @@ it.each([{}, { dryRun: true }] as const)(
     expect(await move({ ...flags, force: false })).toBe('dryRun' in flags ? 1 : 0);
     expect(output.join()).toContain('nothing was copied or compared');
     expect(output.join()).not.toContain('0 copied');
+    expect(output.join().includes('remove QUORATE_OLD_KV')).toBe(!('dryRun' in flags));
   },
 );
 

@@ -49,7 +49,7 @@ export function defineTransfer(program: Command): void {
       .command('move-kv')
       .description('finish a move from Workers KV, once the application uses the binding')
       .option('--dry-run', 'check for conflicts, large values and room, but write nothing')
-      .option('--overwrite', 'replace differing keys that were not written through the binding')
+      .option('--overwrite', 'replace the keys in conflict with the old values')
       .addOption(new Option('--skip-existing', 'keep those keys').conflicts('overwrite'))
       .option('--ignore-quota', 'copy even if the keys are not expected to fit')
       .option('--skip-large', skipLargeHelp)

@@ -93,9 +93,10 @@ export class MoveReport {
       );
     if (conflicts.length > 0)
       console.error(
-        `the keys in conflict differ from the old namespace, and the binding returns the tenant's values; remove each with \`quorate del ${quote(`${prefix}KEY`)} --tenant ${tenant}\`, or run \`quorate move-kv\` with --overwrite or --skip-existing`,
+        `the keys in conflict differ from the old namespace, and the binding returns the tenant's values; if your application wrote them while QUORATE_OLD_KV_TO did not name this prefix, keep them with \`quorate move-kv --skip-existing\`; if they are outdated, pass --overwrite, or remove each with \`quorate del ${quote(`${prefix}KEY`)} --tenant ${tenant}\``,
       );
-    if (ended) console.error('the move has ended; remove QUORATE_OLD_KV and QUORATE_OLD_KV_TO');
+    if (ended && !this.isDryRun)
+      console.error('the move has ended; remove QUORATE_OLD_KV and QUORATE_OLD_KV_TO');
     else if (skipped.length > 0)
       console.error(
         'the skipped keys are too large or have a NUL character, and keep the fallback on; store them in R2, then delete them through the binding, or end the move without them with --abandon-skipped',
