@@ -365,7 +365,11 @@ describe('the package quorate', () => {
 
   it("copies any value and metadata back to Workers KV with that page's script", async () => {
     const project = createProject({ page: 'develop/migrating-from-workers-kv.md' });
-    writeFileSync(join(project, 'back.jsonc'), '{"kv_namespaces":[{"binding":"KV","id":"new"}]}');
+    const config = join(project, 'back.jsonc');
+    writeFileSync(
+      config,
+      readFileSync(config, 'utf8').replace('"remote": true', '"remote": false'),
+    );
     const values = [[], [0xff, 0], [0xef, 0xbb, 0xbf, 0x31], [0x61], [0x62]];
     const wanted = ['', 0, false, ['é'], { half: '\ud83d' }].map((metadata, i) => ({
       metadata,
@@ -379,15 +383,24 @@ describe('the package quorate', () => {
     const expiring = { key: Buffer.from('soon'), value: Buffer.of(), expiresAtMs: Date.now() };
     const items = [...entries, expiring].map((entry) => workersKvItem(entry, () => {}));
     writeFileSync(join(project, 'all.json'), JSON.stringify(items));
+    const worker = `
+      import back from './back.mjs';
+      export default { async fetch(request, env) {
+        await back.fetch(request, env);
+        const found = [];
+        for (const { name, metadata } of (await env.KV.list()).keys)
+          found.push({ metadata, bytes: [...new Uint8Array(await env.KV.get(name, 'arrayBuffer'))] });
+        return Response.json(found);
+      } };`;
+    writeFileSync(join(project, 'read.mjs'), worker);
     const program = `
-      import './back.mjs';
-      import { getPlatformProxy } from 'wrangler';
-      const { env, dispose } = await getPlatformProxy({ configPath: 'back.jsonc' });
-      const found = [];
-      for (const { name, metadata } of (await env.KV.list()).keys)
-        found.push({ metadata, bytes: [...new Uint8Array(await env.KV.get(name, 'arrayBuffer'))] });
-      console.log(JSON.stringify(found));
-      await dispose();`;
+      import { readFileSync } from 'node:fs';
+      import { unstable_startWorker } from 'wrangler';
+      const dev = { server: { port: 0 }, inspector: false, remote: false };
+      const worker = await unstable_startWorker({ config: 'back.jsonc', entrypoint: 'read.mjs', dev });
+      const response = await worker.fetch('http://localhost', { method: 'PUT', body: readFileSync('all.json') });
+      console.log(await response.text());
+      await worker.dispose();`;
     writeFileSync(join(project, 'check.mjs'), program);
     const env = {
       ...environment(24),
