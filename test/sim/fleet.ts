@@ -7,7 +7,13 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { memberUrl, nodeHeaders, pingStatus, tenantsPath } from '../../src/api/cluster/nodes.ts';
+import {
+  memberUrl,
+  nodeHeaders,
+  pingStatus,
+  slotsPath,
+  tenantsPath,
+} from '../../src/api/cluster/nodes.ts';
 import { configOf } from '../../src/api/config.ts';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
 import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/api/member.ts';
@@ -224,6 +230,8 @@ export class Fleet {
     const atNode = async (url: string, init: RequestInit = {}) => {
       const member = new Headers(init.headers).get(nodeHeaders.member);
       if (member !== null) return get(member).fetch(url.replace(/^http:..[\w:]+/, memberUrl), init);
+      // Only the deployment simulation models the notes of slots.
+      if (url.includes(slotsPath)) return Response.json([]);
       const isListing = url.endsWith(tenantsPath);
       return isListing
         ? Response.json([...this.groups.keys()])
