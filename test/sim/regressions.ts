@@ -327,4 +327,11 @@ export const regressions: readonly {
     hasReadLeases: true,
     hasMarkedReads: true,
   },
+  {
+    seed: 1000041386509,
+    found: "a marked read was placed before a lock holder's write to another key (oracle)",
+    hasReadLeases: true,
+    hasMarkedReads: true,
+    hasDeadlines: true,
+  },
 ];

@@ -53,11 +53,15 @@ export class MarkedReads {
   place(id: number, success: Omit<Success, 'type'>): Omit<Success, 'type'> {
     const { operations } = this.simulation.history;
     const invoked = operations[id]?.invoked ?? 0;
-    // A recovered group has its own history.
+    // A recovered group has its own history. The writes of a lock's holder name no group.
     const group = `${success.servedBy?.split('/')[0]}/`;
     let { revision } = success;
     for (const { completed, call, outcome } of operations.filter(isCompleted))
-      if (completed < invoked && !call.serializable && outcome.servedBy?.startsWith(group))
+      if (
+        completed < invoked &&
+        !call.serializable &&
+        (outcome.servedBy ?? group).startsWith(group)
+      )
         revision = Math.max(revision, outcome.revision);
     if (revision === success.revision) return success;
     this.simulation.count('read leases: outdated revisions');
