@@ -243,6 +243,18 @@ describe('the entry point KV', { tags: ['long'] }, () => {
     await expect.poll(() => logs.filter((line) => line.includes(warning))).toHaveLength(1);
   });
 
+  it('restores a snapshot to a time during a move, with a warning', async () => {
+    const db = connect(url, { token, tenant: 'open' });
+    const { revision } = await db.put('earlier/a', 'then');
+    await db.put('earlier/a', 'now');
+    await db.put('earlier/\0move/ended', '');
+    const file = join(directory, 'open.snapshot');
+    await quorate('snapshot', file, '--tenant', 'open');
+    const { stderr } = await quorate('restore', file, '--tenant', 'copy', '--at', `${revision}`);
+    expect(stderr).toContain('had not ended');
+    expect((await connect(url, { token, tenant: 'copy' }).get('earlier/a'))?.text()).toBe('then');
+  });
+
   it('moves a namespace into a deployment of 0.5.0', async () => {
     await miniflare.setOptions(await optionsFor({}, releasedScript('worker-0.5.0.js.gz')));
     url = String(await miniflare.ready);

@@ -177,10 +177,12 @@ class Drill {
   /** Returns a call's error, unless it is a limit of the platform. Version 0.5.0 has no probes, and returns 400. */
   private async probe(request: DrillAction) {
     const probe = request.action;
-    const { calls, error } = await this.tenant.act(request).catch((failure) => ({
-      calls: undefined,
-      error: failure.status === 400 ? 'it needs version 0.6.0' : codeOf(failure),
-    }));
+    const { calls, error } = await this.tenant.act(request).catch((failure) => {
+      if (failure.status === 400) return { calls: undefined, error: 'it needs version 0.6.0' };
+      // The other probes exhaust a limit on purpose, which may end their request.
+      if (probe === 'binding') throw failure;
+      return { calls: undefined, error: codeOf(failure) };
+    });
     if (calls === undefined) {
       this.notes.push(`Not tested: the probe "${probe}" (${error ?? 'KV is not in ctx.exports'}).`);
       return untested;

@@ -12,7 +12,7 @@ import type { Connection } from '../connection.ts';
 import { integer, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
 import { inOneLine, print, table } from '../output.ts';
-import { type Json, requestJson, warnOfMoves } from '../requests.ts';
+import { type Json, requestJson } from '../requests.ts';
 import { reportRestored } from '../restore-all.ts';
 import { defineAction } from '../run.ts';
 import { noTimeout, warnOfTimeout } from '../snapshot.ts';
@@ -160,10 +160,15 @@ async function upload(
 
 /** The tenant exists by now, so the error must explain how to continue. */
 async function revert(connection: Connection, at: string): Promise<void> {
+  const send = (force?: true) =>
+    requestJson(connection, 'POST', '/v1/revert', { at, prefix: '', force });
   try {
-    // The file still has the later keys, so a warning is enough.
-    const force = (await warnOfMoves(connection, at)) || undefined;
-    await requestJson(connection, 'POST', '/v1/revert', { at, prefix: '', force });
+    await send().catch((error) => {
+      if (error.code !== 'move-unfinished') throw error;
+      // The file still has the later keys, so a warning is enough.
+      warn('a move from Workers KV had not ended at that time, so some of its keys are missing');
+      return send(true);
+    });
   } catch (error) {
     console.error(
       "the snapshot was restored, but reverting to --at failed; run `quorate revert --prefix '' --at TIME` with a token for the new tenant",
