@@ -102,6 +102,9 @@ export async function buildWorkerModules(directory: string, footer = ''): Promis
     footer: { js: footer },
     write: true,
   });
+  // esbuild keeps the doc comments of class members, which would end up in each user's bundle.
+  const store = join(directory, 'store.js');
+  await writeFile(store, (await readFile(store, 'utf8')).replace(/^ +\/\*\*\s.*?\*\/\n/gms, ''));
   const index = `export * from './service.js';
 export { default } from './service.js';
 export { openStore, RaftNode, StoreError } from './embedded.js';
