@@ -2,8 +2,8 @@
  * The state of a move from Workers KV (docs/develop/migrating-from-workers-kv.md). All of it is in the
  * tenant, under the namespace's prefix, where the NUL character hides it from the binding.
  *
- * - A key's marker means that the old namespace no longer counts for that key. It never expires.
- * - The end key means that for all keys. Without it the move is running, so nothing has to start one.
+ * - A key's marker makes the binding ignore the old namespace for that key. It never expires.
+ * - The end key does that for all keys. Without it the move is running, so nothing has to start one.
  *
  * Every transaction that writes a marker requires that the end key is absent, and markers are deleted
  * only after it has been written. So once a key has left the old namespace, it never returns there.

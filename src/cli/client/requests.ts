@@ -77,7 +77,7 @@ export async function warnOfImplicitTenants(connection: Connection): Promise<voi
     );
 }
 
-/** Warns of each move from Workers KV that had not ended at that time. Returns whether there is one. */
+/** Warns of each move from Workers KV that had not ended at that time. */
 export async function warnOfMoves(to: Endpoint, at?: string | number, prefix: Key = '') {
   const path = `/v1/moves?${[rangeQuery({ prefix }), queryOf({ at })].filter(Boolean).join('&')}`;
   const { moves = [] } = await requestJson<V1['moves']>(to, 'GET', path).catch((error) => {
@@ -87,7 +87,6 @@ export async function warnOfMoves(to: Endpoint, at?: string | number, prefix: Ke
     return { moves: [] };
   });
   for (const { detail } of moves) warn(detail);
-  return moves.length > 0;
 }
 
 const incomplete = new WeakSet<Connection>();

@@ -1,3 +1,5 @@
+/** Deletions and replacements that the groups have committed, but a recovered registry has lost. */
+
 import { replacedBy } from '../../group/status.ts';
 import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
 import {

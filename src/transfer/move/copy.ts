@@ -23,7 +23,7 @@ export interface OldKey {
 export type OldValue = Pick<Entry, 'value' | 'metadata'> | null;
 type ReadOld = (names: readonly string[]) => Promise<OldValue[]>;
 
-/** What to do with a key that has no marker, and differs from the old namespace's. */
+/** Decides how the move treats an unmarked key whose value differs from the old namespace's. */
 type Existing = 'conflict' | 'overwrite' | 'skip';
 
 export class Tally {
