@@ -406,13 +406,7 @@ export function openStore(
     key: string | Uint8Array,
     options = {},
     body?: string | Uint8Array,
-  ) =>
-    callJson(
-      method,
-      '/v1/kv',
-      { ...options, key64: base64Encode(toStrictBytes(key), 'url') },
-      body,
-    );
+  ) => callJson(method, '/v1/kv', { ...options, key64: toKey64(key) }, body);
 
   const store: OwnStore = {
     fetch: asRemote(serveOwn),
@@ -425,7 +419,7 @@ export function openStore(
       callKey('PUT', key, options, toStrictBytes(value)) as Promise<Put>,
     delete: (key, options) => callKey('DELETE', key, options) as Promise<Deleted>,
     increment: async (key, { by, ttl, min, max, ...options } = {}) => {
-      const query = { ...options, key64: base64Encode(toStrictBytes(key), 'url') };
+      const query = { ...options, key64: toKey64(key) };
       const body = JSON.stringify({ by, ttl, min, max });
       return (await callJson('POST', '/v1/increment', query, body)) as Counter;
     },
@@ -463,6 +457,8 @@ const headerOf: Readonly<Record<string, string>> = {
 };
 
 /** Encodes any key, including those that cannot appear in a path. */
+const toKey64 = (key: string | Uint8Array) => base64Encode(toStrictBytes(key), 'url');
+
 function toStrictBytes(text: string | Uint8Array): Uint8Array {
   if (typeof text !== 'string') return text;
   // The encoder would silently replace an unpaired surrogate.

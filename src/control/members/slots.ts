@@ -35,20 +35,30 @@ export async function wipeSlots(
   const successor = (await currentSuccessor(context, id)) ?? replacedBy ?? '';
   const body = new TextEncoder().encode(successor) as Uint8Array<ArrayBuffer>;
   const wipe = async (slot: number) => {
-    if (isOnRemovedNode(context.env, id, slot)) return [];
     const stub = memberStub(context.env, id, slot);
     const reply = await stub.fetch(memberPaths.wipe, { method: 'POST', body });
     if (reply.status !== 200) throw new Error(`status ${reply.status}`);
     return (await reply.json()) as number[];
   };
-  const wiped = new Set<number>();
-  await withDamagedCopies(context, id, async (damaged) => {
-    for (let next = [...new Set([...foundingSlots, ...used, ...damaged])]; next.length > 0; ) {
-      const named = await callEachSlot(context, id, next, wipe);
-      for (const slot of next) wiped.add(slot);
-      next = [...new Set(named.flat())].filter((slot) => !wiped.has(slot));
-    }
-  });
+  const wipeEach = (slots: number[]) => callEachSlot(context, id, slots, wipe);
+  await withDamagedCopies(context, id, (damaged) =>
+    walkSlots(context, id, [...used, ...damaged], wipeEach),
+  );
+}
+
+/** Visits the founding slots, `extraSlots`, and those that `visit` returns, except on removed nodes. */
+export async function walkSlots(
+  { env }: ControlContext,
+  id: TenantId,
+  extraSlots: Iterable<number>,
+  visit: (slots: number[]) => Promise<number[][]>,
+): Promise<void> {
+  const seen = new Set<number>();
+  for (let named = [...foundingSlots, ...extraSlots]; named.length > 0; ) {
+    const next = [...new Set(named)].filter((slot) => !seen.has(slot));
+    for (const slot of next) seen.add(slot);
+    named = (await visit(next.filter((slot) => !isOnRemovedNode(env, id, slot)))).flat();
+  }
 }
 
 /**

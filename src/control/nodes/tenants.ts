@@ -1,4 +1,4 @@
-/** Lists the tenants of all nodes, and processes many of them concurrently. */
+/** Lists the tenants of all nodes. */
 import { joinedNodes, type NodeList, nodeList } from '../../api/cluster/node-list.ts';
 import { tenantsOnNode } from '../../api/cluster/nodes.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';

@@ -8,7 +8,7 @@
  * crash at any point, either the group is intact or nothing is left of it.
  */
 
-import { furtherSlots, isOnRemovedNode } from '../../api/cluster/node-list.ts';
+import { furtherSlots } from '../../api/cluster/node-list.ts';
 import { type Occupant, RestoreReply_Outcome as Outcome } from '../../api/gen/backup_pb.js';
 import { foundingSlots } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
@@ -16,6 +16,7 @@ import { sendStep } from '../../group/snapshot/write.ts';
 import { hasDeletionTombstone, memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { shrinkToSlot } from '../members/group-move.ts';
+import { walkSlots } from '../members/slots.ts';
 import { requireLeader } from '../membership.ts';
 import type { ControlContext } from '../registry.ts';
 
@@ -109,23 +110,15 @@ async function inspectAwake(
  * Inspects the founding slots, and all slots that they point to. The first call also creates each
  * object in its region.
  */
-async function inspect({ env }: ControlContext, id: TenantId, extraSlots: Iterable<number>) {
+async function inspect(context: ControlContext, id: TenantId, extraSlots: Iterable<number>) {
   const occupants = new Map<number, Occupant>();
   const inspectAt = async (slot: number) => {
-    const { occupant } = await sendStep(
-      env,
-      id,
-      '',
-      { case: 'inspect', value: true },
-      { place: slot },
-    );
+    const step = { case: 'inspect', value: true } as const;
+    const { occupant } = await sendStep(context.env, id, '', step, { place: slot });
     if (!occupant) throw new Unfinished(`member ${slot} of ${id} runs an older version`);
     occupants.set(slot, occupant);
-    return occupant.places.filter((named) => !isOnRemovedNode(env, id, named));
+    return occupant.places;
   };
-  for (let next = [...new Set([...foundingSlots, ...extraSlots])]; next.length > 0; ) {
-    const named = await Promise.all(next.map(inspectAt));
-    next = [...new Set(named.flat())].filter((slot) => !occupants.has(slot));
-  }
+  await walkSlots(context, id, extraSlots, (slots) => Promise.all(slots.map(inspectAt)));
   return occupants as Occupants;
 }
