@@ -162,7 +162,10 @@ export class Keys {
     let { schema, revision, timeout, signal } = options;
     const limits = this.calls.begin({ timeout, signal });
     const items: (Item | null)[] = [];
-    let [mayRestart, mayBeOverdue, compactions] = [!revision, false, 0];
+    // Each request deletes only its own overdue keys, so the first one's revision may still have others.
+    // A pass that may have read one is `stale`, and is repeated once at the newest revision.
+    let pass: 'first' | 'stale' | 'last' = revision ? 'last' : 'first';
+    let compactions = 0;
     for (let count = txnOperationsMax; items.length < keys.length; ) {
       const then = keys
         .slice(items.length, items.length + count)
@@ -172,13 +175,13 @@ export class Keys {
         revision ||= response.revision;
         const page = then.map((_, i) => (response.results[i] as { item: Item | null }).item);
         items.push(...page);
-        // Each request deletes only its own overdue keys, so the first one's revision may still have others.
-        mayBeOverdue ||= response.revision > revision && page.some((item) => item?.lease);
-        if (mayRestart && mayBeOverdue && items.length === keys.length)
-          [items.length, revision, mayRestart] = [0, response.revision, false];
+        if (pass === 'first' && response.revision > revision && page.some((item) => item?.lease))
+          pass = 'stale';
+        if (pass === 'stale' && items.length === keys.length)
+          [items.length, revision, pass] = [0, response.revision, 'last'];
       } catch (error) {
         if (isCode(error, 'compacted') && !options.revision && ++compactions <= compactionsMax)
-          [items.length, revision, mayRestart, mayBeOverdue] = [0, undefined, true, false];
+          [items.length, revision, pass] = [0, undefined, 'first'];
         else if (isCode(error, 'reply-too-large') && then.length > 1)
           count = Math.ceil(then.length / 4);
         else throw error;
