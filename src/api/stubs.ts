@@ -101,11 +101,11 @@ function remoteStub(
     headers.set(nodeHeaders.member, member);
     try {
       const response = await node.service.fetch(url, { ...init, headers });
-      recordResponse(node, dateMs());
+      recordResponse(number, dateMs());
       if (response.status !== misdirectedStatus) return response;
       isFull = response.headers.has(nodeHeaders.diskFull);
     } catch (error) {
-      recordResponse(node, null);
+      recordResponse(number, null);
       throw error;
     }
     if (isFull) throw new NotSent(`the disk of node ${node.name} is full`);

@@ -52,6 +52,7 @@ export function newCounters(): Counters {
       clientBytesSent: 0,
       localReads: 0,
       quorumReads: 0,
+      peerFrames: 0,
     },
   };
 }

@@ -63,6 +63,7 @@ const startTimeoutMs = 30_000;
 const readyPollMs = 10;
 /** On SIGTERM, workerd waits for open connections. After this time, it is killed. */
 const stopGraceMs = 3_000;
+const announceTimeoutMs = 500;
 
 export interface ServiceSettings
   extends Omit<
@@ -211,7 +212,12 @@ export async function startService(
       port,
       pid,
       ended,
-      stop: (graceMs) => stop(child, ended, graceMs),
+      stop: async (graceMs) => {
+        // After an exit, the socket's path may belong to another workerd.
+        if (settings.node && disk && child.exitCode === null && child.signalCode === null)
+          await Promise.race([disk.announceStop(), sleep(announceTimeoutMs, null, { ref: false })]);
+        await stop(child, ended, graceMs);
+      },
       kill9,
     };
   } catch (error) {

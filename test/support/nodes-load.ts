@@ -9,8 +9,21 @@ import { get, History, put } from '../../src/cli/linearizability/history.ts';
 import { Gateway } from './gateway.ts';
 import { assertRevisions } from './history/revisions.ts';
 import { Random } from './random.ts';
+import { waits } from './waits.ts';
 
 const clients = 6;
+
+/** Waits until a member's count of messages on sockets grows between two calls of `status`. */
+export async function untilFrames(status: Gateway['status']): Promise<void> {
+  let before: (number | undefined)[] = [];
+  const hasGrown = async () => {
+    const now = (await status()).members.map(({ counters }) => counters?.totals?.peerFrames);
+    const isMore = now.some((frames = 0, at) => frames > (before[at] ?? frames));
+    before = now;
+    return isMore;
+  };
+  await expect.poll(hasGrown, { timeout: waits.recovery, interval: 200 }).toBe(true);
+}
 
 export class NodesLoad {
   readonly history = new History(() => performance.now());
@@ -38,6 +51,11 @@ export class NodesLoad {
   /** Returns the default tenant's leader according to the node at `index`. */
   async leader(index = 0): Promise<number> {
     return (await this.gateways[index]?.status())?.leader ?? 1;
+  }
+
+  /** Waits until the members have received further messages on sockets. */
+  untilFrames(): Promise<void> {
+    return untilFrames(() => (this.gateways[0] as Gateway).status());
   }
 
   async stop(): Promise<void> {

@@ -6,6 +6,7 @@ import type { Certificates } from '../../src/serving/certificates.ts';
 import type { Node } from '../../src/serving/cluster-file.ts';
 import { joinCluster } from '../../src/serving/founding.ts';
 import type { NodeOptions } from '../../src/serving/node-options.ts';
+import type { NodeSettings } from '../../src/serving/workerd-config.ts';
 import { freePort } from './free-port.ts';
 import { type Server, type ServerOptions, startServer } from './server.ts';
 
@@ -28,13 +29,15 @@ export async function optionsForNodes(
 
 /**
  * `use` gets the servers in the order of their names. `fill` may write to the first node's data
- * directory before the cluster is created. `env` is passed to each server.
+ * directory before the cluster is created. `env` is passed to each server, and `optionsAt` adds
+ * to the options of one.
  */
 export async function withNodes(
   use: (servers: Server[]) => Promise<void>,
   fill: (dataDir: string) => Promise<void> = async () => {},
   env: ServerOptions['env'] = {},
   names: readonly string[] = usualNames,
+  optionsAt: (index: number, node: NodeSettings) => Promise<ServerOptions> = async () => ({}),
 ): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-nodes-'));
   const all = await optionsForNodes(undefined, null, names);
@@ -47,7 +50,14 @@ export async function withNodes(
     for (const [at, cluster] of (await Promise.all(joined)).entries()) {
       const { name, host, port } = all[at] as NodeOptions;
       const node = { cluster, host, port };
-      servers.push(await startServer({ dataDir: join(directory, name), node, env }));
+      servers.push(
+        await startServer({
+          dataDir: join(directory, name),
+          node,
+          env,
+          ...(await optionsAt(at, node)),
+        }),
+      );
     }
     await use(servers);
   } catch (error) {

@@ -16,6 +16,8 @@ export const diskPaths = {
   space: '/space',
   /** POST wakes every member on this node, because alarms may have been lost. */
   resume: '/resume',
+  /** POST announces that workerd is about to get SIGTERM. */
+  stopping: '/stopping',
 } as const;
 
 /** A request to `quorate serve`, which responds once it has measured and reported the free space. */

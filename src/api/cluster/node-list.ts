@@ -9,7 +9,7 @@
  */
 import { configOf, type ServerVariables } from '../config.ts';
 import { foundingSlots } from '../limits.ts';
-import { isDefaultId, type TenantId, tenantPattern } from '../member.ts';
+import { isDefaultId, type MemberName, type TenantId, tenantPattern } from '../member.ts';
 
 export interface ListedNode {
   /** Numbers start at 1, and are never reused. */
@@ -100,6 +100,11 @@ export function isRemoved({ next, nodes }: NodeList, number: number): boolean {
   return number < next && !nodes.some((node) => node.number === number);
 }
 
+/** `from` is a caller's node number. Older code sends none, but no such node is left after a removal. */
+export function hasLeft(env: ListEnv, from: string): boolean {
+  return from !== '' && isRemoved(nodeList(env) as NodeList, Number(from));
+}
+
 /** Such a slot never responds again. A founding slot without a node passes to the next one that joins. */
 export function isOnRemovedNode(env: ListEnv, id: TenantId, slot: number): boolean {
   const [list, node] = [nodeList(env), nodeOf(env, id, slot)];
@@ -183,6 +188,12 @@ export function suffixOf(env: ListEnv, tenant: TenantId, slot: number): string {
   if (list === null || slot >= firstSlotOfJoined) return '';
   const { since } = ringPositionOf(list, tenant, slot);
   return since === firstVersion ? '' : `@${since}`;
+}
+
+/** Whether calls to the slot reach the object of this name on this node. */
+export function isHostedHere(env: ListEnv, { tenant, place, suffix }: MemberName): boolean {
+  const node = nodeOf(env, tenant, place);
+  return (node === null || node === configOf(env).node) && suffixOf(env, tenant, place) === suffix;
 }
 
 /** Whether the slot has passed to another node. It started empty there, so it may not know of the tenant's group. */

@@ -145,7 +145,7 @@ export function hasFullDisk(env: NodesEnv, number: number): boolean {
 }
 
 /** `atMs` is null if the call failed. */
-export function recordResponse({ number }: OtherNode, atMs: number | null): void {
+export function recordResponse(number: number, atMs: number | null): void {
   if (atMs === null) respondedAt().delete(number);
   else respondedAt().set(number, atMs);
 }
@@ -164,7 +164,7 @@ export async function probeNode(node: OtherNode): Promise<void> {
  * Pings another node, and exchanges the newest list of nodes with it. Nodes that run older code
  * send no list. Throws NotSent.
  */
-async function pingNode(node: OtherNode): Promise<Headers> {
+export async function pingNode(node: OtherNode): Promise<Headers> {
   const { env, number, name, service } = node;
   const listHeader = haveNodesChanged(env) && { [nodeHeaders.nodes]: encodeList(env) };
   const headers = { ...node.headers, ...listHeader };
@@ -175,7 +175,7 @@ async function pingNode(node: OtherNode): Promise<Headers> {
     const list = response.headers.get(nodeHeaders.nodes);
     if (list !== null) adoptList(env, decodeList(list));
     if (response.status !== pingStatus) throw new Error(`status ${response.status}`);
-    recordResponse(node, dateMs());
+    recordResponse(number, dateMs());
     clientUrls().set(number, response.headers.get(nodeHeaders.clientUrl) ?? '');
     if (response.headers.has(nodeHeaders.diskFull)) fullNodes().add(number);
     else fullNodes().delete(number);

@@ -8,15 +8,7 @@ import { equalBytes } from '../../api/auth/constant-time.ts';
 import { dateMs } from '../../api/clock.ts';
 import { isDiskFull } from '../../api/cluster/disk.ts';
 import { listLocalSlots, listLocalTenants } from '../../api/cluster/local-tenants.ts';
-import {
-  adoptList,
-  decodeList,
-  encodeList,
-  isRemoved,
-  type NodeList,
-  nodeList,
-  nodeOf,
-} from '../../api/cluster/node-list.ts';
+import { adoptList, decodeList, encodeList, hasLeft, nodeOf } from '../../api/cluster/node-list.ts';
 import {
   type CopyVerdict,
   copiesPath,
@@ -45,10 +37,10 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
     const secret = encoder.encode(clusterSecret);
     if (secret.length === 0 || !equalBytes(encoder.encode(header('secret')), secret))
       return this.admit(request);
-    if (header('nodes') !== '' && !this.hasLeft(header('from')))
+    if (header('nodes') !== '' && !hasLeft(env, header('from')))
       adoptList(env, decodeList(header('nodes')));
     const isForThisNode = header('cluster') === clusterId && header('node') === String(node);
-    if (!isForThisNode || this.hasLeft(header('from'))) return this.respond(misdirectedStatus);
+    if (!isForThisNode || hasLeft(env, header('from'))) return this.respond(misdirectedStatus);
     const { url } = request;
     if (header('member') === '') {
       const { pathname } = new URL(url);
@@ -82,14 +74,6 @@ export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<
       if (!(error instanceof NotSent)) throw error;
       return this.respond(misdirectedStatus, { [nodeHeaders.diskFull]: 'true' });
     });
-  }
-
-  /**
-   * Nodes that run older code do not identify themselves. No such node is left once a node has been
-   * removed.
-   */
-  private hasLeft(from: string): boolean {
-    return from !== '' && isRemoved(nodeList(ownEnv(this.env)) as NodeList, Number(from));
   }
 
   private respond(status: number, headers: Readonly<Record<string, string>> = {}): Response {

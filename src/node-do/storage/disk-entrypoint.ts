@@ -5,13 +5,16 @@ import { type DiskSpace, diskPaths, setDiskSpace } from '../../api/cluster/disk.
 import { listLocalSlots } from '../../api/cluster/local-tenants.ts';
 import { nodeOf } from '../../api/cluster/node-list.ts';
 import type { NodesEnv } from '../../api/cluster/nodes.ts';
+import { closeAllSockets } from '../../api/cluster/open-sockets.ts';
 import { configOf, ownEnv } from '../../api/config.ts';
 import { memberPaths } from '../../api/member.ts';
 import { stubOf } from '../../api/stubs.ts';
 
 export class DiskDoor extends WorkerEntrypoint<NodesEnv> {
   override async fetch(request: Request): Promise<Response> {
-    if (new URL(request.url).pathname === diskPaths.resume) await this.resumeMembers();
+    const { pathname } = new URL(request.url);
+    if (pathname === diskPaths.resume) await this.resumeMembers();
+    else if (pathname === diskPaths.stopping) closeAllSockets();
     else setDiskSpace((await request.json()) as DiskSpace);
     return new Response(null, { status: 204 });
   }

@@ -25,6 +25,7 @@ it(`${rounds} nodes are killed or paused under load: the history is linearizable
     await load.untilWritten();
     const gaps = { kill: [] as number[], pause: [] as number[] };
     for (let round = 0; round < rounds; round += 1) {
+      await load.untilFrames();
       // Slots 1 to 3 of the default tenant are on nodes 1 to 3.
       const slot = random.next() < 0.8 ? await load.leader() : random.integer(1, 3);
       const server = servers[slot - 1] as Server;
@@ -38,7 +39,6 @@ it(`${rounds} nodes are killed or paused under load: the history is linearizable
         process.kill(server.pid, 'SIGCONT');
       } else await server.restart();
       await load.untilWritten();
-      await sleep(500);
     }
     console.log(`next acknowledged write after ms: ${JSON.stringify(gaps)}`);
     await load.finish();

@@ -17,6 +17,7 @@ import type { NodeOptions } from '../../../src/serving/node-options.ts';
 import { GrpcClient } from '../../support/bridge.ts';
 import { certPath } from '../../support/cert-path.ts';
 import { optionsForNodes } from '../../support/nodes.ts';
+import { untilFrames } from '../../support/nodes-load.ts';
 import { Program } from '../../support/program.ts';
 import { waits } from '../../support/waits.ts';
 
@@ -68,6 +69,11 @@ it('three nodes with certificates serve clients that have one, also when a node 
       expect(put.ok).toBe(true);
       expect((await fetch(at(url), { dispatcher: anonymous })).status).toBe(403);
     }
+    await untilFrames(async () => {
+      const get = (url: string) => fetch(url, { dispatcher: alice });
+      for (let n = 0; n < 30; n += 1) await (await get(at(urls[0] ?? ''))).text();
+      return JSON.parse(await (await get(`${urls[0]}/v1/status`)).text());
+    });
     // This node hosts the leader of the default tenant.
     await programs[0]?.stop('SIGKILL');
     for (const url of urls.slice(1)) {
