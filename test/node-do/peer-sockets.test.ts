@@ -90,7 +90,7 @@ it('fails all calls at the earliest deadline, and gives a late reply to no other
 });
 
 it.each(['close', 'error', 'stop', 'failed ping'])(
-  'returns to requests after a %s',
+  'returns to requests after: %s',
   async (cause) => {
     const { call, ping, becomeBusy } = sender();
     const socket = await becomeBusy();
