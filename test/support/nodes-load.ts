@@ -22,7 +22,17 @@ export async function untilFrames(status: Gateway['status']): Promise<void> {
     before = now;
     return isMore;
   };
-  await expect.poll(hasGrown, { timeout: waits.recovery, interval: 200 }).toBe(true);
+  const deadline = performance.now() + waits.recovery;
+  let lastError: unknown = 'none';
+  // `status` may fail while a node restarts.
+  const onError = (error: unknown) => {
+    lastError = error;
+    return false;
+  };
+  while (!(await hasGrown().catch(onError))) {
+    ok(performance.now() < deadline, `no socket carried a message (last error: ${lastError})`);
+    await sleep(200);
+  }
 }
 
 export class NodesLoad {
