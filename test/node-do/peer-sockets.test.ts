@@ -77,6 +77,8 @@ it('matches slow replies in order, and leaves neither a socket nor a timer when 
 it('fails all calls at the earliest deadline, and gives a late reply to no other call', async () => {
   const { call, becomeBusy } = sender();
   const old = await becomeBusy();
+  void call();
+  old.receive(0);
   await advance(300);
   const lost = Promise.all([call(9_000), call(1_000)]);
   await advance(1_000);
@@ -153,4 +155,16 @@ it('a receiver closes an abandoned socket, and counts it until the connection en
   for (const socket of sockets) socket.dispatchEvent(new Event('error'));
   expect(takePermit(() => {})).not.toBeNull();
   expect(vi.getTimerCount()).toBe(0);
+});
+
+it('returns to requests for a while if a new socket delivers nothing', async () => {
+  const { call, sockets, becomeBusy } = sender();
+  await becomeBusy();
+  const lost = call();
+  await advance(20_000);
+  await becomeBusy();
+  expect([await lost, sockets.length]).toEqual(['failed', 1]);
+  await advance(20_000);
+  await becomeBusy();
+  expect(sockets).toHaveLength(2);
 });

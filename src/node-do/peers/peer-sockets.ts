@@ -41,6 +41,7 @@ interface Connection {
   timer: ReturnType<typeof setTimeout>;
   checkedAt: number;
   callsSinceCheck: number;
+  hasReplied: boolean;
 }
 
 /** The sending end, for one peer. */
@@ -76,7 +77,10 @@ export class PeerSocket {
     clearTimeout(connection.timer);
     connection.permit.release();
     connection.controller.abort();
-    if (connection.calls.length > 0) this.peer.onOutcome(false);
+    if (connection.calls.length === 0) return;
+    // A proxy may pass the upgrade but no frames. Each new socket would then stall the group.
+    if (!connection.hasReplied) this.mayOpenAt = this.peer.now() + refusedMs;
+    this.peer.onOutcome(false);
     for (const { reject } of connection.calls.splice(0))
       reject(new Error('the peer did not reply'));
   }
@@ -108,6 +112,7 @@ export class PeerSocket {
       timer: setTimeout(() => this.check(connection), periodMs),
       checkedAt: now,
       callsSinceCheck: 0,
+      hasReplied: false,
     };
     this.connection = connection;
     this.open(connection).catch(() => this.close(connection));
@@ -122,6 +127,7 @@ export class PeerSocket {
     const onFrame = (reply: Uint8Array | null) => {
       const call = reply && connection.calls.shift();
       if (!reply || !call) return this.close(connection);
+      connection.hasReplied = true;
       this.peer.onOutcome(true);
       call.resolve(reply);
     };
