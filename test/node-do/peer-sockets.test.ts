@@ -1,8 +1,11 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { largeBytes } from '../../src/api/cluster/link.ts';
+import { type Link, largeBytes } from '../../src/api/cluster/link.ts';
+import type { NodesEnv } from '../../src/api/cluster/nodes.ts';
 import { closeAllSockets, socketsMax, takePermit } from '../../src/api/cluster/open-sockets.ts';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { type MemberName, parseMemberName } from '../../src/api/member.ts';
 import { busyCalls, PeerSocket, serveSocket } from '../../src/node-do/peers/peer-sockets.ts';
+import { RemotePeers } from '../../src/node-do/peers/remote-peers.ts';
 
 beforeEach(() => {
   vi.useFakeTimers();
@@ -167,4 +170,21 @@ it('returns to requests for a while if a new socket delivers nothing', async () 
   await advance(20_000);
   await becomeBusy();
   expect(sockets).toHaveLength(2);
+});
+
+it('avoids a slow link only while it carries transfers', async () => {
+  const nodes = [1, 2, 3].map((number) => ({ number, name: `n${number}`, url: '' }));
+  const ring = nodes.map(({ number }) => ({ node: number, since: 1 }));
+  const env = { NODE: '1', NODES: JSON.stringify({ version: 1, next: 4, ring, nodes }) };
+  const self = parseMemberName('default/1') as MemberName;
+  const peers = new RemotePeers(env as NodesEnv, self, () => Date.now());
+  const link = peers.linkTo(2) as Link;
+  const stalled = link.begin(largeBytes);
+  await advance(300);
+  link.delivered(stalled, 0);
+  await advance(1_000);
+  expect(link.isSlow).toBe(true);
+  expect(peers.socketTo(2)).not.toBeNull();
+  link.begin(largeBytes);
+  expect(peers.socketTo(2)).toBeNull();
 });

@@ -50,8 +50,8 @@ export class RemotePeers {
     const { tenant } = this.self;
     const node = nodeOf(env, tenant, slot);
     if (!node || node === configOf(env).node || isOnRemovedNode(env, tenant, slot)) return null;
-    // On a slow link, each call needs its own timeout.
-    if (nodeLinks.get(node)?.isSlow) return null;
+    // While transfers occupy a slow link, each call needs its own timeout.
+    if (nodeLinks.get(node)?.busyMs) return null;
     const known = this.sockets.get(slot);
     if (known?.node === node) return known.socket;
     const headers = { upgrade: 'websocket' };
