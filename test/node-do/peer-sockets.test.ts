@@ -188,3 +188,13 @@ it('avoids a slow link only while it carries transfers', async () => {
   link.begin(largeBytes);
   expect(peers.socketTo(2)).toBeNull();
 });
+
+it('closes a socket whose permit has passed to another after a jump of the clock', async () => {
+  const close = vi.fn();
+  const permit = takePermit(close);
+  vi.setSystemTime(Date.now() + 60_000);
+  for (let n = 0; n < socketsMax; n += 1) expect(takePermit(() => {})).not.toBeNull();
+  permit?.renew();
+  await advance(0);
+  expect(close).toHaveBeenCalledOnce();
+});

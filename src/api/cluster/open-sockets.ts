@@ -26,7 +26,11 @@ export function takePermit(onStop: () => void): Permit | null {
   void promise.then(onStop);
   renewedAt.set(resolve, now);
   return {
-    renew: () => renewedAt.set(resolve, dateMs()),
+    renew() {
+      // After a pause or a jump of the clock, another socket may have taken this one's place.
+      if (!renewedAt.has(resolve)) resolve();
+      renewedAt.set(resolve, dateMs());
+    },
     release: () => renewedAt.delete(resolve),
   };
 }
