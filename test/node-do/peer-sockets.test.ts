@@ -198,3 +198,20 @@ it('closes a socket whose permit has passed to another after a jump of the clock
   await advance(0);
   expect(close).toHaveBeenCalledOnce();
 });
+
+it('a receiver that fails to handle a frame replies to no later one', () => {
+  const socket = new FakeSocket();
+  const listen = vi.spyOn(socket, 'addEventListener');
+  const serve = vi.fn((body: Uint8Array) => body);
+  serve.mockImplementationOnce(() => {
+    throw new Error('invalid envelope');
+  });
+  serveSocket(socket as unknown as WebSocket, serve);
+  // `dispatchEvent` would report the error as uncaught.
+  const listener = listen.mock.calls.find(([type]) => type === 'message')?.[1];
+  const onMessage = listener as unknown as (event: object) => void;
+  expect(() => onMessage({ data: new ArrayBuffer(1) })).toThrow('invalid envelope');
+  socket.receive(2);
+  expect(socket.send).not.toHaveBeenCalled();
+  expect(socket.close).toHaveBeenCalledOnce();
+});

@@ -40,6 +40,7 @@ it('sockets survive delays, are replaced when half-open, close when idle, and ar
     await load.untilFrames();
     for (const relay of relays) relay.delayMs = 40;
     for (let n = 0; n < 5; n += 1) await load.untilWritten();
+    await load.untilFrames();
     for (const relay of relays) relay.delayMs = 0;
     await expect.poll(() => open().length).toBeGreaterThan(0);
     const halfOpen = open();
@@ -97,6 +98,36 @@ it('with one node of 0.5.0, the others use sockets, and restarts keep the histor
   );
 });
 
+it('sockets return after aborts and SIGTERM, also while a node stays dead', {
+  tags: 'nightly',
+  meta: { uncaught: ['aborted by request'] },
+}, async () => {
+  await withThree(
+    async (servers) => {
+      const load = loadOn(servers);
+      const abort = async ({ url }: Server, slot: number) => {
+        await load.untilFrames();
+        const response = await fetch(`${url}/chaos/abort?place=${slot}`, { method: 'POST' });
+        expect(response.status, await response.text()).toBe(200);
+        await load.untilWritten();
+      };
+      for (const [at, server] of servers.entries()) {
+        await abort(server, at + 1);
+        await load.untilFrames();
+        // The aborted object has left its permits behind.
+        await server.restart();
+        await load.untilWritten();
+      }
+      await servers[2].kill9();
+      await abort(servers[0], 1);
+      await abort(servers[1], 2);
+      await load.untilFrames();
+      await load.finish();
+    },
+    async () => ({ chaos: true, watchesDisk: true }),
+  );
+});
+
 it('a follower acknowledges no frame that it could not save', { tags: 'linux' }, async () => {
   await withThree(async (servers) => {
     const gateway = new Gateway(servers[0].url);
@@ -106,9 +137,14 @@ it('a follower acknowledges no frame that it could not save', { tags: 'linux' },
       for (let n = 0; n < 30; n += 1) await gateway.put('a', '1');
       return gateway.status();
     });
+    const [first, second] = servers;
+    const isFirstLeader = (await gateway.status()).leader === 1;
+    const [leader, follower] = isFirstLeader ? [first, second] : [second, first];
+    const atLeader = new Gateway(leader.url);
     // The next write to a file fails.
-    execFileSync('prlimit', [`--pid=${servers[1].pid}`, '--fsize=0', '--core=0']);
-    expect(await gateway.put('a', '2')).toMatchObject({ acknowledged: false });
+    execFileSync('prlimit', [`--pid=${follower.pid}`, '--fsize=0', '--core=0']);
+    expect(await atLeader.put('a', '2')).toMatchObject({ acknowledged: false });
+    atLeader.close();
     gateway.close();
   });
 });

@@ -89,6 +89,7 @@ it.skipIf(!hasPrograms || !hasOwnNamespace)(
         await load.untilWritten();
         const gaps: number[] = [];
         for (let round = 0; round < rounds; round += 1) {
+          await load.untilFrames();
           // Slots 1 to 3 of the default tenant are on nodes 1 to 3.
           const at = (await load.leader()) - 1;
           const namespace = namespaces[at] ?? '';
