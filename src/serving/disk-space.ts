@@ -76,10 +76,6 @@ export class DiskWatch {
     return this.checking;
   }
 
-  announceStop(): Promise<boolean> {
-    return send(this.socketPath, diskPaths.stopping, {});
-  }
-
   private async report(): Promise<void> {
     this.measure();
     const { space, socketPath } = this;

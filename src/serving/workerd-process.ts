@@ -45,6 +45,7 @@ import {
 } from './private-directory.ts';
 import type { RotationState } from './rotation.ts';
 import { serveUptime } from './serving-time.ts';
+import { prepareStopNotice } from './stop-notice.ts';
 import {
   bracketed,
   clientKeyName,
@@ -63,7 +64,6 @@ const startTimeoutMs = 30_000;
 const readyPollMs = 10;
 /** On SIGTERM, workerd waits for open connections. After this time, it is killed. */
 const stopGraceMs = 3_000;
-const announceTimeoutMs = 500;
 
 export interface ServiceSettings
   extends Omit<
@@ -206,6 +206,7 @@ export async function startService(
     const url = `${scheme}://${bracketed(reachableHost(settings.host))}:${port}`;
     await Promise.race([untilResponding(url, bridgeSocket), rejectOnExit(ended)]);
     await disk?.start(ended, hasLostFiles);
+    const announceStop = settings.node && diskSocket ? prepareStopNotice(diskSocket, ended) : null;
     return {
       url,
       bridgeSocket,
@@ -213,9 +214,7 @@ export async function startService(
       pid,
       ended,
       stop: async (graceMs) => {
-        // After an exit, the socket's path may belong to another workerd.
-        if (settings.node && disk && child.exitCode === null && child.signalCode === null)
-          await Promise.race([disk.announceStop(), sleep(announceTimeoutMs, null, { ref: false })]);
+        await announceStop?.();
         await stop(child, ended, graceMs);
       },
       kill9,

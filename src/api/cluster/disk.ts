@@ -16,7 +16,7 @@ export const diskPaths = {
   space: '/space',
   /** POST wakes every member on this node, because alarms may have been lost. */
   resume: '/resume',
-  /** POST announces that workerd is about to get SIGTERM. */
+  /** POST says whether the node is stopping (serving/stop-notice.ts). */
   stopping: '/stopping',
 } as const;
 

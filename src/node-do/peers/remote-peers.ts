@@ -23,6 +23,15 @@ import { PeerSocket, serveSocket } from './peer-sockets.ts';
 
 /** Keyed by the number of the other node. All members of a self-hosted node run in one isolate. */
 const nodeLinks = new Map<number, Link>();
+/** When each node last accepted a ping. One ping serves all sockets to that node. */
+const pingedAt = new Map<number, number>();
+const pingValidMs = 500;
+
+async function pingUnlessRecent(env: NodesEnv, node: number): Promise<void> {
+  if (steadyMs() - (pingedAt.get(node) ?? Number.NEGATIVE_INFINITY) < pingValidMs) return;
+  await pingNode(otherNode(env, node));
+  pingedAt.set(node, steadyMs());
+}
 
 export class RemotePeers {
   private readonly env: NodesEnv;
@@ -59,7 +68,7 @@ export class RemotePeers {
       now: this.now,
       upgrade: (signal) =>
         stubOf(env, tenant, slot, null).fetch(memberPaths.peerSocket, { headers, signal }),
-      ping: async () => pingNode(otherNode(env, node)),
+      ping: () => pingUnlessRecent(env, node),
       onOutcome: (didReply) => recordResponse(node, didReply ? dateMs() : null),
     });
     this.sockets.set(slot, { node, socket });

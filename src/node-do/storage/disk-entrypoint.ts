@@ -14,8 +14,10 @@ export class DiskDoor extends WorkerEntrypoint<NodesEnv> {
   override async fetch(request: Request): Promise<Response> {
     const { pathname } = new URL(request.url);
     if (pathname === diskPaths.resume) await this.resumeMembers();
-    else if (pathname === diskPaths.stopping) closeAllSockets();
-    else setDiskSpace((await request.json()) as DiskSpace);
+    else if (pathname === diskPaths.stopping) {
+      // The body never arrives if the parent process is killed.
+      if (await request.json().catch(() => false)) closeAllSockets();
+    } else setDiskSpace((await request.json()) as DiskSpace);
     return new Response(null, { status: 204 });
   }
 

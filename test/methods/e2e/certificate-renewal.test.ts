@@ -16,6 +16,7 @@ import { Etcd3 } from 'etcd3';
 import { Agent, fetch } from 'undici';
 import { expect, it, onTestFailed, onTestFinished } from 'vitest';
 import { freePort } from '../../support/free-port.ts';
+import { untilFrames } from '../../support/nodes-load.ts';
 import { Program } from '../../support/program.ts';
 import { waits } from '../../support/waits.ts';
 import { type Issued, issue } from '../../support/x509.ts';
@@ -126,12 +127,15 @@ it('three nodes under load change to a new CA without losing a write or their qu
     }
   });
   await expect.poll(() => acknowledged.length).toBeGreaterThan(20);
+  const status = async () => JSON.parse(await (await fetch(`${urls[0]}/v1/status`)).text());
+  await untilFrames(status);
   secret.update(newCa);
   await expect
     .poll(() => nodes.every((node) => renewed.test(node.printed())), {
       timeout: nodes.length * waits.recovery,
     })
     .toBe(true);
+  await untilFrames(status);
   isDone = true;
   await Promise.all(writers);
 

@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { WebSocket } from 'undici';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { buildWorker } from '../../../scripts/build-worker.ts';
 import type { NodeList } from '../../../src/api/cluster/node-list.ts';
 import { nodeHeaders } from '../../../src/api/cluster/nodes.ts';
@@ -242,6 +242,26 @@ it('a node limits its sockets, and closes them before SIGTERM', async () => {
       await server.stop();
       // A process that is killed after its grace period sends no close frames.
       for (const send of accepted) expect(await send()).toBe(closedByNode);
+    },
+    async () => ({ watchesDisk: true }),
+  );
+});
+
+it('a node closes its sockets if workerd gets SIGTERM first, as under systemd', {
+  retry: 2,
+}, async () => {
+  await withThree(
+    async ([server, other]) => {
+      const send = (await asPeer(server, 'default')).connect();
+      expect(await send()).toBe('reply');
+      // This is retried, because a signal may fall between two of the notice's requests.
+      process.kill(server.pid, 'SIGTERM');
+      await server.stop();
+      expect(await send()).toBe(closedByNode);
+
+      // The open request must not keep workerd alive.
+      process.kill(other.pid, 'SIGTERM');
+      await vi.waitFor(() => expect(() => process.kill(other.pid, 0)).toThrow(), waits.prompt);
     },
     async () => ({ watchesDisk: true }),
   );
