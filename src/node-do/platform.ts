@@ -153,8 +153,9 @@ export interface Founding {
   nodeNameOf(slot: number): string | undefined;
   /** Whether the slot's node has left the cluster. */
   isOnRemovedNode(slot: number): boolean;
-  /** In a cluster of nodes, returns true for this slot's first call since its node started. */
+  /** In a cluster of nodes, this is true from the node's start until `completeReturn`. */
   hasJustReturned(): boolean;
+  completeReturn(): void;
 }
 
 /** The database file of a member on a self-hosted node. */

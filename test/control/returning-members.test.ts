@@ -45,6 +45,25 @@ describe('rule 23: a member stops on proof that its group was given up', () => {
     for (const site of [1, 2, 3]) expect(await run.read('default', site)).toBe(2);
   });
 
+  for (const isReachable of [true, false]) {
+    const name = isReachable
+      ? 'a follower checks before its first client, so that no failover waits for the check'
+      : 'a follower repeats its check for its first client if a peer has not responded';
+    scenario(name, { nodes: 3 }, async (run) => {
+      await run.put('default', 2);
+      run.stop(2);
+      const heal = run.block((_, from, to) => !isReachable && from.slot === 2 && to.slot === 3);
+      run.start(2);
+      await run.put('default', 3);
+      await run.fleet.sleep(3_000);
+      heal();
+      const queries = () => run.fleet.group('default').status(3).counters.requestsIn.birth;
+      const before = queries();
+      expect(await readThrough(run, 2, '?consistency=serializable')).toBe(3);
+      expect(queries() - before).toBe(isReachable ? 0 : 1);
+    });
+  }
+
   scenario('members stop once a partition heals, but not before', { nodes: 3 }, async (run) => {
     await recoverWithoutOthers(run);
     const heal = run.block((_, from, to) => (from.site === 1) !== (to.site === 1));

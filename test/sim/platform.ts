@@ -8,6 +8,7 @@ export const freeFounding: Founding = {
   checkFounding: async () => 'allowed',
   isOnRemovedNode: () => false,
   hasJustReturned: () => false,
+  completeReturn: () => {},
   furtherSlots: () => [],
   founderSlots: () => foundingSlots,
   isInherited: () => false,

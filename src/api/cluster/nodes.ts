@@ -130,13 +130,15 @@ export const pingTimeoutMs = 1_000;
 const clientUrls = perIsolate(() => new Map<number, string>());
 const fullNodes = perIsolate(() => new Set<number>());
 
-const usedSlots = perIsolate(() => new Set<string>());
+const checkedSlots = perIsolate(() => new Set<string>());
 
-/** In a cluster, returns true for a slot's first call since this node started. */
-export function isFirstUse(env: NodesEnv, tenant: TenantId, slot: number): boolean {
-  if (nodeList(env) === null || usedSlots().has(memberName(tenant, slot))) return false;
-  usedSlots().add(memberName(tenant, slot));
-  return true;
+/** In a cluster, this is true from the node's start until `completeReturn`. */
+export function hasJustReturned(env: NodesEnv, tenant: TenantId, slot: number): boolean {
+  return nodeList(env) !== null && !checkedSlots().has(memberName(tenant, slot));
+}
+
+export function completeReturn(tenant: TenantId, slot: number): void {
+  checkedSlots().add(memberName(tenant, slot));
 }
 
 /** For another node, the result comes from its response to the last ping. */

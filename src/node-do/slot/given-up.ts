@@ -28,13 +28,15 @@ export function stopIfGivenUp(state: SlotState, succession: Succession): void {
   for (const slot of peersOf(replica)) void lookAt(platform, slot, succession);
 }
 
-/** Queries the peers, and the members of any other group that they name. */
-export async function lookForSuccessor(state: SlotState, member: LocalMember): Promise<void> {
+/** Queries the peers, and the members of any other group that they name. Returns whether all have responded. */
+export async function lookForSuccessor(state: SlotState, member: LocalMember): Promise<boolean> {
+  let isComplete = true;
   const queried = new Set([state.platform.slot]);
   const query = async (slot: number): Promise<void> => {
     if (queried.has(slot)) return;
     queried.add(slot);
     const response = await lookAt(state.platform, slot);
+    if (!response) isComplete = false;
     const { groupId, members } = knownGroup([response]) ?? {};
     if (!groupId || !members || groupId === member.birth.groupId) return;
     if (response?.state.case === 'record') {
@@ -43,6 +45,7 @@ export async function lookForSuccessor(state: SlotState, member: LocalMember): P
     } else await Promise.all(members.voters.map(({ place }) => query(place)));
   };
   await Promise.all(peersOf(member).map(query));
+  return isComplete;
 }
 
 /** Queries a slot, and passes on the proof if there is one. Clients may be waiting, so the timeout is short. */

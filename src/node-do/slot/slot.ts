@@ -71,7 +71,8 @@ export class Slot {
   private readonly founder: Founder;
   private readonly envelopes = new EnvelopeReader();
   /** The check for a recovery that this member's node has missed. Undefined until the first request. */
-  private returning: Promise<void> | null | undefined;
+  private returning: Promise<unknown> | null | undefined;
+  private hasCheckedEarly = false;
 
   /** Reads a fixed number of rows and writes nothing. */
   constructor(
@@ -138,11 +139,20 @@ export class Slot {
     return replies;
   }
 
-  private checkAfterReturn(): Promise<void> | null {
+  private checkAfterReturn(): Promise<unknown> | null {
     if (!this.state.replica || !this.platform.hasJustReturned()) return null;
     return lookForSuccessor(this.state, this.state.replica).finally(() => {
+      this.platform.completeReturn();
       this.returning = null;
     });
+  }
+
+  /** A follower's first client often comes when the leader has died, and the check would then wait for that leader. */
+  private async checkEarly(): Promise<void> {
+    this.hasCheckedEarly = true;
+    const { state, platform } = this;
+    if (!state.replica || !platform.hasJustReturned()) return;
+    if (await lookForSuccessor(state, state.replica)) platform.completeReturn();
   }
 
   private async serveRequest(body: Uint8Array, isWaitedFor?: () => boolean): Promise<MemberReply> {
@@ -199,6 +209,8 @@ export class Slot {
     if (envelope.from && replica?.birth.givenUp.includes(envelope.groupId))
       void lookAt(this.platform, envelope.from.place, successionOf(replica));
     if (!replica?.isForUs(envelope) || replica.isMute) return emptyEnvelope();
+    // If this fails, the first client's call repeats it.
+    if (this.returning === undefined && !this.hasCheckedEarly) this.checkEarly().catch(() => {});
     const append = () => replica.onEnvelope(envelope, body.length);
     const { traceparents } = envelope;
     const response =

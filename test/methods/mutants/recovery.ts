@@ -4,6 +4,14 @@ import type { Mutant } from './mutant.ts';
 export const recoveryMutants: readonly Mutant[] = [
   {
     rule: 23,
+    bug: "a follower's early check counts although a peer has not responded",
+    within: 'lookForSuccessor',
+    find: 'return isComplete',
+    replace: 'return true',
+    foundBy: 'a follower repeats its check for its first client',
+  },
+  {
+    rule: 23,
     bug: 'a returning member serves before it has queried its peers',
     within: 'serveRequests',
     find: 'await this.returning',

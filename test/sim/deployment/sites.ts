@@ -23,8 +23,9 @@ import {
   witnessSlots,
 } from '../../../src/api/cluster/node-list.ts';
 import {
+  completeReturn,
+  hasJustReturned,
   isAcceptedByMajority,
-  isFirstUse,
   nodeHeaders,
   pingStatus,
   rebuildPaths,
@@ -367,7 +368,8 @@ export class Sites extends Deployment {
       founderSlots: () => founderSlots(env, id),
       isInherited: () => isInherited(env, id, instance.slot),
       isOnRemovedNode: (slot) => isOnRemovedNode(env, id, slot),
-      hasJustReturned: () => running.run(isolate, () => isFirstUse(env, id, instance.slot)),
+      hasJustReturned: () => running.run(isolate, () => hasJustReturned(env, id, instance.slot)),
+      completeReturn: () => running.run(isolate, () => completeReturn(id, instance.slot)),
       witnessSlots: () => witnessSlots(env, id),
       nodeNameOf: (slot) => nodeNameOf(env, id, slot),
     };
