@@ -1,19 +1,33 @@
-/** The client of 0.5.0 and its adapters, as one module (test/methods/e2e/released/make-code.ts). */
+/** The client of a release and its adapters, as one module (test/methods/e2e/released/make-code.ts). */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type * as Admin from '../../src/client/entries/admin.ts';
+import type * as BetterAuth from '../../src/client/entries/better-auth.ts';
+import type * as Hono from '../../src/client/entries/hono-rate-limiter.ts';
 import type * as Kv from '../../src/client/entries/kv.ts';
+import type * as OpenFeature from '../../src/client/entries/openfeature.ts';
 import type * as RateLimit from '../../src/client/entries/rate-limit.ts';
+import type * as Unstorage from '../../src/client/entries/unstorage.ts';
 import type * as Main from '../../src/client/index.ts';
 import { releasedText } from './released-worker.ts';
 
 /** The types are today's, so they also list what the release lacks. */
-export function releasedClient(): typeof Main & typeof Kv & typeof RateLimit {
+export type Library = typeof Main &
+  typeof Admin &
+  typeof BetterAuth &
+  typeof Hono &
+  typeof Kv &
+  typeof OpenFeature &
+  typeof RateLimit &
+  typeof Unstorage;
+
+export function releasedClient(version: '0.4.0' | '0.5.0' = '0.5.0'): Library {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-client-'));
   const file = join(directory, 'client.mjs');
   try {
-    writeFileSync(file, releasedText('client-0.5.0.js.gz'));
+    writeFileSync(file, releasedText(`client-${version}.js.gz`));
     // Unlike `import`, this bypasses Vite.
     return createRequire(import.meta.url)(file);
   } finally {

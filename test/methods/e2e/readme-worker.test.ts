@@ -9,6 +9,7 @@ import { build } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { buildWorkerModules, workerBuild } from '../../../scripts/build-worker.ts';
+import { releasedText, workerInReadme } from '../../support/released-worker.ts';
 
 /** A copy of the package, which imports itself by name. */
 const directory = mkdtempSync(join(tmpdir(), 'quorate-embedded-'));
@@ -50,9 +51,8 @@ function start(script: string, compatibilityDate = '2026-10-15'): Miniflare {
   );
 }
 
-it('the Worker of the README is small, keeps a session, and limits each visitor', async () => {
-  const readme = readFileSync('README.md', 'utf8');
-  const script = await bundle(/`worker\.ts`:\s+```ts\n(.*?)```/s.exec(readme)?.[1] ?? '');
+async function checkReadmeWorker(source: string, cacheControl: string | null): Promise<void> {
+  const script = await bundle(source);
   expect(Buffer.byteLength(script)).toBeLessThan(2_800_000);
   const worker = start(script);
   onTestFinished(() => worker.dispose());
@@ -60,7 +60,7 @@ it('the Worker of the README is small, keeps a session, and limits each visitor'
   async function visit(ip: string, method: string, session = '') {
     const headers = { 'cf-connecting-ip': ip, 'x-session': session };
     const response = await fetch(url, { method, headers });
-    if (response.status < 500) expect(response.headers.get('cache-control')).toBe('no-store');
+    if (response.status < 500) expect(response.headers.get('cache-control')).toBe(cacheControl);
     return { status: response.status, text: await response.text() };
   }
   // On a busy machine, the group's creation can outlast the limiter's timeout.
@@ -74,7 +74,16 @@ it('the Worker of the README is small, keeps a session, and limits each visitor'
     expect(await visit(ann, 'GET', session)).toMatchObject({ status: 401 });
   expect(await visit(ann, 'GET', session)).toMatchObject({ status: 429 });
   expect(await visit('192.0.2.3', 'POST')).toMatchObject({ status: 200 });
-});
+}
+
+it('the Worker of the README is small, keeps a session, and limits each visitor', () =>
+  checkReadmeWorker(workerInReadme(readFileSync('README.md', 'utf8')), 'no-store'));
+
+it.for(['0.4.0', '0.5.0'])(
+  'the Worker of the README of %s works unchanged',
+  { tags: 'long' },
+  (version) => checkReadmeWorker(releasedText(`readme-${version}.ts.gz`), null),
+);
 
 it('a Worker can import all that the source exports', { tags: 'long' }, async () => {
   const namesOf = async (path: string) => {

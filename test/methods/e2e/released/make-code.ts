@@ -1,29 +1,47 @@
 /**
- * Bundles the Worker and the client of a release, which test/support/released-worker.ts and
- * released-client.ts load. The files of 0.5.0 come from b4dde91.
+ * Records the code of a release, which test/support/released-*.ts load. Without further arguments,
+ * it records every part. The files of 0.4.0 come from c001510, and those of 0.5.0 from b4dde91.
  *
  *   git worktree add --detach ../released v0.5.0 && (cd ../released && npm install)
  *   npx node test/methods/e2e/released/make-code.ts ../released 0.5.0
  */
-import { readdirSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { build } from 'esbuild';
+import { type BuildOptions, build } from 'esbuild';
 import { workerBuild } from '../../../../scripts/build-worker.ts';
+import { workerInReadme } from '../../../support/released-worker.ts';
 
-const [, , checkout, version] = process.argv;
-if (!checkout || !version) throw new Error('Usage: make-code.ts CHECKOUT VERSION');
+const [, , checkout, version, ...chosen] = process.argv;
+if (!checkout || !version) throw new Error('Usage: make-code.ts CHECKOUT VERSION [PART…]');
 const release = resolve(checkout);
 
+async function bundle(contents: string, options: BuildOptions = {}): Promise<string> {
+  const source = { absWorkingDir: release, stdin: { contents, resolveDir: release } };
+  const built = await build({ ...workerBuild, ...source, minify: true, ...options });
+  return built.outputFiles?.[0]?.text ?? '';
+}
+
 const entries = readdirSync(join(release, 'src/client/entries')).map((file) => `entries/${file}`);
-const sources = {
-  worker: "export * from './src/worker.ts'; export { default } from './src/worker.ts';",
-  client: ['index.ts', ...entries].map((path) => `export * from './src/client/${path}';`).join(''),
+const parts: Record<string, () => string | Promise<string>> = {
+  worker: () =>
+    bundle("export * from './src/worker.ts'; export { default } from './src/worker.ts';"),
+  client: () =>
+    bundle(
+      ['index.ts', ...entries].map((path) => `export * from './src/client/${path}';`).join(''),
+    ),
+  cli: () =>
+    bundle("import './src/cli/main.ts';", {
+      platform: 'node',
+      packages: 'external',
+      ignoreAnnotations: true,
+    }),
+  readme: () => workerInReadme(readFileSync(join(release, 'README.md'), 'utf8')),
 };
 
-for (const [name, contents] of Object.entries(sources)) {
-  const stdin = { contents, resolveDir: release };
-  const built = await build({ ...workerBuild, absWorkingDir: release, stdin, minify: true });
-  const packed = gzipSync(built.outputFiles[0]?.contents ?? '', { level: 9 });
-  writeFileSync(join(import.meta.dirname, `${name}-${version}.js.gz`), packed);
+for (const name of chosen.length > 0 ? chosen : Object.keys(parts)) {
+  const text = await parts[name]?.();
+  if (!text) throw new Error(`The release has no part "${name}"`);
+  const file = `${name}-${version}.${name === 'readme' ? 'ts' : 'js'}.gz`;
+  writeFileSync(join(import.meta.dirname, file), gzipSync(text, { level: 9 }));
 }
