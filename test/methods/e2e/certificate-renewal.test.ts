@@ -127,7 +127,11 @@ it('three nodes under load change to a new CA without losing a write or their qu
     }
   });
   await expect.poll(() => acknowledged.length).toBeGreaterThan(20);
-  const status = async () => JSON.parse(await (await fetch(`${urls[0]}/v1/status`)).text());
+  const status = async () => {
+    // The writers alone may be too slow to open a socket.
+    for (let n = 0; n < 30; n += 1) await failureOf(`${urls[0]}/v1/kv/first`);
+    return JSON.parse(await (await fetch(`${urls[0]}/v1/status`, { headers })).text());
+  };
   await untilFrames(status);
   secret.update(newCa);
   await expect
