@@ -38,7 +38,7 @@ export class PeerRelay {
     };
     this.all.add(from);
     from.on('data', (data: Buffer) => {
-      if (data.includes('101 Switching Protocols')) this.sockets.add(near);
+      if (data.includes('101 Switching Protocols') && !near.destroyed) this.sockets.add(near);
       if (this.refusesUpgrades && data.includes('/peer-socket')) {
         this.refusals += 1;
         from.write('HTTP/1.1 400 Bad Request\r\nContent-Length: 2\r\n\r\nno');

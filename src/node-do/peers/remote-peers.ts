@@ -23,14 +23,19 @@ import { PeerSocket, serveSocket } from './peer-sockets.ts';
 
 /** Keyed by the number of the other node. All members of a self-hosted node run in one isolate. */
 const nodeLinks = new Map<number, Link>();
-/** When each node last accepted a ping. One ping serves all sockets to that node. */
+/** When each node was last pinged. Unless it fails, one ping serves all sockets to that node. */
 const pingedAt = new Map<number, number>();
 const pingValidMs = 500;
 
 async function pingUnlessRecent(env: NodesEnv, node: number): Promise<void> {
   if (steadyMs() - (pingedAt.get(node) ?? Number.NEGATIVE_INFINITY) < pingValidMs) return;
-  await pingNode(otherNode(env, node));
   pingedAt.set(node, steadyMs());
+  try {
+    await pingNode(otherNode(env, node));
+  } catch (error) {
+    pingedAt.delete(node);
+    throw error;
+  }
 }
 
 export class RemotePeers {
