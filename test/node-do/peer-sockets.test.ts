@@ -29,7 +29,7 @@ class FakeSocket extends EventTarget {
 /** The reply to each call that was sent as a request. */
 const byRequest = 255;
 
-function sender(upgrade: 'accepted' | 'refused' | 'hanging' = 'accepted') {
+function sender(upgrade: 'accepted' | 'refused' | 'hanging' | 'late' = 'accepted') {
   const sockets: FakeSocket[] = [];
   const ping = vi.fn(async () => {});
   const peer = new PeerSocket({
@@ -40,7 +40,8 @@ function sender(upgrade: 'accepted' | 'refused' | 'hanging' = 'accepted') {
       const socket = Object.assign(new FakeSocket(), { signal });
       sockets.push(socket);
       if (upgrade === 'hanging') await new Promise(() => {});
-      return { webSocket: upgrade === 'accepted' ? socket : null } as unknown as Response;
+      if (upgrade === 'late') await new Promise((resolve) => (signal.onabort = resolve));
+      return { webSocket: upgrade === 'refused' ? null : socket } as unknown as Response;
     },
   });
   const call = (timeoutMs = 1_000, reply = Uint8Array.of(byRequest)) =>
@@ -134,6 +135,14 @@ it.each([
   await advance(2_000);
   await becomeBusy();
   expect([socket.signal?.aborted, sockets.length]).toEqual([true, attempts]);
+});
+
+it('closes a socket that opens after its timeout', async () => {
+  const { call, becomeBusy } = sender('late');
+  const socket = await becomeBusy();
+  await advance(2_000);
+  expect(socket.close).toHaveBeenCalledOnce();
+  expect(await call()).toBe(byRequest);
 });
 
 it('500 busy members share the limit, and aborted ones lose their permits', async () => {

@@ -133,6 +133,8 @@ export class PeerSocket {
     };
     listen(socket, onFrame, () => this.close(connection));
     connection.socket = socket;
+    // The upgrade has timed out just as it succeeded, so this socket has no permit.
+    if (connection !== this.connection) socket.close(1000);
   }
 
   private check(connection: Connection): void {
