@@ -142,6 +142,11 @@ const readTotals: readonly MetricSpec<MemberTotals>[] = [
     'Linearizable reads of keys that a quorum confirmed.',
     'quorumReads',
   ],
+  [
+    'quorate_member_peer_frames_total',
+    'Calls from peers that arrived on a WebSocket.',
+    'peerFrames',
+  ],
 ];
 
 const ownTotals: readonly MetricSpec<MemberCounters>[] = [
