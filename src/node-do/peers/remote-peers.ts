@@ -27,6 +27,7 @@ const nodeLinks = new Map<number, Link>();
 const pingedAt = new Map<number, number>();
 const pingValidMs = 500;
 
+/** `probeNode` would send nothing, because each frame counts as a response. */
 async function pingUnlessRecent(env: NodesEnv, node: number): Promise<void> {
   if (steadyMs() - (pingedAt.get(node) ?? Number.NEGATIVE_INFINITY) < pingValidMs) return;
   pingedAt.set(node, steadyMs());

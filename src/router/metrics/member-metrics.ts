@@ -131,7 +131,7 @@ const etcdTotals: readonly MetricSpec<MemberTotals>[] = [
   ],
 ];
 
-const readTotals: readonly MetricSpec<MemberTotals>[] = [
+const ownMemberTotals: readonly MetricSpec<MemberTotals>[] = [
   [
     'quorate_member_local_reads_total',
     'Linearizable reads of keys that were served under a read lease.',
@@ -191,7 +191,7 @@ export function memberMetrics(
     identities(members, labelsOf),
     families('gauge', gauges, (member) => member),
     families('gauge', ownGauges, ({ metrics }) => metrics),
-    families('counter', [...etcdTotals, ...readTotals], ({ counters }) => counters.totals),
+    families('counter', [...etcdTotals, ...ownMemberTotals], ({ counters }) => counters.totals),
     families('counter', ownTotals, ({ counters }) => counters),
     requests(members, labelsOf),
     peerMetrics(members, labelsOf),
