@@ -234,6 +234,19 @@ scenario(
   },
 );
 
+scenario('the size that `default` had in 0.5.0 is ignored with a warning', 4, async (run) => {
+  await run.expectSettled();
+  const update = { size: 3, labels: { team: 'a' } };
+  const plan = await run.ok('POST', '/admin/plan', { items: [{ name: 'default', update }] });
+  expect(plan.problems).toEqual([]);
+  expect(await run.ok('PATCH', '/admin/tenants/default', update)).toMatchObject({
+    ...update,
+    size: 4,
+    warning: expect.stringContaining('size is ignored'),
+  });
+  expect((await run.send('PATCH', '/admin/tenants/default', { size: 1 })).status).toBe(400);
+});
+
 scenario('`default` is on all of four founding nodes, and can be copied', 4, async (run) => {
   run.expectOn(['default'], [1, 2, 3, 4]);
   await run.ok('POST', '/admin/tenants/default/clone', { as: 'copy' });

@@ -64,7 +64,7 @@ async function statusOf(
 }
 
 /** Returns null for the HTTP statuses in `absent`. 404 means that the service is not a cluster. */
-async function nodesOf(
+export async function nodesOf(
   connection: Connection,
   absent: readonly number[],
 ): Promise<V1['nodes'] | null> {

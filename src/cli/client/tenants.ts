@@ -172,7 +172,10 @@ export function defineTenants(program: Command): void {
   const change = async (connection: Connection, name: string, patch: object) => {
     const tenant = await requestJson(adminEndpoint(connection), 'PATCH', tenantPath(name), patch);
     print(connection.isJson, tenant, table([tenant], tenantFields));
-    if (typeof tenant.warning === 'string' && ('regions' in patch || 'history' in patch))
+    if (
+      typeof tenant.warning === 'string' &&
+      ['regions', 'history', 'size'].some((field) => field in patch)
+    )
       warn(tenant.warning);
     if (tenant.move && !connection.isJson)
       console.error(`to follow the move, run: quorate tenants get ${name}`);
@@ -296,7 +299,7 @@ export function defineTenants(program: Command): void {
       )
       .option(
         '--revive <names>',
-        'with --all, bring back these tenants, which were purged after an earlier restore (comma-separated)',
+        'with --all, bring back these purged tenants (comma-separated)',
         (names) => names.split(','),
       )
       .option('--dry-run', 'show what would be restored, and change nothing')

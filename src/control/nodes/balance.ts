@@ -90,11 +90,12 @@ async function hasUninformedSlot(env: ControlEnv, id: TenantId): Promise<boolean
 const checked = perIsolate(() => new Set<string>());
 
 /**
- * Called whenever a member starts. `default` is founded with 1, 3 or 5 voters, and older versions may have left it
+ * Called whenever a member of `tenant` starts, or a health check finds one missing.
+ * `default` is founded with 1, 3 or 5 voters, and older versions may have left it
  * or the registry with too few. The target is a number, so that the job of an older version reaches it too.
  */
-export async function growBuiltInGroups(env: ControlEnv, started: TenantId): Promise<void> {
-  const key = isDefaultId(started) ? started : '';
+export async function growBuiltInGroups(env: ControlEnv, tenant: TenantId): Promise<void> {
+  const key = isDefaultId(tenant) ? tenant : '';
   if ((nodeList(env)?.nodes.length ?? 0) < 2 || checked().has(key)) return;
   checked().add(key);
   const context = () => ({ env, deadline: startDeadline(null, steadyMs()) });

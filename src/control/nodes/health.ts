@@ -33,6 +33,7 @@ import { listedMembers } from '../members/roster.ts';
 import { desiredVoters, isSameSlots } from '../placement.ts';
 import { RegistryError } from '../registry.ts';
 import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
+import { growBuiltInGroups } from './balance.ts';
 import { readSizes, type Sizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
 import { tenantsOf } from './tenants.ts';
@@ -89,6 +90,13 @@ export async function clusterHealthOf(env: ControlEnv, only?: TenantId): Promise
     if (!only || newestOf(status)?.voters.length === 1) sizes ??= sizesIfAvailable(env, deadline);
     const awaited = await nodesAwaitingVoter(env, tenant, status, (await sizes)?.get(tenant));
     for (const node of awaited ?? []) joining.add(node);
+    // During an upgrade, this may be the only node that expects more voters, and it may host no member.
+    if (
+      awaited?.length &&
+      unreachable.length === 0 &&
+      (tenant === systemTenant || isDefaultId(tenant))
+    )
+      await growBuiltInGroups(env, tenant);
     if (awaited === null || !survivesAnyNode(env, tenant, status)) fragile.push(tenant);
     else if (!survivesAnyNode(env, tenant, await withoutLagging(env, status))) {
       lagging.push(tenant);

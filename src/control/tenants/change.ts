@@ -12,6 +12,7 @@ import {
   settingList,
 } from '../../api/tenant-settings.ts';
 import { votersOf } from '../../api/usage.ts';
+import { groupSize } from '../../group/env.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';
 import { voterMoveOf, withMove } from '../members/move.ts';
@@ -43,6 +44,20 @@ export interface TenantPatch extends Omit<SettingsPatch, 'labels'> {
 
 /** Receives the tenant that is about to change, and throws to prevent the change. */
 export type Precondition = (tenant: Tenant) => void;
+
+/**
+ * Up to 0.5.0, a cluster's `default` had the size of any new tenant, and scripts may still state that size.
+ * Returns the patch without it.
+ */
+export function withoutFormerSize(
+  { env }: ControlContext,
+  name: string,
+  patch: TenantPatch,
+): TenantPatch {
+  const { size, ...others } = patch;
+  const nodes = nodeList(env)?.nodes.length ?? 0;
+  return name === defaultTenant && size === groupSize(env) && size < nodes ? others : patch;
+}
 
 /** Throws TenantError. */
 export async function changeTenant(

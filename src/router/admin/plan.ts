@@ -9,7 +9,7 @@ import { type Row, tenantKey } from '../../control/registry.ts';
 import { parseRecord } from '../../control/rows/record.ts';
 import { relatedRows } from '../../control/rows/records.ts';
 import { readRestore } from '../../control/rows/restore.ts';
-import { checkChange } from '../../control/tenants/change.ts';
+import { checkChange, withoutFormerSize } from '../../control/tenants/change.ts';
 import { checkCreation } from '../../control/tenants/create.ts';
 import { currentRecord } from '../../control/tenants/current.ts';
 import { noSuchTenant, TenantError } from '../../control/tenants/errors.ts';
@@ -91,5 +91,9 @@ async function check(call: Call, item: Item, row: Row | undefined): Promise<void
   }
   const present = row ? parseRecord(row) : await currentRecord(call, name);
   if (present === null) throw noSuchTenant(env, name);
-  await checkChange(call, present, validate(item.update, tenantPatch));
+  await checkChange(
+    call,
+    present,
+    withoutFormerSize(call, name, validate(item.update, tenantPatch)),
+  );
 }

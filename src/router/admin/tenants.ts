@@ -1,6 +1,11 @@
 /** The handlers that create, change, clone, replace, delete and undelete tenants. 202 means that a job finishes the work. */
 import type { TenantId } from '../../api/member.ts';
-import { changeTenant, type Precondition, type TenantPatch } from '../../control/tenants/change.ts';
+import {
+  changeTenant,
+  type Precondition,
+  type TenantPatch,
+  withoutFormerSize,
+} from '../../control/tenants/change.ts';
 import { cloneTenant } from '../../control/tenants/clone.ts';
 import { createTenant, type TenantSpec } from '../../control/tenants/create.ts';
 import { deleteTenant } from '../../control/tenants/delete.ts';
@@ -35,11 +40,18 @@ export async function serveCreate(call: Call, name: string, spec: TenantSpec): P
 }
 
 export async function serveChange(call: Call, name: string, patch: TenantPatch): Promise<Response> {
-  const progress = await changeTenant(call, name, patch, ifMatch(call));
+  const change = withoutFormerSize(call, name, patch);
+  const progress = await changeTenant(call, name, change, ifMatch(call));
   const { history } = patch;
-  if (!history || history === 'all' || history === 'fit') return progressResponse(progress);
-  const delay = `History is compacted only once a duration has been in effect for ${history}. To free space now, compact it or use fit.`;
-  const warning = [progress.tenant.warning, delay].filter(Boolean).join(' ');
+  const warnings = [progress.tenant.warning];
+  if (change !== patch)
+    warnings.push('The size is ignored, because default has a member on every node.');
+  if (history && history !== 'all' && history !== 'fit')
+    warnings.push(
+      `History is compacted only once a duration has been in effect for ${history}. To free space now, compact it or use fit.`,
+    );
+  const warning = warnings.filter(Boolean).join(' ');
+  if (warning === '') return progressResponse(progress);
   return progressResponse({ ...progress, tenant: { ...progress.tenant, warning } });
 }
 

@@ -240,8 +240,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'restore.skipped':
     'The number of tenants that were left alone, for example because they have data',
   'restore.started_at': 'When the restore started',
-  'restore.revive':
-    'The names of tenants to restore again, although they were purged after an earlier run',
+  'restore.revive': 'The names of purged tenants to bring back',
   'restore.tokens': "`reissue` if the lost deployment's tokens do not work here",
   'restore.total': 'The number of tenants in the backup',
   'restore.waiting': 'The number of tenants that are still to be restored',

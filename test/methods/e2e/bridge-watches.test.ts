@@ -10,13 +10,13 @@
 import { expect, it } from 'vitest';
 import { withServer } from '../../support/server.ts';
 import { numberFromEnvironment } from '../../support/settings.ts';
+import { waits } from '../../support/waits.ts';
 import { runBridgeWatches } from '../../support/watches/bridge/run.ts';
 
 const watches = numberFromEnvironment('BRIDGE_WATCHES', 40);
 const puts = numberFromEnvironment('BRIDGE_PUTS', 160);
 const seed = numberFromEnvironment('BRIDGE_SEED', 1);
-/** A loaded machine takes many times as long as an idle one. */
-const withinMs = 180_000;
+const withinMs = 3 * waits.recovery;
 
 it(
   `watches of one connection miss no event and repeat none (BRIDGE_SEED=${seed})`,

@@ -4,7 +4,7 @@
  * version. rolling-deploy.test.ts mixes the versions more cheaply, within one process.
  */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -21,7 +21,6 @@ import { waits } from '../../support/waits.ts';
 type Version = 'released' | 'present';
 
 const token = 'secret';
-const env = { API_TOKEN: token, OPEN_DEFAULT: 'true' };
 const clientOptions = { token, tenant: 'app', timeout: '80s', breaker: false } as const;
 const options = { timeout: 5 * waits.job };
 /** Outlasts the test, so that only a fault of the service can end a lock. */
@@ -29,7 +28,8 @@ const ttl = '1h';
 
 const freeUrl = async () => `http://127.0.0.1:${await freePort()}`;
 
-async function startReleasedCluster() {
+async function startReleasedCluster(variables = {}) {
+  const env = { API_TOKEN: token, OPEN_DEFAULT: 'true', ...variables };
   const directory = mkdtempSync(join(tmpdir(), 'quorate-upgrade-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const cli = await installReleasedCli(directory);
@@ -62,7 +62,7 @@ async function startReleasedCluster() {
     onTestFinished(async () => void (await stop('SIGTERM')));
     await start('released');
     const untilSafe = () => quorate('status', '--wait', '--timeout', `${waits.job}ms`);
-    return { url, start, stop, quorate, untilSafe };
+    return { url, directory, start, stop, quorate, untilSafe };
   }
 
   const nodes = await Promise.all([startNode('a'), startNode('b'), startNode('c')]);
@@ -175,3 +175,29 @@ it('a rollback keeps every write after a node and a lock holder have died', opti
   await finish();
   expect((await c.quorate('status')).stdout).toContain('Do not stop a node: no response from a');
 });
+
+it(
+  'with MEMBERS=1, an upgrade can begin on an idle node, and tenant files still apply',
+  options,
+  async () => {
+    const [a, , c] = await startReleasedCluster({ MEMBERS: '1' });
+    await a.quorate('tenants', 'delete', 'app', '--purge');
+    await connect(a.url).put('key', '');
+    const file = join(a.directory, 'tenants.yaml');
+    writeFileSync(file, 'tenants: { default: { size: 1, labels: { team: a } } }');
+    await a.quorate('apply', file);
+    await c.stop('SIGTERM');
+    await c.start('present');
+    await c.untilSafe();
+
+    const record = async () =>
+      JSON.parse((await c.quorate('tenants', 'get', 'default', '--json')).stdout);
+    await expect.poll(record, { timeout: waits.job }).toMatchObject({ size: 3 });
+    writeFileSync(file, 'tenants: { default: { size: 1, labels: { team: b } } }');
+    await c.quorate('apply', file);
+    expect(await record()).toMatchObject({ size: 3, labels: { team: 'b' } });
+    const args = ['dist/quorate.js', 'apply', file, '--check', '--server', c.url, '--token', token];
+    const { stderr } = await promisify(execFile)(process.execPath, args);
+    expect(stderr).toContain('is ignored');
+  },
+);

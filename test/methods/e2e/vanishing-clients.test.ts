@@ -12,13 +12,14 @@ import { expect, it } from 'vitest';
 import { Random } from '../../support/random.ts';
 import { withServer } from '../../support/server.ts';
 import { numberFromEnvironment } from '../../support/settings.ts';
+import { waits } from '../../support/waits.ts';
 
 const requests = numberFromEnvironment('VANISHING_REQUESTS', 2_000);
 const steadyClients = 16;
 const vanishingClients = 16;
 
 it('a client that disconnects while its request carries a batch does not affect other clients', {
-  timeout: 180_000,
+  timeout: 3 * waits.recovery,
 }, async () => {
   await withServer({}, async ({ url, log }) => {
     const key = (name: string) => `${url}/v1/kv/${name}?timeout=60s`;

@@ -7,9 +7,10 @@ import type { Tenant } from '../../../api/responses/tenant.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { adminEndpoint, listLastingTenants, requestJson, tenantPath } from '../requests.ts';
+import { nodesOf } from '../status.ts';
 import { checkPlan, type Obstacle } from './check.ts';
 import { execute, type Result } from './execute.ts';
-import { listOfMistakes, readTenantFile, type TenantFile } from './file.ts';
+import { type Desired, listOfMistakes, readTenantFile, type TenantFile } from './file.ts';
 import {
   type Difference,
   differences,
@@ -35,11 +36,14 @@ export async function apply(
   path: string,
   flags: ApplyFlags,
 ): Promise<number> {
-  const file = await load(path);
+  let file = await load(path);
   const endpoint = adminEndpoint(connection);
   const records = await listLastingTenants(connection);
-  if (file.tenants.has(defaultTenant))
-    records.push(await requestJson<Tenant>(endpoint, 'GET', tenantPath(defaultTenant)));
+  if (file.tenants.has(defaultTenant)) {
+    const record = await requestJson<Tenant>(endpoint, 'GET', tenantPath(defaultTenant));
+    records.push(record);
+    file = await withoutOutgrownSize(connection, file, record);
+  }
   const plan = planOf(file, records, flags.prune === true);
   const checked = await checkPlan(connection, file, plan, flags);
   const warnings = [...file.warnings, ...checked.warnings];
@@ -66,6 +70,26 @@ export async function apply(
   if (flags.check && plan.steps.length > 0) return 1;
   if (refusal) return exitCodeOf(obstacles);
   return [...results.values()].reduce((worst, { exitCode = 0 }) => Math.max(worst, exitCode), 0);
+}
+
+/** A cluster's `default` grows with the nodes, so a file may state a size that it no longer has. */
+async function withoutOutgrownSize(
+  connection: Connection,
+  file: TenantFile,
+  record: Tenant,
+): Promise<TenantFile> {
+  const { size = record.size, ...others } = file.tenants.get(defaultTenant) as Desired;
+  if (size >= record.size || (await nodesOf(connection, [401, 403, 404])) === null) return file;
+  const warning = file.about(
+    defaultTenant,
+    'size',
+    'is ignored, because default has a member on every node',
+  );
+  return {
+    ...file,
+    tenants: new Map(file.tenants).set(defaultTenant, others),
+    warnings: [...file.warnings, warning],
+  };
 }
 
 /** Prefers the exit code for invalid input, because a retry does not fix that. */
