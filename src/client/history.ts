@@ -90,7 +90,7 @@ export interface RevertOptions extends CallOptions {
   readonly dryRun?: boolean | undefined;
   /** Fails if any of the keys changed after this revision, such as the revision of a dry run. */
   readonly unchangedSince?: number | undefined;
-  /** Reverts even to a time before a move from Workers KV ended, which can lose its keys. */
+  /** Reverts even if keys from Workers KV may be lost. */
   readonly force?: boolean | undefined;
 }
 
@@ -101,6 +101,8 @@ export interface Reverted {
   /** The number of keys that differ but were left unchanged because of their leases. */
   readonly leased: number;
   readonly revision: number;
+  /** How a move from Workers KV affects the revert. */
+  readonly warning?: string | undefined;
   /** The first affected keys. Present only in a dry run. */
   readonly keys?: readonly { readonly type: 'put' | 'delete'; readonly key: Key }[];
 }
@@ -113,7 +115,7 @@ export interface WireReverted extends Omit<Reverted, 'keys'> {
 export async function revert(calls: Calls, request: Range & RevertOptions): Promise<Reverted> {
   const { at, dryRun, unchangedSince, force, timeout, signal, ...range } = request;
   refuseLostBound(range);
-  const { restored, deleted, leased, revision, keys } = await calls.json<WireReverted>({
+  const { restored, deleted, leased, revision, keys, warning } = await calls.json<WireReverted>({
     method: 'POST',
     path: '/v1/revert',
     kind: dryRun ? 'read' : 'write',
@@ -137,5 +139,12 @@ export async function revert(calls: Calls, request: Range & RevertOptions): Prom
     type,
     key: keyOf(key, key_encoding),
   }));
-  return { restored, deleted, leased, revision, ...(named && { keys: named }) };
+  return {
+    restored,
+    deleted,
+    leased,
+    revision,
+    ...(named && { keys: named }),
+    ...(warning && { warning }),
+  };
 }

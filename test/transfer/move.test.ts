@@ -59,6 +59,7 @@ type Hook = (request: string, send: () => Promise<Response>) => Promise<Response
 const app = createRouter();
 const prefix = 'ns/';
 const passOn: Hook = (_, send) => send();
+let fake: ManualFleet['fake'];
 let old: Values;
 let db: Client;
 let kv: KvNamespace;
@@ -75,7 +76,7 @@ beforeEach(() => {
   destination = `default/${prefix}`;
   const vars = { MEMBERS: '1', QUORATE_OLD_KV: old.namespace };
   const fleet = new ManualFleet(vars, { isRealTime: true });
-  const { fake } = fleet;
+  fake = fleet.fake;
   const { onOtherRequest } = fake;
   // The fleet drops the headers that ask for a member's size.
   fake.onOtherRequest = (name, path, body) =>
@@ -257,16 +258,26 @@ it.each(seedsFor(3))(
       if (isWarned && value === null) doubtful.add(name);
       history.push({ at: await revision(), values: new Map(model) });
     }
-    async function revert({ at, values } = random.pick(history)) {
-      const range = random.pick(['', 'n', 'ns/', 'ns/a/', `ns/${random.pick(names)}`]);
-      const error = await db.revert({ prefix: range, at }).then(
-        () => null,
-        (cause) => cause,
-      );
-      reverts[error ? 'refused' : 'applied'] += 1;
-      if (error) return expect(error.code).toBe('move-unfinished');
-      for (const [name, value] of values)
-        if ((prefix + name).startsWith(range)) model.set(name, value);
+    async function revert(
+      { at, values } = random.pick(history),
+      range = random.pick(['', 'n', 'ns/', 'ns/a/', `ns/${random.pick(names)}`]),
+    ) {
+      const stored = await db.list({ prefix }, { at });
+      const result = await db.revert({ prefix: range, at }).catch((error) => {
+        expect(error.code).toBe('move-unfinished');
+      });
+      reverts[result ? 'applied' : 'refused'] += 1;
+      if (!result) return;
+      hasEnded = (await db.get('ns/\0move/ended')) !== null;
+      for (const [name, value] of values) {
+        if (!(prefix + name).startsWith(range)) continue;
+        // A deleted key stays deleted if only the old namespace had it, unless its marker is reverted.
+        const wasOld = !stored.items.some(({ key }) => key === prefix + name);
+        if (result.warning && wasOld && !(value && model.get(name))) {
+          model.set(name, null);
+          doubtful.add(name);
+        } else model.set(name, value);
+      }
     }
     async function run(requests = random.integer(1, 30)) {
       await deploy(`default/${prefix}`);
@@ -299,7 +310,9 @@ it.each(seedsFor(3))(
       Array.from({ length: count }, () => random.pick([write, write, revert, change, run]));
     const finish = () => run(Infinity);
     const revertAfterEnd = () => deploy('').then(write).then(undo);
-    for (const step of [write, undo, ...steps(25), finish, ...steps(15), revertAfterEnd]) {
+    const revertCopy = () => revert(history[0], prefix);
+    const afterEnd = [revertCopy, ...steps(15), revertAfterEnd];
+    for (const step of [write, undo, ...steps(25), finish, ...afterEnd]) {
       await step();
       await compare();
     }
@@ -310,7 +323,7 @@ it.each(seedsFor(3))(
 it('refuses only the reverts that could lose moved keys', { tags: ['long'] }, async () => {
   old.set('f/a', { value: 'old' });
   const refused = { code: 'move-unfinished' };
-  await expect(db.revert({ key: 'ns/f/a', at: 1 })).rejects.toMatchObject(refused);
+  expect((await db.revert({ key: 'ns/f/a', at: 1 })).warning).toContain('unfinished');
   await db.revert({ prefix: 'other/', at: 1 });
   const admin = connectAdmin(serviceFor(passOn), { token: 'secret' });
   await admin.tenants.create('acme');
@@ -319,7 +332,8 @@ it('refuses only the reverts that could lose moved keys', { tags: ['long'] }, as
   destination = '';
   const end = (await db.get('ns/\0move/ended'))?.revision ?? 0;
   for (const range of [{ prefix: '' }, { key: 'ns/f/a' }, { start: 'ns/f' }, { end: 'ns/g' }]) {
-    await expect(db.revert({ ...range, at: end - 1, dryRun: true })).rejects.toMatchObject(refused);
+    await expect(db.revert({ ...range, at: 1 })).rejects.toMatchObject(refused);
+    expect((await db.revert({ ...range, at: 1, dryRun: true })).warning).toContain('--force');
     await db.revert({ ...range, at: end });
   }
   expect([await warnings(1), await warnings(end)]).toEqual([
@@ -335,6 +349,77 @@ it('refuses only the reverts that could lose moved keys', { tags: ['long'] }, as
   });
 });
 
+it.each(['', prefix])(
+  'reverts the keys that a move to %j has not touched',
+  { tags: ['long'] },
+  async (to) => {
+    destination = `default/${to}`;
+    old.set('f/moved', { value: 'old' });
+    const { revision: at } = await db.put(`${to}flags/x`, '1');
+    for (const step of [() => {}, move]) {
+      await db.put(`${to}flags/x`, '2');
+      const put = (_: unknown, i: number) =>
+        ({ type: 'put', key: `${to}e/${i}`, value: '' }) as const;
+      // A preview lists fewer keys.
+      const then = Array.from({ length: 110 }, put);
+      await db.txn({ then });
+      await step();
+      if (step === move)
+        await expect(db.revert({ start: `${to}e/`, at })).rejects.toThrow('--force');
+      expect(await db.revert({ key: `${to}flags/x`, at })).toMatchObject({ restored: 1 });
+      expect(await db.revert({ prefix: `${to}e/`, at })).toMatchObject({ deleted: 110 });
+    }
+  },
+);
+
+it('reverts a key and its marker together, but neither alone', async () => {
+  old.set('a', { value: 'old' });
+  await kv.put('a', 'mistake');
+  for (const part of ['ns/a', 'ns/\0'])
+    await expect(db.revert({ prefix: part, at: 1 })).rejects.toThrow('--force');
+  await db.revert({ prefix, at: 1 });
+  expect(await kv.get('a')).toBe('old');
+});
+
+it('reverts a whole tenant past the end key only without the fallback', async () => {
+  old.set('a', { value: 'old' });
+  await move();
+  const request = { prefix: '', at: ((await db.get('ns/\0move/ended'))?.revision ?? 0) - 1 };
+  await expect(db.revert(request)).rejects.toThrow('--force');
+  destination = '';
+  expect((await db.revert(request)).warning).toContain('ended at revision');
+  expect((await db.get('ns/a'))?.value).toBe('old');
+});
+
+it('restores a deleted end key, and still protects the moved keys', async () => {
+  old.set('a', { value: 'old' });
+  await move();
+  const at = await revision();
+  await db.delete('ns/\0move/ended');
+  expect(await db.revert({ prefix: 'ns/\0', at })).toEqual({
+    restored: 1,
+    deleted: 0,
+    leased: 0,
+    revision: at + 2,
+  });
+  await expect(db.revert({ key: 'ns/a', at: 1 })).rejects.toThrow('--force');
+});
+
+it('checks a revert again if a key is copied after its preview', async () => {
+  old.set('a', { value: 'old' });
+  const { script } = fake;
+  let moved: number | undefined;
+  fake.script = async (sent) => {
+    if (sent.tenant === 'default' && sent.request.op.case === 'command') {
+      fake.script = script;
+      moved = await move();
+    }
+    return script(sent);
+  };
+  await expect(db.revert({ key: 'ns/a', at: 1 })).rejects.toThrow('--force');
+  expect([moved, await kv.get('a')]).toEqual([0, 'old']);
+});
+
 it('finds an abandoned move behind a large folder', { tags: ['long'] }, async () => {
   for (let first = 0; first < 8_200; first += 100) {
     const put = (_: unknown, i: number) =>
@@ -342,7 +427,7 @@ it('finds an abandoned move behind a large folder', { tags: ['long'] }, async ()
     const then = Array.from({ length: 100 }, put);
     await db.txn({ then });
   }
-  await kv.delete('a');
+  await kv.put('a', 'new');
   destination = '';
   expect(await warnings()).toContain('read as missing');
   await expect(db.revert({ prefix: '', at: 1 })).rejects.toThrow('read as missing');
@@ -395,7 +480,7 @@ it('does not end over a conflict that appears after the check', async () => {
 });
 
 it.each([
-  [2_500, 100, false],
+  [2_500, 250, false],
   [120, 10_000, true],
 ])(
   'refuses %i values of %i bytes, and names a quota in which they fit',
@@ -410,12 +495,21 @@ it.each([
       });
     expect(await move()).toBe(1);
     expect(await storedKeys()).toEqual([]);
+    if (hasDetails) expect(await move({ dryRun: true, ignoreQuota: true })).toBe(0);
     const quota_bytes = Number(/--quota-bytes (\d+)/.exec(output.join())?.[1]);
     await tenants.update('default', { quota_bytes });
     expect(output.join().includes('free plan')).toBe(count >= 2_500);
     expect(await move()).toBe(0);
   },
 );
+
+it('only warns if the keys barely fit', { tags: ['long'] }, async () => {
+  const { tenants } = connectAdmin(serviceFor(passOn), { token: 'secret' });
+  await tenants.update('default', { quota_bytes: 2 ** 20 });
+  for (let i = 0; i < 200; i += 1) old.set(`${i}`.padStart(400), { value: 'x'.repeat(3_200) });
+  expect(await move()).toBe(0);
+  expect(output.join()).toMatch(/may fill the tenant.*--quota-bytes/);
+});
 
 it('needs room only for the uncopied keys', { tags: ['long'] }, async () => {
   await connectAdmin(serviceFor(passOn), { token: 'secret' }).tenants.update('default', {
@@ -557,7 +651,7 @@ it.each([{}, { dryRun: true }] as const)(
     await move();
     old.set('a', { value: 'another namespace' });
     output = [];
-    expect(await move({ ...flags, force: false })).toBe('dryRun' in flags ? 1 : 0);
+    expect(await move({ ...flags, force: false })).toBe(0);
     expect(output.join()).toContain('nothing was copied or compared');
     expect(output.join()).not.toContain('0 copied');
     expect(output.join().includes('remove QUORATE_OLD_KV')).toBe(!('dryRun' in flags));
@@ -637,8 +731,8 @@ it('a full tenant deletes only keys that need no marker, and resumes the move on
   await expect(fill()).rejects.toThrow('space-quota');
   await kv.delete('a');
   await expect(kv.delete(unmarked)).rejects.toThrow('space-quota');
-  expect(await move()).toBe(1);
-  await expect(move({ ignoreQuota: true })).rejects.toThrow('space-quota');
+  await expect(move()).rejects.toThrow('space-quota');
+  expect(output.join()).toContain('--quota-bytes');
   expect([await kv.get('a'), await kv.get(unmarked)]).toEqual([null, 'old']);
   await tenants.update('default', {
     quota_bytes: 2 ** 22,

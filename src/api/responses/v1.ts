@@ -147,6 +147,7 @@ export const responseSchemas = {
     leased: count,
     reverted_to: revision,
     revision,
+    warning: v.optional(v.string()),
     dry_run: v.optional(v.literal(true)),
     keys: v.optional(v.array(v.strictObject({ type: v.picklist(['put', 'delete']), ...key }))),
   }),

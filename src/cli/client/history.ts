@@ -62,7 +62,7 @@ export function defineHistory(program: Command): void {
       .option('--prefix <text>', "revert all keys with this prefix ('' for every key)", onePrefix)
       .requiredOption('--at <time>', `the point to revert to: ${momentHelp}`)
       .option('--dry-run', 'show what would change, without changing anything')
-      .option('--force', 'revert even to a time before a move from Workers KV ended')
+      .option('--force', 'revert even if keys from Workers KV may be lost')
       .option(
         '--unchanged-since <revision>',
         'fail if any of the keys changed after this revision',
@@ -161,6 +161,7 @@ interface RevertFlags {
 }
 
 type Reverted = Json & {
+  readonly warning?: string;
   readonly keys?: readonly {
     readonly type: string;
     readonly key: string;
@@ -178,6 +179,7 @@ async function revert(
   const range = wirePart(rangeOf(key, prefix));
   const body = { ...range, at, dry_run: dryRun, unchanged_since: unchangedSince, force };
   const report = await requestJson<Reverted>(connection, 'POST', '/v1/revert', body);
+  if (report.warning) warn(report.warning);
   const counts = ['restored', 'deleted', 'leased', 'reverted_to', 'revision'];
   print(connection.isJson, report, table([report], counts));
   if (connection.isJson) return;

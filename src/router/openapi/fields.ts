@@ -292,6 +292,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'registry.total_bytes': 'About how much each new member has to copy',
   'revert.force': 'Revert even if keys from Workers KV may be lost',
   'revert.keys': 'The first keys that would change',
+  'revert.warning': 'How a move from Workers KV affects the revert',
   'sign-in.link': 'The secret from the sign-in link, `link_…`',
   'tenants.copied_bytes': 'How much the slowest new member has copied',
   'tenants.default_history':

@@ -8,7 +8,7 @@ import { maxBatchBytes, maxRequestBytes, maxTxnOps } from '../../api/limits.ts';
 import { metadataKeyOf } from '../../client/adapters/metadata.ts';
 import { serviceTime } from '../../client/adapters/service-clock.ts';
 import type { Client, Operation } from '../../client/index.ts';
-import { encodeKey } from '../../client/item.ts';
+import { encodeKey, sizeOf } from '../../client/item.ts';
 import type { Entry } from '../entry.ts';
 import { matches, operationsOf, requestBytesOf, type Stored, storedOf } from '../stored.ts';
 import { hasRevision } from './state.ts';
@@ -29,7 +29,7 @@ type Existing = 'conflict' | 'overwrite' | 'skip';
 export class Tally {
   /** The number of keys that the pass has written, or would write. */
   written = 0;
-  /** A plan's estimate of the room that its writes need. */
+  /** The least room that a plan's writes need. */
   bytes = 0;
   /** The keys that cannot be stored. */
   readonly skipped = new Set<string>();
@@ -57,6 +57,7 @@ const concurrentBatches = 3;
 /** A slow request could revive a key that expires this soon, so the move waits for it instead. */
 const soonMs = 30_000;
 const markersPerDelete = 1_000;
+const rowBytes = 80;
 
 export class Move {
   /** The result of the last pass. */
@@ -237,11 +238,14 @@ export class Move {
   }
 }
 
-/** Estimates the quota that a key takes with its marker and lease. The factors come from measurements. */
+/** Returns the least quota that a key takes with its marker, metadata and lease, according to measurements. */
 function storedBytes(marker: string, entry: Entry | null | undefined): number {
-  const markerBytes = 4 * encodeKey(marker).length;
+  const markerBytes = rowBytes + sizeOf(marker);
   if (!entry) return markerBytes;
-  return markerBytes + 1.05 * requestBytesOf(entry) + (entry.expiresAtMs ? 100 : 0);
+  const { key, value, metadata, expiresAtMs } = entry;
+  const keyBytes = rowBytes + key.length;
+  const metadataBytes = metadata === undefined ? 0 : keyBytes + sizeOf(JSON.stringify(metadata));
+  return markerBytes + keyBytes + value.length + metadataBytes + (expiresAtMs ? rowBytes : 0);
 }
 
 /** The marker and the comparisons take less room than two more entries without a value. */

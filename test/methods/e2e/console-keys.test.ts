@@ -157,6 +157,19 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     ]);
   });
 
+  it('previews a revert that would lose moved keys, and names the override', async () => {
+    const db = clientOf('moved');
+    const { revision } = await db.put('f/a', '');
+    for (const key of ['f/b', '\0move/keys/f/b', '\0move/ended']) await db.put(key, '');
+    await withPage(browser, at('moved', `f/?at=${revision}`), async (page) => {
+      await page.getByRole('button', { name: 'Revert: delete 1 key' }).click();
+      await page.getByRole('dialog').getByText('quorate revert --force').waitFor();
+      await confirm(page, 'Revert: delete 1 key');
+      await page.getByText(/The revert failed.*quorate revert --force/).waitFor();
+    });
+    expect(await db.get('f/b')).not.toBeNull();
+  });
+
   it('reverts a large folder atomically', { tags: 'nightly' }, async () => {
     const db = clientOf('past-large');
     const keys = Array.from({ length: 300 }, (_, at) => `many/${at}`);

@@ -247,6 +247,8 @@ describe('the entry point KV', { tags: ['long'] }, () => {
     const db = connect(url, { token, tenant: 'open' });
     const { revision } = await db.put('earlier/a', 'then');
     await db.put('earlier/a', 'now');
+    await db.put('earlier/moved', '');
+    await db.put('earlier/\0move/keys/moved', 'copied');
     await db.put('earlier/\0move/ended', '');
     const file = join(directory, 'open.snapshot');
     await quorate('snapshot', file, '--tenant', 'open');

@@ -163,12 +163,13 @@ async function revert(connection: Connection, at: string): Promise<void> {
   const send = (force?: true) =>
     requestJson(connection, 'POST', '/v1/revert', { at, prefix: '', force });
   try {
-    await send().catch((error) => {
+    const { warning } = await send().catch((error) => {
       if (error.code !== 'move-unfinished') throw error;
       // The file still has the later keys, so a warning is enough.
       warn('a move from Workers KV had not ended at that time, so some of its keys are missing');
       return send(true);
     });
+    if (warning) warn(String(warning));
   } catch (error) {
     console.error(
       "the snapshot was restored, but reverting to --at failed; run `quorate revert --prefix '' --at TIME` with a token for the new tenant",

@@ -51,16 +51,22 @@ export class MoveReport {
       );
   }
 
-  room(needed: number, free: number, used: number): void {
+  /** `advisedBytes` is null if the quota is ample. */
+  room(needed: number, free: number, advisedBytes: number | null): void {
     this.progress.clear();
-    console.error(`the copy needs about ${sizeOf(needed)}, and ${sizeOf(free)} are available`);
-    if (needed <= free) return;
-    const quota = Math.ceil((1.25 * (used + needed)) / 2 ** 20) * 2 ** 20;
+    console.error(`the copy needs at least ${sizeOf(needed)}, and ${sizeOf(free)} are available`);
+    if (advisedBytes === null) return;
+    const quota = Math.ceil(advisedBytes / 2 ** 20) * 2 ** 20;
+    const raise = `run \`quorate tenants update ${this.old.tenant} --quota-bytes ${Math.min(quota, maxQuotaBytes)}\``;
     const advice =
-      used + needed > maxQuotaBytes
-        ? 'no quota is large enough, so delete keys or move large values to R2'
-        : `run \`quorate tenants update ${this.old.tenant} --quota-bytes ${Math.min(quota, maxQuotaBytes)}\``;
-    console.error(`the keys do not fit; ${advice}, or risk a full tenant with --ignore-quota`);
+      quota > maxQuotaBytes ? `delete keys or move large values to R2, and ${raise}` : raise;
+    if (needed <= free) warn(`the keys may fill the tenant; ${advice}`);
+    else console.error(`the keys do not fit; ${advice}, or risk a full tenant with --ignore-quota`);
+  }
+
+  unknownRoom(): void {
+    this.progress.clear();
+    warn("the tenant's size is unknown, so the keys may not fit; check it with `quorate status`");
   }
 
   stop(): void {

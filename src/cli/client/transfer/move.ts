@@ -20,8 +20,8 @@ interface Run {
 }
 
 const verificationsMax = 3;
-/** The copy leaves this share of the quota to the running application. */
-const reservedShare = 0.05;
+/** Allows for the error of the estimate, and leaves room for the running application. */
+const roomFactor = 1.4;
 
 export async function moveKeys(
   connection: Connection,
@@ -47,7 +47,7 @@ export async function moveKeys(
     const hasEnded = outcome === 'ended' || outcome === 'ended-earlier';
     if (hasEnded && !flags.dryRun) await move.removeMarkers();
     report.finish(outcome, move.tally, connection.isJson);
-    return (flags.dryRun ? outcome === 'planned' : hasEnded) ? 0 : 1;
+    return outcome === 'planned' || hasEnded ? 0 : 1;
   } catch (error) {
     report.stop();
     throw error;
@@ -94,15 +94,24 @@ async function runPass({ flags, move, report }: Run, pass: Pass, keys: OldKey[])
   if (pass !== 'plan' || flags.dryRun) report.copied += move.tally.written;
 }
 
+/** Returns false only if the keys cannot fit even by the lowest estimate. */
 async function checkRoom({ tenant, move, report }: Run): Promise<boolean> {
   const { storage } = await tenant.calls.read<Overview>('/v1/overview', {});
-  if (!storage) throw new Error("the tenant's size is unknown; check it with `quorate status`");
+  if (!storage) {
+    report.unknownRoom();
+    return true;
+  }
+  const { bytes, live_bytes, quota_bytes, history } = storage;
   // Under `fit`, the history makes room. Live data can take twice its size, with its index.
-  const kept = storage.history === 'fit' ? 2 * (storage.live_bytes ?? Infinity) : Infinity;
-  const used = Math.min(storage.bytes, kept);
-  const free = Math.max(0, (1 - reservedShare) * storage.quota_bytes - used);
-  report.room(move.tally.bytes, free, used);
-  return move.tally.bytes <= free;
+  const [least, most] =
+    history === 'fit'
+      ? [live_bytes ?? 0, Math.min(bytes, 2 * (live_bytes ?? bytes))]
+      : [bytes, bytes];
+  const needed = move.tally.bytes;
+  const free = Math.max(0, quota_bytes - least);
+  const ample = roomFactor * (most + needed);
+  report.room(needed, free, needed > 0 && ample > quota_bytes ? ample : null);
+  return needed <= free;
 }
 
 /** Repeats the verification until it finds nothing to write. */

@@ -2,11 +2,12 @@
  * POST /v1/revert: restores the keys of a range to an earlier state. A request that specifies no
  * keys is rejected, and `"prefix": ""` selects every key.
  *
- * The router does not retry it, but a client may, because keys that are already reverted need no
+ * The router never retries an unknown outcome, but a client may, because reverted keys need no
  * change. With `unchanged_since`, a retry cannot undo what others have written in between.
  */
 import * as v from 'valibot';
-import { type Reverted, RevertedSchema } from '../../../api/gen/history_pb.js';
+import { type Revert, type Reverted, RevertedSchema } from '../../../api/gen/history_pb.js';
+import { keyAfter } from '../../../api/util/bytes.ts';
 import { prepareRead, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';
 import { requirePointInTime } from '../../routing/point-in-time.ts';
@@ -16,6 +17,7 @@ import { keysOf } from '../keys/txn.ts';
 import { encoding, key, range, revision } from '../keys/txn-schema.ts';
 import { unfinishedMoves } from '../transfer/kv-moves.ts';
 import { sourceRevisionOf } from './at.ts';
+import { harmsMove } from './revert-guard.ts';
 
 export const revertBody = v.strictObject({
   at: v.union([v.string(), revision]),
@@ -27,6 +29,11 @@ export const revertBody = v.strictObject({
   force: v.optional(v.boolean(), false),
 });
 
+type Fields = Pick<Revert, 'key' | 'revision' | 'unchangedSince'> & { rangeEnd?: Uint8Array };
+
+const attemptsMax = 5;
+const override = 'to accept that, set force (`quorate revert --force`)';
+
 export async function revert(
   call: Call,
   body: v.InferOutput<typeof revertBody>,
@@ -34,22 +41,12 @@ export async function revert(
   const at = requirePointInTime(body.at);
   const keys = keysOf(body);
   const target = await sourceRevisionOf(call, at);
-  const interval = { rangeEnd: new Uint8Array(), ...keys };
-  const [move] = body.force ? [] : await unfinishedMoves(call, interval, target, 'revert');
-  if (move)
-    throw new Refusal(
-      'move-unfinished',
-      `${move.detail}. A revert could lose those keys; to accept that, set force (\`quorate revert --force\`)`,
-    );
   const value = {
     ...keys,
     revision: BigInt(target ?? 0),
     unchangedSince: BigInt(body.unchanged_since ?? 0),
   };
-  const prepared = body.dry_run
-    ? prepareRead({ case: 'lookAtRevert', value })
-    : prepareWrite({ case: 'revert', value });
-  const data = await sendRequest(call, prepared, RevertedSchema);
+  const { data, warning } = await sendChecked(call, value, body);
   const { message, headers } = data;
   const preview = body.dry_run ? { dry_run: true, keys: keysIn(message) } : {};
   return json(
@@ -59,10 +56,54 @@ export async function revert(
       leased: safeNumber(message.leased),
       reverted_to: target,
       revision: data.revision,
+      warning,
       ...preview,
     },
     headers,
   );
+}
+
+function send(call: Call, value: Fields, isDryRun: boolean) {
+  const prepared = isDryRun
+    ? prepareRead({ case: 'lookAtRevert', value })
+    : prepareWrite({ case: 'revert', value });
+  return sendRequest(call, prepared, RevertedSchema);
+}
+
+/** Refuses a revert that would harm a move from Workers KV. A dry run only warns. */
+async function sendChecked(
+  call: Call,
+  value: Fields,
+  { dry_run, force }: v.InferOutput<typeof revertBody>,
+) {
+  const range = { key: value.key, rangeEnd: value.rangeEnd ?? keyAfter(value.key) };
+  const target = Number(value.revision);
+  for (let attempt = 1; ; attempt += 1) {
+    const moves = force ? [] : await unfinishedMoves(call, range, target, 'revert');
+    const warning = moves[0]?.detail;
+    if (!warning) return { data: await send(call, value, dry_run), warning };
+    const data = await send(call, value, true);
+    for (const move of moves) {
+      if (!(await harmsMove(call, move, { range, target, preview: data.message }))) continue;
+      const refusal = `${move.detail}. This revert could lose moved keys; ${override}`;
+      if (dry_run) return { data, warning: refusal };
+      throw new Refusal('move-unfinished', refusal);
+    }
+    if (dry_run) return { data, warning };
+    // The check does not cover what a running move writes after its state was read.
+    const running = moves.find(({ state, isDestination }) => isDestination && state === 'running');
+    if (!running || (value.unchangedSince > 0 && value.unchangedSince <= running.readAt))
+      return { data: await send(call, value, false), warning };
+    try {
+      const unchangedSince = BigInt(running.readAt);
+      return { data: await send(call, { ...value, unchangedSince }, false), warning };
+    } catch (error) {
+      if (!(error instanceof Refusal && error.code === 'precondition-failed')) throw error;
+      if (attempt < attemptsMax) continue;
+      const reason = 'The keys keep changing, so this revert could lose moved keys';
+      throw new Refusal('move-unfinished', `${running.detail}. ${reason}; ${override}`);
+    }
+  }
 }
 
 function keysIn({ first }: Reverted) {

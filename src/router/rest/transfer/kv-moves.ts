@@ -11,6 +11,7 @@ import {
   TxnResponseSchema,
 } from '../../../api/gen/rpc_pb.js';
 import {
+  type MovePrefix,
   moveFolder,
   moveState,
   moveWarning,
@@ -27,7 +28,7 @@ import { bytes, type QueryOf, timeout } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { readOp } from '../../txn-parts.ts';
 import { pastQuery, revisionOf } from '../history/at.ts';
-import { contains, type Interval, withPrefix } from '../keys/interval.ts';
+import { between, contains, type Interval, withPrefix } from '../keys/interval.ts';
 
 const pagesMax = 16;
 /** A revert's scan covers more keys than a revert may change. A quick scan skips large folders. */
@@ -40,9 +41,12 @@ export const movesQuery = { prefix: bytes, timeout, ...pastQuery };
 
 export async function listMoves(call: Call, query: QueryOf<typeof movesQuery>): Promise<Response> {
   const range = withPrefix(query.prefix ?? new Uint8Array());
-  const moves = await unfinishedMoves(call, range, await revisionOf(call, query), 'quick');
+  const found = await unfinishedMoves(call, range, await revisionOf(call, query), 'quick');
+  const moves = found.map(({ prefix, detail }) => ({ prefix, detail }));
   return json({ moves }, { 'cache-control': 'no-store, no-transform' });
 }
+
+export type UnfinishedMove = Awaited<ReturnType<typeof unfinishedMoves>>[number];
 
 /** Returns the moves that had not ended at the revision. Throws unless the caller may read the range. */
 export async function unfinishedMoves(
@@ -62,27 +66,42 @@ export async function unfinishedMoves(
     overlaps && (await idOf(call.env, to.tenant)) === call.tenant ? to.prefix : null;
   if (destination !== null) prefixes.add(destination);
   const unread = [...prefixes].map((prefix) => ({ prefix, isDestination: prefix === destination }));
-  // The state of an enclosing prefix may be outside the keys that the caller can read.
-  const asOperator = { ...call, credentials: operator };
-  const found: { prefix: string; detail: string }[] = [];
-  while (unread.length > 0) {
-    const moves = unread.splice(0, maxTxnOps);
-    const success = moves
-      .map(stateRange)
-      .map(({ start, end }) =>
-        readOp({ key: encoder.encode(start), rangeEnd: encoder.encode(end), limit: 1n }),
-      );
-    const txn = prepareTxn(create(TxnRequestSchema, { success }));
-    const { responses } = (await sendRequest(asOperator, txn, TxnResponseSchema)).message;
-    for (const [index, move] of moves.entries()) {
-      const response = responses[index]?.response;
-      const [kv] = response?.case === 'responseRange' ? response.value.kvs : [];
-      const first = kv && { key: decoder.decode(kv.key), revision: Number(kv.modRevision) };
-      const detail = moveWarning(move, moveState(move, first), revision || Infinity);
-      if (detail) found.push({ prefix: move.prefix, detail });
-    }
+  const moves = [];
+  while (unread.length > 0) moves.push(...(await readMoves(call, unread.splice(0, maxTxnOps))));
+  const found = [];
+  for (const move of moves) {
+    const detail = moveWarning(move, move.state, revision || Infinity);
+    if (!detail) continue;
+    // The end key may have been deleted or rewritten since the revision.
+    const [earlier] = revision ? await readMoves(call, [move], revision) : [];
+    if (typeof earlier?.state !== 'object') found.push({ ...move, detail });
   }
   return found;
+}
+
+async function readMoves(call: Call, moves: readonly MovePrefix[], revision = 0) {
+  const ranges = moves
+    .map(stateRange)
+    .map(({ start, end }) => between(encoder.encode(start), encoder.encode(end)));
+  const { kvs, readAt } = await firstKeys(call, ranges, revision);
+  return moves.map((move, index) => {
+    const kv = kvs[index];
+    const first = kv && { key: decoder.decode(kv.key), revision: Number(kv.modRevision) };
+    return { ...move, state: moveState(move, first), readAt };
+  });
+}
+
+/** Reads as the operator, because the state of an enclosing prefix may be outside the caller's keys. */
+export async function firstKeys(call: Call, ranges: readonly Interval[], revision: number) {
+  const success = ranges.map((range) =>
+    readOp({ ...range, revision: BigInt(revision), limit: 1n }),
+  );
+  const txn = prepareTxn(create(TxnRequestSchema, { success }));
+  const data = await sendRequest({ ...call, credentials: operator }, txn, TxnResponseSchema);
+  const kvs = data.message.responses.map(({ response }) =>
+    response.case === 'responseRange' ? response.value.kvs[0] : undefined,
+  );
+  return { kvs, readAt: revision || data.revision };
 }
 
 async function prefixesInside(

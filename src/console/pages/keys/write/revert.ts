@@ -32,7 +32,7 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
     .catch((error) => notifyError(error, 'Could not preview the revert'));
   if (!preview) return false;
   if (preview.deleted + preview.restored === 0) {
-    notify({ text: `Nothing to revert.${leaseNote(preview)}` });
+    notify({ text: `Nothing to revert.${leaseNote(preview)}${moveNote(preview)}` });
     return false;
   }
   if (!(await confirmRevert(target, preview))) return false;
@@ -90,10 +90,12 @@ async function confirmRevert({ tenant, path, at }: Target, preview: Reverted): P
   const deletions = deleted > 0 ? ' Keys that did not exist then will be deleted.' : '';
   return confirmAction({
     action: revertLabel(deleted, restored),
-    detail: `${keys} will be reverted to revision ${count(at)}.${deletions}${leaseNote(preview)}`,
+    detail: `${keys} will be reverted to revision ${count(at)}.${deletions}${leaseNote(preview)}${moveNote(preview)}`,
     nameToType: deleted + restored >= largeChangeKeys ? await productionName(tenant) : undefined,
   });
 }
+
+const moveNote = ({ warning }: Reverted): string => (warning ? ` Warning: ${warning}.` : '');
 
 const leaseNote = ({ leased }: Reverted): string =>
   leased > 0
