@@ -166,7 +166,7 @@ describe('a full tenant', () => {
   });
 });
 
-describe('stored responses', () => {
+describe('rule 20: stored responses', () => {
   it('hold their space for 90 seconds without an alarm, and are then evicted on every member', async () => {
     const cluster = await startCluster({ settings });
     const { count, error } = await sendAll(cluster, (n) => idempotent(cluster, n));

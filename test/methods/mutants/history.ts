@@ -98,4 +98,12 @@ export const historyMutants: readonly Mutant[] = [
     replace: 'false',
     foundBy: 'nothing goes for a write that cannot fit',
   },
+  {
+    rule: 20,
+    bug: 'recent responses raise an alarm if nothing else can be freed',
+    within: 'Reclaimer.sacrifice',
+    find: "? 'held' : 'full'",
+    replace: "? 'full' : 'full'",
+    foundBy: 'raise no alarm while a newer one is ahead',
+  },
 ];

@@ -17,7 +17,7 @@ const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
   {
     bug: 'space that is held briefly counts as full',
     within: 'Reclaimer.sacrifice',
-    find: "? 'held' : 'full'",
+    find: "? 'full' : 'held'",
     replace: "? 'full' : 'full'",
   },
   {
