@@ -334,4 +334,9 @@ export const regressions: readonly {
     hasMarkedReads: true,
     hasDeadlines: true,
   },
+  {
+    seed: 1000255764840,
+    found: 'a follower with a slow clock served a read during the search for the leader (oracle)',
+    hasDeadlines: true,
+  },
 ];

@@ -62,6 +62,8 @@ const retryableErrors: ReadonlySet<EtcdErrorName> = new Set([
 ]);
 
 export class Client {
+  /** The slots that the client's router has called. */
+  readonly calledSlots = new Set<number>();
   readonly number: number;
   /** Whether reads at a particular member are encoded for its fast path, as the router's are. */
   usesFastPath = false;
@@ -280,6 +282,7 @@ export class Client {
       if (url === memberPaths.watch)
         return { webSocket: await this.simulation.openSocket(this.number, slot) };
       const { body } = readMemberMessage(url, init);
+      this.calledSlots.add(slot);
       const pendingReply = this.simulation.callOfClient(this.number, slot, body);
       this.simulation.leases.observeKeepAlive(body, pendingReply);
       const bytes = await pendingReply;

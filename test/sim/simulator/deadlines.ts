@@ -25,9 +25,9 @@ const clientNumbers = [71, 72];
 const encoder = new TextEncoder();
 const paths = ['router', 'member', 'member', 'condition', 'update', 'increment'] as const;
 
-/** The clock readings during a request, of all leaders and of the member at `slot`. */
+/** The clock readings during a request, of all leaders and of the followers that may serve it. */
 interface Readings {
-  slot: number | 'any';
+  mayServe: (slot: number) => boolean;
   earliest: number;
   /** Counts only leaders, and from the key's last put on. */
   latest: number;
@@ -61,14 +61,14 @@ export class Deadlines {
       if (groupOf(instance)?.core.role === 'leader') {
         readings.earliest = Math.min(readings.earliest, time);
         readings.latest = Math.max(readings.latest, time);
-      } else if (readings.slot === 'any' || readings.slot === instance.slot.number)
+      } else if (readings.mayServe(instance.slot.number))
         readings.earliest = Math.min(readings.earliest, time + skewAllowanceMs);
     }
   }
 
   private async run(client: Client): Promise<void> {
     const { random } = this;
-    const readings = { slot: 0, earliest: 0, latest: 0 };
+    const readings = { mayServe: () => false, earliest: 0, latest: 0 };
     this.readings.push(readings);
     let key = '';
     let deadline: number | null = null;
@@ -95,7 +95,11 @@ export class Deadlines {
     const { simulation } = this;
     const { history, generations } = simulation;
     const text = String(1_000_000 + this.writes++);
-    Object.assign(readings, { slot: 0, earliest: Number.POSITIVE_INFINITY, latest: 0 });
+    Object.assign(readings, {
+      mayServe: () => false,
+      earliest: Number.POSITIVE_INFINITY,
+      latest: 0,
+    });
     const pending = history.begin(client.number, put(key, text));
     const expiry = history.begin(`expiry of ${text}`, remove(key));
     const value = { key: encoder.encode(key), value: encoder.encode(text), ttlMs: BigInt(ttlMs) };
@@ -124,8 +128,12 @@ export class Deadlines {
     const { random, simulation } = this;
     const path = random.pick(paths);
     const slot = path === 'member' ? random.pick([...simulation.slots.keys()]) : 0;
-    // With local reads, the router chooses a member.
-    readings.slot = path === 'router' && simulation.plan.shape.hasReadLeases ? 'any' : slot;
+    // The router reads from a follower with local reads, and while it searches for the leader.
+    client.calledSlots.clear();
+    readings.mayServe = (other) =>
+      path === 'router'
+        ? simulation.plan.shape.hasReadLeases || client.calledSlots.has(other)
+        : other === slot;
     readings.earliest = Number.POSITIVE_INFINITY;
     const exists = await this.exists(client, key, path, slot);
     if (exists === null) return;

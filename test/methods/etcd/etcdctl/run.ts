@@ -96,7 +96,8 @@ function normalize(text: string, endpoints: readonly string[], files: string): s
       .replaceAll(/"ts":("[^"]+"|[\d.]+)/g, '"ts":T')
       .replaceAll(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+/gm, 'TIME')
       .replaceAll(/"(ttl)":\d+/g, '"$1":N')
-      .replaceAll(/\b[0-9a-f]{14,16}\b/g, 'HEX')
+      // etcd's IDs are random, and are printed without leading zeros.
+      .replaceAll(/\b[0-9a-f]{12,16}\b/g, 'HEX')
       // IDs are padded to 16 columns.
       .replaceAll(/ +HEX/g, ' HEX')
       .replaceAll(/remaining\(\d+s\)/g, 'remaining(N)')
