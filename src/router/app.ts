@@ -427,7 +427,9 @@ function withAdmission(surface: Surface, serve: Serve): Handler {
     const settle = (response: Response): Response | Promise<Response> => {
       if (attempt.isFinal(response)) return finish(response);
       const repeat = (copy: Request) => send({ ...incoming, request: copy }, (same) => same, false);
-      return attempt.retryAtSuccessor(surface, env, response, repeat).then(finish, fail);
+      return attempt
+        .retryAtSuccessor(surface, env, response, repeat, incoming.ctx)
+        .then(finish, fail);
     };
     try {
       const response = admit(surface, serveTenant, incoming);

@@ -3,14 +3,20 @@
  * the request can be repeated at the successor. The router does that itself if it still has the request, and
  * otherwise returns 503.
  *
- * A new isolate learns of a replacement only from that refusal. So it keeps a copy of its first requests to
+ * A new isolate learns of a replacement from that refusal. So it keeps a copy of its first requests to
  * each tenant. Later requests are not copied, and cost nothing extra.
  */
 
+import { nodeList } from '../api/cluster/node-list.ts';
 import { isDefaultId, type TenantId } from '../api/member.ts';
 import { joinBytes } from '../api/util/bytes.ts';
 import { RegistryError } from '../control/registry.ts';
-import { currentIdOf, idOf, isDeletionConfirmed } from '../control/tenants/names.ts';
+import {
+  checkForDeletion,
+  currentIdOf,
+  idOf,
+  isDeletionConfirmed,
+} from '../control/tenants/names.ts';
 import { groupOf, isDeleted } from '../group/group.ts';
 import { refused } from '../group/result.ts';
 import type { RouterEnv } from './env.ts';
@@ -53,7 +59,8 @@ export class Attempt {
   /** Returns true for nearly all responses. If it returns false, call `retryAtSuccessor`. */
   isFinal(response: Response): boolean {
     const { tenant } = this;
-    if (tenant !== null && isDeleted(tenant) && this.hadNoEffect(response)) return false;
+    if (tenant !== null && (response.status >= 500 || this.wasRefused(tenant, response)))
+      return false;
     this.stopCopying();
     return true;
   }
@@ -63,15 +70,27 @@ export class Attempt {
     env: RouterEnv,
     response: Response,
     repeat: Repeat,
+    ctx?: ExecutionContext,
   ): Promise<Response> {
-    const reason = await removalReasonOf(env, this.site, this.tenant as TenantId);
+    const tenant = this.tenant as TenantId;
+    const { status } = response;
+    if (status === 500) await checkForDeletion(env, tenant);
+    else if ((status === 503 || status === 504) && nodeList(env) !== null) {
+      // Only a node can stay down. The client's time may be up, so the result is for its retry.
+      const check = checkForDeletion(env, tenant);
+      ctx?.waitUntil(check);
+    }
+    const reason = this.wasRefused(tenant, response)
+      ? await removalReasonOf(env, this.site, tenant)
+      : null;
     const { request, body } = this;
     this.stopCopying();
     if (reason === 'replaced' && body !== undefined) {
       response.body?.cancel().catch(() => {});
       return repeat(body === null ? request : new Request(request, { body: body as BodyInit }));
     }
-    if (reason === 'deleted' || response.status !== 404) return response;
+    if (reason === null || reason === 'deleted' || (status !== 404 && status !== 500))
+      return response;
     const detail =
       'the tenant is being replaced, or was deleted and created again; retry the request';
     return surface.registryUnavailable(new RegistryError(refused('NoLeader', false, detail)));
@@ -105,7 +124,9 @@ export class Attempt {
     this.reader?.cancel().catch(() => {});
   }
 
-  private hadNoEffect({ status }: Response): boolean {
+  /** Whether the request has reached a deleted tenant, and had no effect. */
+  private wasRefused(tenant: TenantId, { status }: Response): boolean {
+    if (!isDeleted(tenant)) return false;
     if (status === 404) return true;
     // A deleted group still reports its status, and a watch that it does not serve times out.
     if (isRead(this.request)) return status !== 101;

@@ -6,6 +6,7 @@ import { defaultTenant, systemTenant, type TenantId } from '../../src/api/member
 import { shrinkToSlot } from '../../src/control/members/group-move.ts';
 import { wipeSlots } from '../../src/control/members/slots.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
+import { makeUnreadable } from '../sim/damage.ts';
 import { membersOf } from '../sim/deployment/members.ts';
 import { addNode, joinNode, requestRemoval, retireNode } from '../sim/deployment/nodes.ts';
 import { holdsData, peerUrlOf } from '../sim/deployment/sites.ts';
@@ -246,6 +247,33 @@ scenario('the size that `default` had in 0.5.0 is ignored with a warning', 4, as
   });
   expect((await run.send('PATCH', '/admin/tenants/default', { size: 1 })).status).toBe(400);
 });
+
+for (const fault of ['down', 'damaged'])
+  for (const change of ['created again', 'replaced'])
+    scenario(
+      `routers find a tenant that was ${change}, although its old group is ${fault}`,
+      3,
+      async (run) => {
+        const { fleet } = run;
+        await run.create('acme', { size: 1 });
+        const [home] = run.voterNodes('acme') as [number];
+        const [admin, other] = fleet.sites.filter((site) => site !== home) as [number, number];
+        const status = async (site: number, method: string, path: string, body?: object) =>
+          (await run.send(method, path, body, { site })).status;
+        const write = () => status(other, 'PUT', '/t/acme/v1/kv/k', {});
+        expect(await write()).toBe(200);
+        const path = '/admin/tenants/acme';
+        if (change === 'replaced') await status(admin, 'POST', `${path}/replace`, {});
+        else for (const method of ['DELETE', 'PUT']) await status(admin, method, path, {});
+        expect(await status(admin, 'PATCH', path, { size: 3 })).toBe(200);
+        if (fault === 'down') run.stop(home);
+        else makeUnreadable(fleet.group('acme'), 1, 'raft_hard_state');
+        await fleet.sleep(minute);
+        await write();
+        await fleet.sleep(5_000);
+        expect(await write()).toBeLessThan(300);
+      },
+    );
 
 scenario('`default` is on all of four founding nodes, and can be copied', 4, async (run) => {
   run.expectOn(['default'], [1, 2, 3, 4]);

@@ -23,6 +23,7 @@ import {
   defaultIdPrefix,
   defaultTenant,
   isDefaultId,
+  systemTenant,
   type TenantId,
   tenantPattern,
 } from '../../api/member.ts';
@@ -50,7 +51,7 @@ import {
   type Tenant,
   type TenantRecord,
 } from '../rows/record.ts';
-import { readRecord } from '../rows/records.ts';
+import { isClosed, readRecord } from '../rows/records.ts';
 import { isPlaceholder, unrestoredReason } from '../rows/tenant-restore.ts';
 
 const namesMax = 10_000;
@@ -69,9 +70,12 @@ const cache = perIsolate(() => ({
   successors: new RecentMap<TenantId, { id: TenantId | null; atMs: number }>(namesMax),
   /** When the registry last confirmed that a tenant is deleted. That expires after `noSuccessorMs` too. */
   deletedAtMs: new RecentMap<TenantId, number>(namesMax),
+  /** When `checkForDeletion` last queried the registry. */
+  checkedAtMs: new RecentMap<TenantId, number>(namesMax),
 }));
 
 const noSuccessorMs = 2_000;
+const deletionCheck = { everyMs: 10_000, timeoutMs: 2_000 };
 
 /**
  * The id of the tenant with this name, if there is one. A name that is not cached costs a call to
@@ -215,6 +219,28 @@ export async function findHolder(env: ControlEnv, id: TenantId): Promise<TenantI
   }
   deletedAtMs.set(id, steadyMs());
   return null;
+}
+
+/** A group that is damaged or down cannot report that it was deleted or replaced, so the registry has to. */
+export async function checkForDeletion(env: ControlEnv, id: TenantId): Promise<void> {
+  const { checkedAtMs, successors } = cache();
+  const now = steadyMs();
+  if (
+    id === systemTenant ||
+    now - (checkedAtMs.get(id) ?? Number.NEGATIVE_INFINITY) < deletionCheck.everyMs
+  )
+    return;
+  checkedAtMs.set(id, now);
+  try {
+    const deadline = startDeadline(deletionCheck.timeoutMs, now);
+    const record = await readRecord({ env, deadline }, deletedKey(id));
+    if (record === null || !isClosed(record)) return;
+    groupOf(id).isDeleted = true;
+    const holder = record.tenant.replaced_by && (await findHolder(env, id));
+    if (holder) successors.set(id, { id: holder, atMs: now });
+  } catch (error) {
+    if (!(error instanceof RegistryError)) throw error;
+  }
 }
 
 /** Whether a tenant whose group refuses requests is known to be deleted, and not just being replaced. */
