@@ -195,6 +195,12 @@ export async function readRowWithMissCache(
   return null;
 }
 
+/** Also discards the miss of a read that is still in flight. */
+export function forgetMiss(key: string): void {
+  cache().missing.delete(key);
+  cache().changes += 1;
+}
+
 /** Reads all keys in one request, so a row that moves between them is found. */
 async function readFirstOf(context: ControlContext, keys: readonly string[]): Promise<Row | null> {
   const success = keys.map((key) => ({

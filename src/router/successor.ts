@@ -7,7 +7,6 @@
  * each tenant. Later requests are not copied, and cost nothing extra.
  */
 
-import { nodeList } from '../api/cluster/node-list.ts';
 import { isDefaultId, type TenantId } from '../api/member.ts';
 import { joinBytes } from '../api/util/bytes.ts';
 import { RegistryError } from '../control/registry.ts';
@@ -74,12 +73,10 @@ export class Attempt {
   ): Promise<Response> {
     const tenant = this.tenant as TenantId;
     const { status } = response;
-    if (status === 500) await checkForDeletion(env, tenant);
-    else if ((status === 503 || status === 504) && nodeList(env) !== null) {
-      // Only a node can stay down. The client's time may be up, so the result is for its retry.
-      const check = checkForDeletion(env, tenant);
-      ctx?.waitUntil(check);
-    }
+    const check = checkForDeletion(env, tenant, status);
+    // Clients do not retry a 500. After other errors, their time may be up, so the check serves the retry.
+    if (status === 500) await check;
+    else ctx?.waitUntil(check);
     const reason = this.wasRefused(tenant, response)
       ? await removalReasonOf(env, this.site, tenant)
       : null;

@@ -5,6 +5,7 @@ import { steadyMs } from '../../src/api/clock.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../src/api/member.ts';
 import { shrinkToSlot } from '../../src/control/members/group-move.ts';
 import { wipeSlots } from '../../src/control/members/slots.ts';
+import { registeredIdOf } from '../../src/control/tenants/names.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { makeUnreadable } from '../sim/damage.ts';
 import { membersOf } from '../sim/deployment/members.ts';
@@ -274,6 +275,20 @@ for (const fault of ['down', 'damaged'])
         expect(await write()).toBeLessThan(300);
       },
     );
+
+scenario(
+  'a replaced implicit tenant is found although it has just had no record',
+  { nodes: 3, vars: { OPEN_TENANTS: 'true' } },
+  async (run) => {
+    await run.create('shop');
+    expect(await run.fleet.inRouter(2, (env) => registeredIdOf(env, 'shop'))).toBeNull();
+    expect((await run.send('POST', '/admin/tenants/shop/replace', {}, { site: 1 })).status).toBe(
+      200,
+    );
+    const write = async () => (await run.send('PUT', '/t/shop/v1/kv/k', 1, { site: 2 })).status;
+    expect([await write(), await write()]).toContain(201);
+  },
+);
 
 scenario('`default` is on all of four founding nodes, and can be copied', 4, async (run) => {
   run.expectOn(['default'], [1, 2, 3, 4]);

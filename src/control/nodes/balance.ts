@@ -103,7 +103,11 @@ export async function growBuiltInGroups(env: ControlEnv, tenant: TenantId): Prom
     const record = await readRecord(context(), tenantKey(defaultTenant));
     for (const id of [systemTenant, record?.tenant.id ?? defaultTenant]) {
       const group = newestOf(await groupStatus(env, id));
-      if (!group || group.isDeleted) continue;
+      if (!group || group.isDeleted) {
+        // The caller has just seen this group, so it is unavailable only for now.
+        if (id === tenant) checked().delete(key);
+        continue;
+      }
       const size = wantedVoters(env, id, {}, group);
       if (size > voterCount(group)) await requestMove(context(), id, { size });
     }

@@ -14,6 +14,7 @@
  */
 
 import { steadyMs } from '../../api/clock.ts';
+import { nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { isScratchName } from '../../api/drill.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
@@ -38,6 +39,7 @@ import type { ControlEnv } from '../env.ts';
 import { hasNearbyRegistry, readNearbyRow } from '../nearby.ts';
 import {
   type ControlContext,
+  forgetMiss,
   implicitKey,
   RegistryError,
   type Row,
@@ -51,7 +53,7 @@ import {
   type Tenant,
   type TenantRecord,
 } from '../rows/record.ts';
-import { isClosed, readRecord } from '../rows/records.ts';
+import { readRecord } from '../rows/records.ts';
 import { isPlaceholder, unrestoredReason } from '../rows/tenant-restore.ts';
 
 const namesMax = 10_000;
@@ -61,6 +63,8 @@ const cache = perIsolate(() => ({
   implicit: new RecentMap<string, true>(namesMax),
   /** The names that were looked up at a replica of the registry, with or without success. */
   lookedUpNearby: new RecentMap<string, true>(namesMax),
+  /** The names that were looked up since their first tenant was found to be deleted. */
+  lookedUpAgain: new RecentMap<string, true>(namesMax),
   /** Never evicted, unlike `ids`. */
   defaultId: defaultTenant,
   /**
@@ -185,6 +189,9 @@ export async function findSuccessor(env: ControlEnv, id: TenantId): Promise<Tena
   if (cached?.id && !isDeleted(cached.id)) return cached.id;
   if (cached?.id === null && steadyMs() - cached.atMs < noSuccessorMs) return id;
   const found = await followSuccessors(env, id);
+  // `checkForDeletion` may have found the successor meanwhile.
+  const newer = cache().successors.get(id)?.id;
+  if (found === null && newer && !isDeleted(newer)) return newer;
   if (found !== null) groupOf(found).isDeleted = false;
   cache().successors.set(id, { id: found === id ? null : found, atMs: steadyMs() });
   return found ?? id;
@@ -212,7 +219,7 @@ export async function findHolder(env: ControlEnv, id: TenantId): Promise<TenantI
     const status = await groupStatus(env, next);
     if (!status.members.some(hasDeletionTombstone)) {
       // The group is about to open, so the next request has to look for it again.
-      successors.delete(id);
+      if (!successors.get(id)?.id || next === id) successors.delete(id);
       return next;
     }
     next = replacedBy(status);
@@ -221,8 +228,17 @@ export async function findHolder(env: ControlEnv, id: TenantId): Promise<TenantI
   return null;
 }
 
-/** A group that is damaged or down cannot report that it was deleted or replaced, so the registry has to. */
-export async function checkForDeletion(env: ControlEnv, id: TenantId): Promise<void> {
+/**
+ * Called after a request has failed with this HTTP status. A group that is damaged or down cannot report that it was
+ * deleted or replaced, so the registry has to.
+ */
+export async function checkForDeletion(
+  env: ControlEnv,
+  id: TenantId,
+  status: number,
+): Promise<void> {
+  const mayStayDown = (status === 503 || status === 504) && nodeList(env) !== null;
+  if (status !== 500 && !mayStayDown) return;
   const { checkedAtMs, successors } = cache();
   const now = steadyMs();
   if (
@@ -232,9 +248,11 @@ export async function checkForDeletion(env: ControlEnv, id: TenantId): Promise<v
     return;
   checkedAtMs.set(id, now);
   try {
-    const deadline = startDeadline(deletionCheck.timeoutMs, now);
-    const record = await readRecord({ env, deadline }, deletedKey(id));
-    if (record === null || !isClosed(record)) return;
+    const context = { env, deadline: startDeadline(deletionCheck.timeoutMs, now) };
+    const record = await readRecord(context, deletedKey(id));
+    // A recovered registry may have missed an undeletion, so only another tenant of the name is proof (rule 19).
+    const namesake = record && (await readRecord(context, tenantKey(record.tenant.name)));
+    if (!namesake || namesake.tenant.id === id) return;
     groupOf(id).isDeleted = true;
     const holder = record.tenant.replaced_by && (await findHolder(env, id));
     if (holder) successors.set(id, { id: holder, atMs: now });
@@ -300,6 +318,11 @@ async function lookUp(
   otherKeys: readonly string[] = [],
 ): Promise<TenantId | null> {
   const context = { env, deadline: startDeadline(null, steadyMs()) };
+  // An implicit tenant had no record before it was replaced, so a miss from that time does not mean that it is gone.
+  if (isDeleted(firstIdOf(name)) && !cache().lookedUpAgain.get(name)) {
+    cache().lookedUpAgain.set(name, true);
+    forgetMiss(tenantKey(name));
+  }
   const row = await readRowWithMissCache(context, tenantKey(name), ...otherKeys);
   if (row?.key !== tenantKey(name)) {
     cache().ids.delete(name);

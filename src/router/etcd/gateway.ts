@@ -10,7 +10,11 @@ import { type Methods, type Rpc, rpcAt } from '../../api/etcd/rpcs.ts';
 import { Time } from '../../api/gen/calls_pb.js';
 import { maxMessageBytes } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import { findSuccessor, isDeletionConfirmed } from '../../control/tenants/names.ts';
+import {
+  checkForDeletion,
+  findSuccessor,
+  isDeletionConfirmed,
+} from '../../control/tenants/names.ts';
 import { servedByHeader } from '../../group/call.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
@@ -163,6 +167,7 @@ async function serveSocketMessage(
   if (deadline instanceof Response) return deadline;
   const credentials = credentialsOf(request, context.env);
   const response = await dispatch(rpc, { ...context, request, credentials, payload, deadline });
+  checkAfterFailure(context, response);
   // The router has seen only the upgrade, so it cannot tell this client about a replacement.
   const isClosed = response.status === 404 && isDeleted(context.tenant);
   if (!isClosed || (await isDeletionConfirmed(context.env, context.tenant))) return response;
@@ -193,9 +198,18 @@ async function serveBatchedCall(path: string, call: GatewayCall): Promise<Uint8A
   let result = await sendCall(rpc, call, null);
   if (!(result instanceof Response || result.ok) && result.error === 'TenantDeleted')
     result = (await retryAtSuccessor(rpc, call)) ?? result;
-  if (result instanceof Response || !result.ok) return end(refusal(result));
+  if (result instanceof Response || !result.ok) {
+    const response = refusal(result);
+    checkAfterFailure(call, response);
+    return end(response);
+  }
   end(batchedSuccess);
   return result.response;
+}
+
+/** For the errors inside a batch or a socket, which the router does not see. */
+function checkAfterFailure({ env, tenant, keepGoing }: GatewayContext, { status }: Response): void {
+  if (status >= 500) keepGoing(checkForDeletion(env, tenant, status));
 }
 
 /**
