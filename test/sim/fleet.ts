@@ -253,8 +253,10 @@ export class Fleet {
     this.group(tenant).countCall(meter, 'internal');
     const headers = new Headers(init?.headers);
     const claimedDepth = Number(headers.get(depthHeader) ?? 1);
-    const depths = { depth: meter.depth + 1, claimedDepth };
-    const call = { from, to: slot, path: 'client', envelope: null, ...depths } as const;
+    // A call to another node is plain HTTP, so only its header carries a depth. It may wait for a probe, while
+    // newer events change the caller's depth.
+    const depth = headers.has(nodeHeaders.member) ? claimedDepth : meter.depth + 1;
+    const call = { from, to: slot, path: 'client', envelope: null, depth, claimedDepth } as const;
     if (url === memberPaths.watch) return upgrade(this.group(tenant), call);
     const { path, body } = readMemberMessage(url, init);
     const serve = (instance: Instance) => {
