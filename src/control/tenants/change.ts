@@ -46,8 +46,8 @@ export interface TenantPatch extends Omit<SettingsPatch, 'labels'> {
 export type Precondition = (tenant: Tenant) => void;
 
 /**
- * Up to 0.5.0, a cluster's `default` had the size of any new tenant, and scripts may still state that size.
- * Returns the patch without it.
+ * Scripts written for 0.5.0 may give a cluster's `default` the size of a new tenant.
+ * Returns the patch without that size.
  */
 export function withoutFormerSize(
   { env }: ControlContext,

@@ -3,7 +3,7 @@
  *
  * With OPEN_TENANTS="true" every name is a tenant, and the first tenant of a name has the name as
  * its id, so no lookup is needed. Otherwise the registry lists the tenants. In both cases the id is
- * valid until a member reports that its tenant was deleted, because no id is used twice.
+ * valid until a member or the registry reports its deletion, because no id is used twice.
  *
  * `default` never depends on the registry: it starts with its name as its id, and once it has been
  * replaced, the old group names its successor.
@@ -318,7 +318,7 @@ async function lookUp(
   otherKeys: readonly string[] = [],
 ): Promise<TenantId | null> {
   const context = { env, deadline: startDeadline(null, steadyMs()) };
-  // An implicit tenant had no record before it was replaced, so a miss from that time does not mean that it is gone.
+  // An implicit tenant has no record until it is replaced, so an earlier miss does not mean that it is gone.
   if (isDeleted(firstIdOf(name)) && !cache().lookedUpAgain.get(name)) {
     cache().lookedUpAgain.set(name, true);
     forgetMiss(tenantKey(name));

@@ -72,7 +72,7 @@ export async function apply(
   return [...results.values()].reduce((worst, { exitCode = 0 }) => Math.max(worst, exitCode), 0);
 }
 
-/** A cluster's `default` grows with the nodes, so a file may state a size that it no longer has. */
+/** Drops a smaller size for a cluster's `default` with a warning, because the nodes determine its size. */
 async function withoutOutgrownSize(
   connection: Connection,
   file: TenantFile,
