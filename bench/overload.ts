@@ -2,7 +2,7 @@
  * `npx node bench/overload.ts`: offers lists and puts to three nodes at multiples of their capacity, and
  * reports how many a second succeed. It measures etcd too, if that is on the PATH.
  *
- *   --seconds 16      of each load; only its second half counts
+ *   --seconds 20      of each load; only the responses in its second half count
  *   --only list       or put
  *   --checkout DIR    whose code the nodes run
  */
@@ -20,7 +20,7 @@ import { repoRoot, workDirectory } from './support/children.ts';
 
 const { values } = parseArgs({
   options: {
-    seconds: { type: 'string', default: '16' },
+    seconds: { type: 'string', default: '20' },
     only: { type: 'string' },
     checkout: { type: 'string', default: repoRoot },
   },
@@ -83,16 +83,20 @@ async function capacityOf(url: string, load: Load): Promise<number> {
 
 async function offer(url: string, load: Load, rate: number) {
   const startedMs = performance.now();
-  const calls: Promise<Outcome>[] = [];
+  const endedMs = startedMs + 1_000 * seconds;
+  const counts = { served: 0, refused: 0, failed: 0, unsent: 0 };
+  const count = (outcome: Outcome) => {
+    const leftMs = endedMs - performance.now();
+    if (leftMs > 0 && leftMs < 500 * seconds) counts[outcome] += 1;
+  };
+  const calls: Promise<void>[] = [];
   while (calls.length < seconds * rate) {
     const due = Math.min(seconds, (performance.now() - startedMs) / 1_000) * rate;
-    while (calls.length < due) calls.push(send(url, load, calls.length));
+    while (calls.length < due) calls.push(send(url, load, calls.length).then(count));
     await sleep(2);
   }
-  const late = (await Promise.all(calls)).slice(calls.length / 2);
-  const endedMs = startedMs + 1_000 * seconds;
-  const perSecond = (outcome: Outcome) =>
-    Math.round(late.filter((one) => one === outcome).length / (seconds / 2));
+  await Promise.all(calls);
+  const perSecond = (outcome: Outcome) => Math.round(counts[outcome] / (seconds / 2));
   for (let sentMs = 0; performance.now() - sentMs > 500 && sentMs < endedMs + 60_000; ) {
     sentMs = performance.now();
     if ((await send(url, load, 0)) !== 'served') await sleep(501);

@@ -10,10 +10,13 @@ import { tagOf } from './wire/encoded-fields.ts';
 
 export type RateBucket = 'requests' | 'renewals';
 
-const { put, deleteRange, txn, leaseGrant, leaseRevoke, once, revert } = CommandSchema.field;
+const { put, ttlPut, increment, update, deleteRange, txn, leaseGrant, leaseRevoke, once, revert } =
+  CommandSchema.field;
 /** The first byte of each encoded command that is rate limited. */
 const dataCommandTags: ReadonlySet<number | undefined> = new Set(
-  [put, deleteRange, txn, leaseGrant, leaseRevoke, once, revert].map(tagOf),
+  [put, ttlPut, increment, update, deleteRange, txn, leaseGrant, leaseRevoke, once, revert].map(
+    tagOf,
+  ),
 );
 
 /** Returns null if the request is exempt from the limit. */
@@ -37,14 +40,4 @@ export function rateBucketOf(op: MemberRequest['op']): RateBucket | null {
     default:
       return null;
   }
-}
-
-const { increment, update, ttlPut } = CommandSchema.field;
-const otherDataTags: ReadonlySet<number | undefined> = new Set(
-  [increment, update, ttlPut].map(tagOf),
-);
-
-/** Whether the request reads or changes keys or leases, as opposed to managing the tenant. */
-export function isDataRequest(op: MemberRequest['op']): boolean {
-  return rateBucketOf(op) !== null || (op.case === 'command' && otherDataTags.has(op.value[0]));
 }

@@ -197,10 +197,7 @@ async function retry(
     const isTransient = isRetryable || (failure.status ?? 0) >= 500;
     const isSafe = isUncertain ? apiRequest.kind === 'once' && isTransient : isRetryable;
     failures += 1;
-    const pauseMs = Math.max(backoffMs(failures), failure.waitMs ?? 0);
-    // The other nodes lead to the same overloaded leader, so only a call without time to wait tries them at once.
-    const mustWait = failure.code === 'overloaded' && nowMs() + 2 * pauseMs < untilMs;
-    const backoff = failsOver && !mustWait ? 0 : pauseMs;
+    const backoff = failsOver ? 0 : Math.max(backoffMs(failures), failure.waitMs ?? 0);
     if (startsOver in limits && isCreating(error)) throw error;
     if (isAborted || !isSafe || nowMs() + backoff >= untilMs) throw error;
     const request = `${apiRequest.method} ${apiRequest.path}`;

@@ -47,13 +47,15 @@ it('sends a release before the queued calls, even if the queue is full', async (
   expect([await released, paths[1]]).toEqual(['done', '/v1/leases/7']);
 });
 
-it('waits for Retry-After before it tries another node', async () => {
+it('tries each node once, and then waits for Retry-After', async () => {
   vi.stubGlobal('fetch', serve);
   const code = codeOf(connect(['http://a.example', 'http://b.example']).put('a', ''));
-  await vi.advanceTimersByTimeAsync(1_000);
-  expect(paths).toHaveLength(1);
-  await vi.advanceTimersByTimeAsync(200);
+  await vi.advanceTimersByTimeAsync(110);
   expect(paths).toHaveLength(2);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(paths).toHaveLength(2);
+  await vi.advanceTimersByTimeAsync(200);
+  expect(paths).toHaveLength(3);
   await vi.advanceTimersByTimeAsync(60_000);
   expect(await code).toBe('overloaded');
 });

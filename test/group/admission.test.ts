@@ -24,6 +24,7 @@ const kinds = {
     prepared: prepareRange(create(RangeRequestSchema, { key, rangeEnd })),
   },
   put: { costMs: 20, bytes: 10, prepared: preparePut(create(PutRequestSchema, { key })) },
+  get: { costMs: 1, bytes: 10, prepared: prepareRange(create(RangeRequestSchema, { key })) },
   renewal: {
     costMs: 1,
     bytes: 10,
@@ -41,11 +42,14 @@ interface Outcome {
 let env: GroupEnv;
 let pending: { tenant: string; kind: Kind; done(): void }[];
 let reached: number;
+/** What each iteration takes besides the requests. */
+let otherMs: () => number;
 
 beforeEach(() => {
   vi.useFakeTimers();
   restartSteadyClock();
   beginIsolate();
+  otherMs = () => 0;
   [env, pending, reached] = [{ SERVING_SINCE: '1' } as unknown as GroupEnv, [], 0];
 });
 afterEach(() => {
@@ -60,7 +64,8 @@ function runIteration(): void {
   const jobs = pending.splice(0);
   const writers = new Set(jobs.flatMap(({ tenant, kind }) => (kind === 'put' ? tenant : [])));
   for (const { kind } of jobs) if (kind !== 'put') block(kinds[kind].costMs);
-  block(writers.size * kinds.put.costMs);
+  block(writers.size * kinds.put.costMs + otherMs());
+  if (writers.size > 0) nodeLoad().recordCommit(kinds.put.costMs);
   for (const { done } of jobs) done();
 }
 
@@ -207,6 +212,17 @@ describe('nothing is refused', () => {
     block(30_000);
     await settle(interrupted);
     expect(count(await settle(atOnce(300, () => call('a', 'list'))), 'served')).toBe(300);
+  });
+
+  it.each([
+    [150, 150],
+    [400, 400],
+    [50, 500],
+  ])('while something else takes %i to %i ms of each iteration', async (leastMs, mostMs) => {
+    let n = 0;
+    otherMs = () => leastMs + ((mostMs - leastMs) * ((++n * 7) % 11)) / 10;
+    const gets = await settle(atRate(30, 40, (n) => call(`t${n % 40}`, 'get')));
+    expect(count(gets, 'served')).toBe(1_200);
   });
 
   it('on Cloudflare', async () => {

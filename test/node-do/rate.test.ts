@@ -4,6 +4,7 @@
  */
 import { expect, it } from 'vitest';
 import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import { encodeCommand } from '../../src/node-do/commands.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { getOp, keepAliveOp, putOp, startCluster } from '../sim/support.ts';
@@ -43,4 +44,17 @@ it('limits reads and writes per second, limits keep-alives separately, and still
   expect(await refusedOf(cluster, calls.slice(0, 3))).toBe(0);
   expect(await refusedOf(cluster, [limit(2n, 0)])).toBe(0);
   expect(await refusedOf(cluster, [...calls, ...calls])).toBe(0);
+});
+
+it('counts increments, updates and puts with a TTL', async () => {
+  const cluster = await startCluster();
+  await refusedOf(cluster, [limit(1n, 1)]);
+  const key = Uint8Array.of(1);
+  const commands = [
+    encodeCommand({ case: 'ttlPut', value: { key, ttlMs: 60_000n } }),
+    encodeCommand({ case: 'increment', value: { increments: [{ key }] } }),
+    encodeCommand({ case: 'update', value: { txn: {} } }),
+  ];
+  const calls = commands.map((value): Op => ({ case: 'command', value }));
+  expect(await refusedOf(cluster, [getOp('a'), ...calls])).toBe(3);
 });

@@ -6,7 +6,7 @@ import { sleep, steadyMs } from '../clock.ts';
 import { perIsolate } from '../isolate.ts';
 
 /** A write needs about four iterations of event loops, and should end well within an election timeout. */
-const delayTargetMs = 100;
+export const delayTargetMs = 100;
 const probeMs = 20;
 export const windowMs = 100;
 /** A probe that has not woken for this long has ended with its request. */
@@ -64,6 +64,11 @@ class NodeLoad {
     }
   }
 
+  /** The time of the fastest recent commit. */
+  get commitMs(): number {
+    return this.commitsMs.length > 0 ? Math.min(...this.commitsMs) : 0;
+  }
+
   recordCommit(ms: number): void {
     this.commitsMs = [ms, ...this.commitsMs].slice(0, commitsKept);
   }
@@ -85,10 +90,9 @@ class NodeLoad {
         delayMs = Math.max(delayMs, nowMs - dueMs);
         waitedMs += probeMs + Math.max(0, nowMs - dueMs);
       }
-      // On a slow disk, even one tenant's commits delay the loop, and fewer requests would not help.
-      const commitMs = this.commitsMs.length > 0 ? Math.min(...this.commitsMs) : 0;
       this.delayMs = delayMs;
-      this.load = delayMs / (delayTargetMs + 2 * commitMs);
+      // On a slow disk, even one tenant's commits delay the loop, and fewer requests would not help.
+      this.load = delayMs / (delayTargetMs + 2 * this.commitMs);
       if (this.load >= busyLoad && this.hasRequests) this.busyUntilMs = nowMs + calmMs;
       else if (nowMs >= this.busyUntilMs) this.busyUntilMs = 0;
       this.hasRequests = false;

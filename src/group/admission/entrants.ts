@@ -5,7 +5,7 @@ import { configOf } from '../../api/config.ts';
 import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { DeleteRangeRequest, TxnRequest } from '../../api/gen/rpc_pb.js';
 import { systemTenant } from '../../api/member.ts';
-import { isDataRequest } from '../../api/rate-buckets.ts';
+import { rateBucketOf } from '../../api/rate-buckets.ts';
 import type { MemberOp } from '../call.ts';
 import { groupOf } from '../group.ts';
 import type { GroupRequest } from '../result.ts';
@@ -29,7 +29,7 @@ export function entrantOf(
   isVital = false,
 ): Entrant | null {
   const { env, tenant, op, deadline } = request;
-  if (!configOf(env).isSelfHosted || tenant === systemTenant || !isDataRequest(op)) return null;
+  if (!configOf(env).isSelfHosted || tenant === systemTenant || !rateBucketOf(op)) return null;
   return {
     tenant,
     weight: weightOf(request, mayShare),

@@ -6,7 +6,7 @@
  * under a load that keeps standing. A refused request has not been sent to any member (consensus rule 1).
  */
 import { steadyMs } from '../../api/clock.ts';
-import { nodeLoad, windowMs } from '../../api/cluster/node-load.ts';
+import { delayTargetMs, nodeLoad, windowMs } from '../../api/cluster/node-load.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
@@ -31,6 +31,8 @@ const tellingTimeoutMs = 2_000;
 const overloadMs = 2_000;
 /** The seats beyond a lane's limit, at most one for each flow: for any flow in a burst, and later for vital ones. */
 const spareSeats = { burst: 32, vital: 8 };
+/** A high estimate of the CPU time for a seat, and for each unit of weight in it. */
+const costMs = { seat: 3, weight: 0.25 };
 const useHalfLifeMs = 5_000;
 const tenantsMax = 10_000;
 
@@ -97,6 +99,7 @@ class Gate {
   /** The flows that have waiters, and the lane that each waits for. */
   private readonly queue = new Map<Flow, Lane>();
   private users = 0;
+  private weight = 0;
   /** For about how long the nodes have been late, or requests have waited, since it was last calm. */
   private busyMs = 0;
   private calmWindows = 0;
@@ -152,7 +155,7 @@ class Gate {
   }
 
   private hasRoom(flow: Flow, { seats, limit }: Lane): boolean {
-    if (seats + 1 <= limit) return true;
+    if (seats + 1 <= limit || this.isLight) return true;
     const spare = (this.isStanding ? 0 : spareSeats.burst) + (flow.isVital ? spareSeats.vital : 0);
     return flow.seats === 0 && seats + 1 <= limit + spare;
   }
@@ -166,10 +169,12 @@ class Gate {
     return seat;
   }
 
-  private sit(seat: Seat, { weight }: Entrant, waiter: Waiter | null): Leave {
+  private sit(seat: Seat, entrant: Entrant, waiter: Waiter | null): Leave {
+    const weight = Math.min(seatWeight, entrant.weight);
     seat.weight += weight;
     seat.users += 1;
     this.users += 1;
+    this.weight += weight;
     return (hasTimedOut) => {
       if (hasTimedOut && waiter) this.recordLate(seat.flow, waiter);
       if (!this.seats.has(seat)) return;
@@ -186,6 +191,7 @@ class Gate {
   private free(seat: Seat): void {
     this.seats.delete(seat);
     this.users -= seat.users;
+    this.weight -= seat.weight;
     seat.lane.seats -= 1;
     seat.flow.seats -= 1;
     if (seat.flow.open === seat) seat.flow.open = null;
@@ -273,6 +279,12 @@ class Gate {
     if (isBusy) this.busyMs += Math.min(calmMs, windowMs + nodeLoad().delayMs);
     this.calmWindows = isBusy ? 0 : this.calmWindows + 1;
     if (this.calmWindows * windowMs >= calmMs) this.busyMs = 0;
+  }
+
+  /** Whether the work in progress is too little to cause a delay. A delay then has another cause, such as a CPU quota. */
+  private get isLight(): boolean {
+    const seatsMs = this.seats.size * (costMs.seat + nodeLoad().commitMs);
+    return seatsMs + this.weight * costMs.weight < delayTargetMs;
   }
 
   private get isStanding(): boolean {

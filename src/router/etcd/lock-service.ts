@@ -75,7 +75,10 @@ function errorResponse(error: unknown): Response {
   }
   if (!(error instanceof RequestFailed)) throw error;
   const { code, message } = etcdErrors[error.error];
-  const isTransient = code === GrpcCode.Unavailable || code === GrpcCode.DeadlineExceeded;
+  const isTransient =
+    code === GrpcCode.Unavailable ||
+    code === GrpcCode.DeadlineExceeded ||
+    error.error === 'TooManyRequests';
   // The router recognizes a closed group by the code, and checks whether it is being replaced.
   const keepsCode = isTransient || error.error === 'TenantDeleted';
   return keepsCode ? namedError(error.error) : gatewayError(GrpcCode.Unknown, message);

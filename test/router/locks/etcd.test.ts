@@ -177,6 +177,11 @@ describe('a lock', () => {
     expect((await post('lease/leases', {})).json.leases).toEqual(before);
   });
 
+  test('keeps the code of an overload, so that the client can retry', async () => {
+    group.busyWith = 'command';
+    expect(await lock('l', 0xan)).toMatchObject({ status: 429, json: { code: 8 } });
+  });
+
   test('fails with etcd’s messages and the code Unknown', async () => {
     const missing = { code: 2, message: 'etcdserver: requested lease not found' };
     expect(await lock('l', 77n)).toMatchObject({ status: 500, json: missing });
