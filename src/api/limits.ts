@@ -106,6 +106,11 @@ export const migrationLimits = {
  * its size.
  */
 export const foundingSlots = [1, 2, 3, 4, 5] as const;
+/**
+ * This many founding slots must know where the group is before its members change, because any one
+ * of them may lose its storage.
+ */
+export const informedSlotsMin = 2;
 
 /**
  * The learners that may be added through /v3 (etcd's --max-learners default). More fail with

@@ -148,6 +148,8 @@ export interface Founding {
   furtherSlots(): number[];
   /** The slots from which a new group takes its voters. They lack slot 1 while its node is being removed. */
   founderSlots(): readonly number[];
+  /** Whether this node is being removed, or has left. */
+  isLeaving(): boolean;
   /** Whether this slot has passed from a removed node to this one. */
   isInherited(): boolean;
   /** Slots on other nodes that must remember an attempt to create this group (api/cluster/node-list.ts). */

@@ -40,16 +40,6 @@ describe('a tenant is created on the nodes that are up, and grows when the other
     expect(nodes.members('acme')).toEqual([]);
   });
 
-  it('a clone needs every node, and its response says so', async () => {
-    const nodes = await new Nodes().start();
-    await nodes.call('PUT', path, {});
-    nodes.setDown(2);
-    const waiting = await nodes.call('POST', '/admin/tenants/first/clone', { as: 'small' });
-    expect(waiting?.json.warning).toMatch('until node n2 is back or replaced');
-    const refused = await nodes.call('POST', `${path}/clone`, { as: 'large' });
-    expect(refused?.json.detail).toMatch(/on node n2\. A clone, .* until it is back or replaced/);
-  });
-
   it('the missing member is reported, and joins soon after a long outage', async () => {
     const nodes = await new Nodes().start();
     nodes.setDown(2);

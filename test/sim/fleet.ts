@@ -83,6 +83,7 @@ export class Fleet {
   /** The one-way latency between two members of a group, or from the router, which is number 0. */
   latencyMs: (from: number, to: number) => number = () => 1;
   readonly slowdowns = new Slowdowns<{ readonly tenant: string; readonly slot: number }>();
+  protected jobRunner = runDueJobs;
   readonly vars: Partial<RouterEnv>;
   private readonly groupOptions: ClusterOptions;
   private isolate: Isolate = { isOver: true, callsLeft: 0 };
@@ -164,7 +165,7 @@ export class Fleet {
     const doChores = (instance: Instance) => {
       const running = jobs.get(instance) ?? new Map();
       jobs.set(instance, running);
-      runDueJobs(this.envOf(instance), running).catch(() => {});
+      this.jobRunner(this.envOf(instance), running).catch(() => {});
     };
     const isRegistry = tenant === systemTenant;
     const report = (instance: Instance, usage: TenantUsage) =>

@@ -10,6 +10,7 @@ export const freeFounding: Founding = {
   returnCheck: { isDue: () => false, complete() {}, isSilent: () => false, recordQuery() {} },
   furtherSlots: () => [],
   founderSlots: () => foundingSlots,
+  isLeaving: () => false,
   isInherited: () => false,
   witnessSlots: () => [],
   nodeNameOf: () => undefined,

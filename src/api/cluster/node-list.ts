@@ -121,6 +121,12 @@ export function stayingNodes(list: NodeList): ListedNode[] {
   return joinedNodes(list).filter(({ leaving }) => !leaving);
 }
 
+/** Whether this node is being removed or has left. */
+export function isLeaving(env: ListEnv): boolean {
+  const list = nodeList(env);
+  return list !== null && !stayingNodes(list).some(({ number }) => number === configOf(env).node);
+}
+
 /** Whether the slot's node is being removed or has left. */
 export function isDeparting(env: ListEnv, tenant: TenantId, slot: number): boolean {
   const [list, node] = [nodeList(env), nodeOf(env, tenant, slot)];

@@ -254,6 +254,7 @@ export const responseSchemas = {
     revision,
     voters: slots,
     replaced: tenantSchema.entries.replaced,
+    warning: v.optional(v.string()),
   }),
   partlyRestored: v.strictObject({
     group: v.string(),

@@ -78,6 +78,7 @@ export function withoutGroupMove(id: string, { job, modRevision }: GroupMove): R
 export interface MoveRequest extends Pick<Placement, 'lost' | 'wanted' | 'borrowed'> {
   /** Only a number replaces the target of a move that is in progress. */
   readonly size: SizeRule;
+  readonly skipsDownNodes?: true;
   readonly regions?: Pick<Move, 'from' | 'to'>;
   readonly name?: string;
   readonly audit?: AuditEvent;
@@ -106,15 +107,19 @@ export function requestMove(
   });
 }
 
-function isCoveredBy({ target, placement }: StoredMove, { size, regions, lost = [] }: MoveRequest) {
-  const isSameSize = typeof size !== 'number' || size === target.size;
+function isCoveredBy({ target, placement }: StoredMove, request: MoveRequest) {
+  const { size, skipsDownNodes, regions, lost = [] } = request;
+  const isSameSize =
+    typeof size !== 'number' || (size === target.size && skipsDownNodes === target.skipsDownNodes);
   return isSameSize && !regions && lost.every((slot) => placement.lost?.includes(slot));
 }
 
 function withNewTarget(earlier: StoredMove | null, request: MoveRequest): Omit<StoredMove, 'job'> {
-  const { size, regions, lost = [], wanted, borrowed } = request;
+  const { size, skipsDownNodes, regions, lost = [], wanted, borrowed } = request;
   const keepsTarget = earlier !== null && typeof size !== 'number';
-  const target = keepsTarget ? earlier.target : { size, regions: regions?.to ?? [] };
+  const target = keepsTarget
+    ? earlier.target
+    : { size, skipsDownNodes, regions: regions?.to ?? [] };
   const reason = regions ? 'regions' : typeof size === 'number' && !wanted ? 'size' : 'replacement';
   const { wanted: before, ...placement } = earlier?.placement ?? { foundingRegions: [], slots: [] };
   return {

@@ -1,7 +1,7 @@
 /** Compares a group's members with the target of its move, and decides which slots join and leave. */
 
 import { dateMs } from '../../api/clock.ts';
-import { nodeList } from '../../api/cluster/node-list.ts';
+import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
 import { hasFullDisk, pingAllNodes } from '../../api/cluster/nodes.ts';
 import { isReplicaSlot } from '../../api/location-hints.ts';
 import type { MemberStatus, TenantId } from '../../api/member.ts';
@@ -33,6 +33,8 @@ export interface MoveTarget {
   readonly replicas?: readonly string[] | undefined;
   /** The group is about to be discarded, so only this slot stays, and no learner. */
   readonly onlySlot?: number;
+  /** The move ends without the new voters whose nodes are down. */
+  readonly skipsDownNodes?: true | undefined;
 }
 
 /** The state that a move keeps between its steps. */
@@ -107,7 +109,11 @@ export async function planVoters(
       desiredVoters(env, id, group, view.status, { target: size }, { ...health, downNodes });
     // A ping of a node that hangs takes a second, so it is sent only if the choice may depend on it.
     const addsNone = choose([]).every((slot) => [...leader.voters, ...copying].includes(slot));
-    return inUsableSlots(env, id, view, choose(addsNone ? [] : await findDownNodes(env)), lost);
+    const down = addsNone ? [] : await findDownNodes(env);
+    const isSkipped = (slot: number) =>
+      target.skipsDownNodes && !members.includes(slot) && down.includes(nodeOf(env, id, slot) ?? 0);
+    const chosen = choose(down).filter((slot) => !isSkipped(slot));
+    return inUsableSlots(env, id, view, chosen, lost);
   };
   const voters =
     target.onlySlot !== undefined ? [target.onlySlot] : await (isOnNodes ? onNodes() : inRegions());

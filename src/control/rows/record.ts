@@ -71,6 +71,11 @@ export interface Copy {
   readonly revision: number;
   /** All keys have been copied. */
   readonly isWhole?: true;
+  /**
+   * The slot that gets the snapshot instead of slot 1, because a node was down. It becomes the record's `founders`
+   * only with the state `active`, because version 0.6.0 starts the founders of a new tenant without data.
+   */
+  readonly founders?: Founders | undefined;
   /** The snapshot that is being sent, or null if a new one has to be opened. */
   readonly stream: {
     readonly id: string;
@@ -195,7 +200,10 @@ export interface TenantRecord {
   readonly closedRevision?: number | undefined;
   /** A clone has this until it serves requests. */
   readonly copy?: Copy | undefined;
-  /** A tenant that is created while a node is down has this until it has all its members. */
+  /**
+   * A group that is created while a node is down has this until it has all its members. In the state `creating`,
+   * it means that the group starts empty.
+   */
   readonly founders?: Founders | undefined;
   readonly placement?: Placement | undefined;
   readonly replacement?: Replacement | undefined;
@@ -224,6 +232,7 @@ export function hasServed({ tenant, stateBefore }: Pick<TenantRecord, 'tenant' |
 const copySchema: v.GenericSchema<Copy> = v.object({
   from: tenantId,
   revision: wholeNumber,
+  founders: v.optional(foundersSchema),
   stream: v.nullable(
     v.object({
       id: v.string(),

@@ -8,11 +8,13 @@ import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
 import { retiredKey, type Tenant } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { checkNewName, insertRecord, newTenant } from './create.ts';
+import { checkNewName, insertRecord, tenantForFreeName } from './create.ts';
 import { currentRecord } from './current.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { findOutage, namesOf } from './founders.ts';
+import { concludeInOutage, prepareInOutage, withMissingMembers } from './outage.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
+import { closePredecessors } from './take-name.ts';
 
 export interface CloneSpec {
   /** The name of the new tenant. */
@@ -35,10 +37,11 @@ export async function cloneTenant(
   const { tenant: source, growsWithNodes } = original;
   if (source.state === 'creating') throw new TenantError('not-ready', `${name} is being created`);
   const revision = await revisionOf(source.id);
-  const record = await retryOnConflict(async () => {
+  const { record, outage, isRetired } = await retryOnConflict(async () => {
     const existing = await readRecord(context, tenantKey(as));
     // An earlier attempt of this request has started the copy.
-    if (existing?.copy?.from === source.id && existing.copy.revision === revision) return existing;
+    if (existing?.copy?.from === source.id && existing.copy.revision === revision)
+      return { record: existing, outage: null, isRetired: true };
     if (existing !== null)
       throw new TenantError(
         'exists',
@@ -55,16 +58,34 @@ export async function cloneTenant(
       labels,
       adopt: false,
     };
-    const tenant = await newTenant(context, as, spec, retired !== null);
+    const [outage, isRetired] = [await findOutage(context.env), retired !== null];
+    const tenant = await tenantForFreeName(context, as, spec, isRetired, outage);
+    // Choosing the founder leaves tombstones behind, which a refused request should not.
+    if (outage) await closePredecessors(context, tenant);
+    const founding =
+      outage && (await prepareInOutage(context, tenant, outage, isRetired, 'snapshot'));
     const audit = ['tenant-clone', as, { id: tenant.id, from: name, revision }] as const;
-    const copy = { from: source.id, revision, stream: null };
-    return insertRecord(context, tenant, retired?.modRevision ?? 0n, audit, growsWithNodes, {
-      copy,
-    });
+    const copy = { from: source.id, revision, founders: founding?.founders, stream: null };
+    const start = { copy, placement: founding?.placement };
+    const retiredRevision = retired?.modRevision ?? 0n;
+    const record = await insertRecord(
+      context,
+      tenant,
+      retiredRevision,
+      audit,
+      growsWithNodes,
+      start,
+    );
+    return { record, outage, isRetired };
   });
   const progress = await tryStep(context, record, finishCreation);
-  const outage = progress.isFinished ? null : await findOutage(context.env);
-  if (outage === null) return progress;
-  const warning = `${as} cannot be completed until ${namesOf(outage.down)} is back or replaced`;
+  if (outage && progress.isFinished) {
+    await concludeInOutage(context, progress.tenant, outage, isRetired);
+    return { ...progress, tenant: await withMissingMembers(context, progress.tenant, outage) };
+  }
+  // A copy that began with all nodes still needs them.
+  const since = progress.isFinished || record.copy?.founders ? null : await findOutage(context.env);
+  if (since === null) return progress;
+  const warning = `${as} cannot be completed until ${namesOf(since.down)} is back or replaced`;
   return { ...progress, tenant: { ...progress.tenant, warning } };
 }

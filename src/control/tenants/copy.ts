@@ -1,5 +1,5 @@
 /**
- * Fills a new tenant with the keys of another one. A snapshot of the source is sent to slot 1 of
+ * Fills a new tenant with the keys of another one. A snapshot of the source is sent to the first member of
  * the new tenant, part by part, and a group is created from it.
  *
  * The new tenant's record stores the progress, so its job resumes there. The same part may be sent
@@ -7,6 +7,7 @@
  * begins at the same revision.
  */
 
+import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import type { EtcdErrorName } from '../../api/errors.ts';
 import type { TenantId } from '../../api/member.ts';
@@ -22,6 +23,7 @@ import type { ControlContext } from '../registry.ts';
 import { type Copy, envFor, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { dropRecord, writeRecord } from '../rows/records.ts';
 import { SourceError, TenantError } from './errors.ts';
+import { founderLostReason, receiverOf } from './founders.ts';
 
 /** Larger parts would block other tenants in the same process for longer. */
 const partBytes = 1024 * 1024;
@@ -84,6 +86,7 @@ async function continueCopy(
     }
     case 'occupied':
       await dropRecord(own, record);
+      if (copy.founders) throw new TenantError('not-ready', founderLostReason(tenant.name));
       throw new TenantError('exists', `${tenant.name} was used before the copy was complete`);
     case 'paused':
       await save(result.progress, dueKey(jobTimeMs(), tenant.id));
@@ -104,11 +107,12 @@ async function continueCopy(
 async function send(
   context: ControlContext,
   tenant: Tenant,
-  { from }: Copy,
+  copy: Copy,
   stream: Stream,
 ): Promise<SendResult<Stream>> {
-  const source = sourceOf(context, from);
+  const source = sourceOf(context, copy.from);
   const env = envFor(context.env, tenant);
+  const receiver = receiverOf(copy.founders);
   const { id, place: slot } = stream;
   async function* batches() {
     for (let { cursor } = stream; cursor !== null; ) {
@@ -119,9 +123,12 @@ async function send(
   }
   const frames = { batches: batches(), finish: async () => ({}), hasTime: () => hasTime(context) };
   try {
-    const result = await sendSnapshot(env, tenant.id, stream, frames);
+    const result =
+      receiver !== undefined && isOnRemovedNode(env, tenant.id, receiver)
+        ? occupied
+        : await sendSnapshot(env, tenant.id, stream, frames, receiver);
     if (result.kind === 'done') await closeSnapshot(source, slot, id);
-    return result.kind === 'occupied' && (await isCopied(context, tenant)) ? copied : result;
+    return result.kind === 'occupied' && (await isCopied(context, tenant, copy)) ? copied : result;
   } catch (error) {
     if (error instanceof BackupLost) return { kind: 'lost' };
     throw error;
@@ -129,14 +136,19 @@ async function send(
 }
 
 const copied = { kind: 'done', revision: 0 } as const;
+const occupied = { kind: 'occupied' } as const;
 
 /**
  * Whether the existing group came from an earlier snapshot of this copy. Nothing else creates a
- * group for a name that is being created, unless OPEN_TENANTS is set.
+ * group for a name that is being created, unless OPEN_TENANTS is set and no founder was appointed.
  */
-async function isCopied({ env }: ControlContext, { id }: Tenant): Promise<boolean> {
+async function isCopied(
+  { env }: ControlContext,
+  { id }: Tenant,
+  { founders }: Copy,
+): Promise<boolean> {
   const { members } = await groupStatus(env, id);
-  return !configOf(env).openTenants && members.some(isInitialized);
+  return (founders !== undefined || !configOf(env).openTenants) && members.some(isInitialized);
 }
 
 function sourceOf({ env, deadline }: ControlContext, tenant: TenantId) {

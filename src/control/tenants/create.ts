@@ -42,7 +42,12 @@ import { checkReadSettings, checkRestored, hasDataError, TenantError } from './e
 import { findOutage, type Outage } from './founders.ts';
 import { historyOfGroup, historyOfNewTenant } from './history.ts';
 import { firstIdOf, newIdIn } from './names.ts';
-import { checkNameInOutage, concludeInOutage, prepareInOutage } from './outage.ts';
+import {
+  checkNameInOutage,
+  concludeInOutage,
+  prepareInOutage,
+  withMissingMembers,
+} from './outage.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
 import { closePredecessors, takeName } from './take-name.ts';
 
@@ -77,16 +82,17 @@ export async function createTenant(
       retiredRevision,
       audit,
       hasDefaultSize,
-      start,
+      start ?? {},
     );
     return { record, outage, isRetired };
   });
   if (record.tenant.state !== 'creating') return { ...progressOf(record), isNew: false };
   const stepped = await tryStep(context, record, finishCreation);
-  const tenant =
-    outage && stepped.isFinished
-      ? await concludeInOutage(context, record, stepped.tenant, { outage, isRetired })
-      : stepped.tenant;
+  let { tenant } = stepped;
+  if (outage && stepped.isFinished) {
+    await concludeInOutage(context, tenant, outage, isRetired);
+    tenant = await withMissingMembers(context, tenant, outage);
+  }
   const created = { ...stepped, tenant };
   if (!created.isFinished || !hasReadSettings(tenant)) return { ...created, isNew: true };
   const stored = await readRecord(context, tenantKey(name)).catch((error) => {
@@ -110,7 +116,7 @@ export async function checkCreation(
   spec: TenantSpec,
   checksForData = true,
 ): Promise<
-  { existing: TenantRecord } | { tenant: Tenant; retiredRevision: bigint; outage?: Outage }
+  { existing: TenantRecord } | { tenant: Tenant; retiredRevision: bigint; outage: Outage | null }
 > {
   if (name === defaultTenant) checkNewName(name);
   const existing = await readRecord(context, tenantKey(name));
@@ -123,15 +129,25 @@ export async function checkCreation(
   const retired = await readRow(context, retiredKey(name));
   const [isRetired, retiredRevision] = [retired !== null, retired?.modRevision ?? 0n];
   const outage = checksForData && !spec.adopt ? await findOutage(context.env) : null;
-  if (outage === null)
-    return {
-      tenant: await newTenant(context, name, spec, isRetired, checksForData),
-      retiredRevision,
-    };
+  const tenant = await (checksForData
+    ? tenantForFreeName(context, name, spec, isRetired, outage)
+    : newTenant(context, name, spec, isRetired, false));
+  return { tenant, retiredRevision, outage };
+}
+
+/** Checks that no implicit tenant has the name. It writes nothing. Throws TenantError. */
+export async function tenantForFreeName(
+  context: ControlContext,
+  name: string,
+  spec: TenantSpec,
+  isRetired: boolean,
+  outage: Outage | null,
+): Promise<Tenant> {
+  if (outage === null) return newTenant(context, name, spec, isRetired);
   // The nodes that are down may have an older group of this name, so the ID is random.
   const tenant = await newTenant(context, name, spec, isRetired, false, true);
   if (!isRetired) await checkNameInOutage(context, name, outage);
-  return { tenant, retiredRevision, outage };
+  return tenant;
 }
 
 /** Throws TenantError for a name that no new tenant can have. */
@@ -154,7 +170,7 @@ export function insertRecord(
   const record = { tenant, due, isResizing: false, growsWithNodes, stateBefore: null, ...start };
   return takeName(context, null, record, {
     unchanged: [[retiredKey(tenant.name), retiredRevision]],
-    put: start.founders ? [[retiredKey(tenant.name), '']] : [],
+    put: (start.founders ?? start.copy?.founders) ? [[retiredKey(tenant.name), '']] : [],
     audit,
   });
 }
@@ -239,6 +255,9 @@ export async function countVoters(env: ControlEnv, id: TenantId): Promise<number
   return votersIn(await groupStatus(env, id)).length;
 }
 
+/** No slot of the ID has a member, but some of them do not respond. */
+export class UnreachableSlots extends TenantError {}
+
 export function votersIn({ tenant: id, leader, members }: GroupStatus): readonly number[] {
   const initialized = members.filter(isInitialized);
   const reporter = initialized.find(({ place: slot }) => slot === leader) ?? initialized[0];
@@ -247,12 +266,9 @@ export function votersIn({ tenant: id, leader, members }: GroupStatus): readonly
   if (unreachable.length > 0) {
     const nodes = [...new Set(unreachable.flatMap(({ region }) => region ?? []))];
     const where = nodes.length > 0 ? ` on node ${nodes.join(' and ')}` : '';
-    const advice =
-      nodes.length > 0
-        ? '. A clone, restore or adoption has to wait until it is back or replaced'
-        : '';
+    const advice = nodes.length > 0 ? '; retry when it is back or replaced' : '';
     const who = `member ${unreachable.map(({ place: slot }) => slot).join(' and ')}${where}`;
-    throw new TenantError(
+    throw new UnreachableSlots(
       'not-ready',
       `cannot check whether ${id} already has data: no response from ${who}${advice}`,
     );

@@ -9,9 +9,10 @@ import { envFor, type Tenant } from '../rows/record.ts';
 import type { Precondition } from './change.ts';
 import { replaceableRecord } from './current.ts';
 import { noSuchTenant, TenantError } from './errors.ts';
+import { chooseFounders, findOutage, haveJoined } from './founders.ts';
 import { checkReplaceable, replaceTenant } from './replace.ts';
 import type { OperationResult } from './steps.ts';
-import { discardSuccessor, reserveSuccessor, successorOf } from './successor.ts';
+import { discardSuccessor, reservedMs, reserveSuccessor, successorOf } from './successor.ts';
 
 export interface EmptyingSpec {
   readonly reason: 'replace' | 'delete' | 'purge';
@@ -66,9 +67,14 @@ async function createSuccessorGroup(
   successor: Tenant,
   { migration }: EmptyingSpec,
 ): Promise<void> {
-  await reserveSuccessor(context, successor);
+  const outage = await findOutage(context.env);
+  const founding = outage ? await chooseFounders(context.env, successor, outage) : undefined;
+  await reserveSuccessor(context, successor, reservedMs, { founding });
+  if (founding && !(await haveJoined(context.env, successor.id, founding.founders)))
+    throw new Unfinished('a founding member of its successor is unavailable');
   const regionalContext = { ...context, env: envFor(context.env, successor) };
-  if (successor.regions.length > 0) await createObjectsInRegions(regionalContext, successor.id);
+  if (successor.regions.length > 0 && !founding)
+    await createObjectsInRegions(regionalContext, successor.id);
   await requireLeader(regionalContext, successor.id);
   if (migration === undefined) return;
   const { clusterId, source } = migration;

@@ -5,6 +5,9 @@
  *    a tombstone that names these founders, so slot 1 never creates a group for the ID.
  * 2. The registry commits the founders with the tenant's record.
  * 3. Each founder receives the birth record. It names their incarnations, so this step can be repeated.
+ *
+ * A group that starts from a snapshot has one founder, which creates the group when it has the whole snapshot. Its
+ * record never has both `founders` and the state `creating`, for which any version would run step 3.
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import {
@@ -19,13 +22,15 @@ import {
 } from '../../api/cluster/node-list.ts';
 import { pingAllNodes } from '../../api/cluster/nodes.ts';
 import { type BirthAnswer, BirthAnswerSchema, BirthQuestionSchema } from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+import { foundingSlots, informedSlotsMin } from '../../api/limits.ts';
 import { memberPaths, type TenantId } from '../../api/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { randomId } from '../../group/snapshot/write.ts';
+import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
+import { moveGroup } from '../members/group-move.ts';
 import type { ControlContext } from '../registry.ts';
 import { hasLostOpening } from '../rows/outdated.ts';
 import {
@@ -76,6 +81,12 @@ export function reachableSlots(env: ControlEnv, id: TenantId, { up }: Outage): n
   return [...foundingSlots, ...furtherSlots(env)].filter(isUp);
 }
 
+/** The number of voters that a group can grow to. Its members cannot change without enough founding slots. */
+export function reachableSize(env: ControlEnv, id: TenantId, outage: Outage): number {
+  const founding = reachableSlots(env, id, outage).filter((slot) => slot <= foundingSlots.length);
+  return founding.length >= informedSlotsMin ? outage.up.length : 1;
+}
+
 /** Returns the responses in the order of `slots`. Throws Unfinished unless all slots respond. */
 export function querySlots(
   env: ControlEnv,
@@ -101,19 +112,29 @@ export function querySlots(
   );
 }
 
-/**
- * Step 1. The tenant's ID must not have been shared yet. Returns the fields for its record. Throws
- * Unfinished.
- */
+/** The fields that step 1 adds to the tenant's record. */
+export interface Founding extends Pick<TenantRecord, 'placement' | 'isResizing'> {
+  readonly founders: Founders;
+}
+
+/** The slot that gets a snapshot, or undefined for slot 1. */
+export const receiverOf = (founders: Founders | undefined) => founders?.voters[0]?.place;
+
+/** Why an appointed founder refuses its snapshot. */
+export const founderLostReason = (name: string) =>
+  `the node that was to receive the data of ${name} has lost its storage, has left, or runs 0.6.0 or older; retry, and if that fails too, wait until all nodes are up`;
+
+/** Step 1. The tenant's ID must not have been shared yet. Throws Unfinished. */
 export async function chooseFounders(
   env: ControlEnv,
   { id, size, regions }: Tenant,
   outage: Outage,
-): Promise<Pick<TenantRecord, 'founders' | 'placement' | 'isResizing'>> {
+  start: 'empty' | 'snapshot' = 'empty',
+): Promise<Founding> {
   if (outage.up.length <= outage.down.length)
     throw new Unfinished('a majority of the nodes is unreachable');
   const reachable = reachableSlots(env, id, outage);
-  const slots = onePerNode(env, id, reachable).slice(0, size);
+  const slots = onePerNode(env, id, reachable).slice(0, start === 'empty' ? size : 1);
   if (slots.length === 0) throw new Unfinished(`no slot of ${id} is reachable`);
   const offers = await querySlots(env, id, slots, {});
   const founders: Founders = {
@@ -151,11 +172,16 @@ export async function startFounders(
   ] as const;
   const next = { ...record, ...start, tenant, due: firstDue(tenant) };
   const written = await writeRecord(context, record, next, { put });
-  if (await haveJoined(env, tenant.id, start.founders as Founders)) return written;
+  if (await haveJoined(env, tenant.id, start.founders)) return written;
   throw new Unfinished(`a founding member of ${tenant.name} is unavailable`);
 }
 
-async function haveJoined(env: ControlEnv, id: TenantId, founders: Founders): Promise<boolean> {
+/** Step 3. Returns whether all founders are members of the group. */
+export async function haveJoined(
+  env: ControlEnv,
+  id: TenantId,
+  founders: Founders,
+): Promise<boolean> {
   const { groupId, rulesVersion, voters } = founders;
   const birth = {
     groupId,
@@ -171,16 +197,28 @@ async function haveJoined(env: ControlEnv, id: TenantId, founders: Founders): Pr
   return replies?.every(hasJoined) ?? false;
 }
 
-/** A tenant gets its remaining members once each of them can have its node. Throws Unfinished until then. */
+/**
+ * Gives the tenant a member on each node that is up. It gets the remaining members once each of them can have its
+ * node. Throws Unfinished until then.
+ */
 export async function requireNodesToGrow(
-  { env }: ControlContext,
+  context: ControlContext,
   { tenant, founders, isResizing }: TenantRecord,
 ): Promise<void> {
-  if (!founders || !isResizing || founders.voters.length >= tenant.size) return;
-  const { up, down } = await probeNodes(env);
-  if (down.length === 0 || up.length >= tenant.size) return;
-  const members = `${founders.voters.length} of its ${tenant.size} members`;
+  const { id, name, size, revision } = tenant;
+  if (!founders || !isResizing || founders.voters.length >= size) return;
+  const outage = await probeNodes(context.env);
+  const { up, down } = outage;
+  if (down.length === 0 || up.length >= size) return;
+  let count = founders.voters.length;
+  const countVoters = async () => newestOf(await groupStatus(context.env, id))?.voters.length ?? 0;
+  const reachable = reachableSize(context.env, id, outage);
+  if (count < reachable) count = await countVoters();
+  if (count < reachable) {
+    await moveGroup(context, id, { size, name, skipsDownNodes: true }, revision);
+    count = await countVoters();
+  }
   throw new Unfinished(
-    `${tenant.name} has ${members}, and is waiting for ${namesOf(down)} to return`,
+    `${name} has ${count} of its ${size} members, and is waiting for ${namesOf(down)} to return`,
   );
 }

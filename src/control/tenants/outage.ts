@@ -6,12 +6,20 @@
 import { isInherited } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../api/gen/peer_pb.js';
+import { groupStatus, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { isSpread } from '../nodes/spread.ts';
 import { type ControlContext, implicitKey, readRow } from '../registry.ts';
-import type { Tenant, TenantRecord } from '../rows/record.ts';
+import type { Tenant } from '../rows/record.ts';
 import { hasDataError, TenantError } from './errors.ts';
-import { chooseFounders, namesOf, type Outage, querySlots, reachableSlots } from './founders.ts';
+import {
+  chooseFounders,
+  type Founding,
+  namesOf,
+  type Outage,
+  querySlots,
+  reachableSlots,
+} from './founders.ts';
 import { firstIdOf, rememberId } from './names.ts';
 
 /** Checks that no implicit tenant can serve the name when the nodes return. It writes nothing. Throws TenantError. */
@@ -60,14 +68,21 @@ export async function prepareInOutage(
   tenant: Tenant,
   outage: Outage,
   isRetired: boolean,
-): ReturnType<typeof chooseFounders> {
+  start: 'empty' | 'snapshot' = 'empty',
+): Promise<Founding> {
   try {
-    const start = await chooseFounders(context.env, tenant, outage);
+    const founding = await chooseFounders(context.env, tenant, outage, start);
     if (!isRetired) await retireName(context, tenant.name, outage);
-    return start;
+    return founding;
   } catch (error) {
     return refuse(tenant.name, outage, error);
   }
+}
+
+/** For a caller that has chosen the founders long before it writes the record. Throws TenantError. */
+export async function claimNameInOutage(context: ControlContext, name: string, outage: Outage) {
+  await checkNameInOutage(context, name, outage);
+  await retireName(context, name, outage).catch((error) => refuse(name, outage, error));
 }
 
 /** Leaves deletion tombstones under the name, which prevent an implicit tenant and send routers to the registry. */
@@ -83,14 +98,14 @@ async function retireName(context: ControlContext, name: string, outage: Outage)
   }
 }
 
-/** Called once the tenant of `initial` is active. Returns it with a warning if it lacks members. */
+/** Called once the tenant is active. */
 export async function concludeInOutage(
   { env }: ControlContext,
-  initial: TenantRecord,
   tenant: Tenant,
-  { outage, isRetired }: { readonly outage: Outage; readonly isRetired: boolean },
-): Promise<Tenant> {
-  const { id, name, size } = tenant;
+  outage: Outage,
+  isRetired: boolean,
+): Promise<void> {
+  const { id, name } = tenant;
   rememberId(tenant);
   if (!isRetired) {
     // This lets a router repeat its first request for the name. Without it, that request fails with 503.
@@ -98,9 +113,26 @@ export async function concludeInOutage(
     const slots = reachableSlots(env, firstIdOf(name), outage);
     await querySlots(env, firstIdOf(name), slots, request).catch(() => {});
   }
-  if (!initial.isResizing || id !== initial.tenant.id) return tenant;
-  const members = `${initial.founders?.voters.length} of its ${size} members`;
-  return { ...tenant, warning: `${name} has ${members} while ${namesOf(outage.down)} is down` };
+}
+
+/** Returns a warning unless the tenant has all its voters. */
+export function missingMembers(
+  { name, size }: Pick<Tenant, 'name' | 'size'>,
+  voters: number,
+  { down }: Outage,
+) {
+  if (voters >= size) return {};
+  return { warning: `${name} has ${voters} of its ${size} members while ${namesOf(down)} is down` };
+}
+
+/** Adds that warning, with the number of voters that the group reports. */
+export async function withMissingMembers(
+  { env }: ControlContext,
+  tenant: Tenant,
+  outage: Outage,
+): Promise<Tenant> {
+  const voters = newestOf(await groupStatus(env, tenant.id))?.voters.length ?? 0;
+  return { ...tenant, ...missingMembers(tenant, voters, outage) };
 }
 
 function refuse(name: string, { down }: Outage, error: unknown): never {

@@ -6,14 +6,16 @@ import { configOf } from '../../api/config.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
 import { Conflict, type ControlContext, readRow, tenantKey } from '../registry.ts';
-import { retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
+import { type Founders, retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { firstDue } from '../rows/records.ts';
 import { replaceableRecord } from './current.ts';
 import { TenantError } from './errors.ts';
 import type { Replaced } from './fence.ts';
+import type { Founding, Outage } from './founders.ts';
 import { firstIdOf, rememberId } from './names.ts';
+import { claimNameInOutage, concludeInOutage, prepareInOutage } from './outage.ts';
 import { checkReplaced, replaceTenant } from './replace.ts';
-import { finishCreation, tryStep } from './steps.ts';
+import { finishChange, finishCreation, tryStep } from './steps.ts';
 import { discardSuccessor, reservedMs, reserveSuccessor } from './successor.ts';
 import { takeName } from './take-name.ts';
 
@@ -24,7 +26,11 @@ export class RestoredName {
   /** The tenant that has the name, if any. */
   private readonly present: TenantRecord | null;
   private readonly ifEmpty: boolean;
+  /** Set if a node that slot 1 needs is down. The tenant's ID must then be new and random. */
+  readonly outage: Outage | null;
+  private founding: Founding | undefined;
   private reserved: TenantRecord | null = null;
+  private wasRetired = true;
   /** The tenant that `afterBirth` has replaced. */
   replaced: Replaced | undefined;
   /** The group has the name, but may refuse requests until the tenant's job has opened it. */
@@ -34,16 +40,29 @@ export class RestoredName {
     context: () => ControlContext,
     tenant: Tenant,
     present: TenantRecord | null,
-    { ifEmpty }: { readonly ifEmpty: boolean },
+    { ifEmpty, outage }: { readonly ifEmpty: boolean; readonly outage: Outage | null },
   ) {
     this.context = context;
     this.tenant = tenant;
     this.present = present;
     this.ifEmpty = ifEmpty;
+    this.outage = outage;
+  }
+
+  get founders(): Founders | undefined {
+    return this.founding?.founders;
+  }
+
+  /** During an outage, appoints the slot that gets the snapshot. Throws TenantError. */
+  async beforeUpload(): Promise<void> {
+    const { tenant, outage } = this;
+    // The name is left alone until the snapshot has proved to be complete.
+    if (outage)
+      this.founding = await prepareInOutage(this.context(), tenant, outage, true, 'snapshot');
   }
 
   async beforeBirth(): Promise<void> {
-    const { tenant, present } = this;
+    const { tenant, present, outage, founding } = this;
     const { name, id } = tenant;
     const context = this.context();
     // Clients find this group without the registry, so it is never wiped.
@@ -55,11 +74,14 @@ export class RestoredName {
       // Adopting an implicit tenant changes neither its ID nor its revision.
       const fields = ['id', 'revision', 'created_at'] as const;
       if (fields.some((field) => current?.[field] !== present.tenant[field])) throw changed;
-      await reserveSuccessor(context, tenant);
+      await reserveSuccessor(context, tenant, reservedMs, { founding });
       return;
     }
     const retired = await readRow(context, retiredKey(name));
+    this.wasRetired = retired !== null;
+    if (outage && retired === null) await claimNameInOutage(context, name, outage);
     this.reserved = await reserveSuccessor(context, tenant, reservedMs, {
+      founding,
       unchanged: [
         [tenantKey(name), 0n],
         [retiredKey(name), retired?.modRevision ?? 0n],
@@ -97,13 +119,15 @@ export class RestoredName {
   }
 
   private async takeFreeName(): Promise<void> {
-    const { tenant, reserved } = this;
+    const { reserved, outage, founding } = this;
+    // Any version would start the founders of a tenant that is being created, and without the snapshot.
+    const tenant: Tenant = founding ? { ...this.tenant, state: 'active' } : this.tenant;
     const { name, id, size } = tenant;
     const flags = { isResizing: size > 1, growsWithNodes: size === 1, stateBefore: null };
     const record = await takeName(
       this.context(),
       reserved,
-      { tenant, due: firstDue(tenant), ...flags },
+      { tenant, due: firstDue(tenant), ...flags, ...founding },
       {
         unchanged: reserved ? [] : [[retiredKey(name), 0n]],
         audit: ['tenant-restore', name, { id }],
@@ -112,7 +136,12 @@ export class RestoredName {
       if (!(error instanceof Conflict)) throw error;
       throw new TenantError('exists', `${name} was created during the restore`);
     });
-    const { isFinished } = await tryStep(this.context(), record, finishCreation);
+    if (outage) await concludeInOutage(this.context(), tenant, outage, this.wasRetired);
+    const { isFinished } = await tryStep(
+      this.context(),
+      record,
+      outage ? finishChange : finishCreation,
+    );
     // Otherwise this router would send its next request to the name's purged group.
     if (isFinished) rememberId(tenant);
   }

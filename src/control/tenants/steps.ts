@@ -66,7 +66,7 @@ export async function finishCreation(
   const founded = await startFounders(context, initial);
   const { tenant } = founded;
   const regionalContext = { ...context, env: envFor(context.env, tenant) };
-  if (tenant.regions.length > 0 && !founded.founders)
+  if (tenant.regions.length > 0 && !founded.founders && !founded.copy?.founders)
     await createObjectsInRegions(regionalContext, tenant.id);
   const record = await copyKeys(context, founded);
   await requireLeader(regionalContext, tenant.id);
@@ -77,7 +77,8 @@ export async function finishCreation(
   // The tenant serves while its replicas join, and so does a copy, which begins with one member.
   const lacksNodes = record.founders !== undefined && record.isResizing;
   const due = lacksNodes ? dueKey(jobTimeMs(), tenant.id) : firstDue(active);
-  const growing = { ...record, tenant: active, due, copy: undefined };
+  const founders = record.founders ?? record.copy?.founders;
+  const growing = { ...record, tenant: active, due, founders, copy: undefined };
   const written = await writeRecord(context, record, growing);
   if (!lacksNodes) await tryStep(context, written, finishChange);
   return active;

@@ -13,6 +13,7 @@ import { type ControlContext, ignoreConflict, type RegistryChange } from '../reg
 import { deletedKey, originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
+import type { Founding } from './founders.ts';
 import { newDefaultId, newIdIn } from './names.ts';
 import { beginPurge, finishPurge, tryStep } from './steps.ts';
 
@@ -41,7 +42,10 @@ export async function reserveSuccessor(
   context: ControlContext,
   tenant: Tenant,
   keepMs = reservedMs,
-  change: Partial<RegistryChange> = {},
+  {
+    founding,
+    ...change
+  }: Partial<RegistryChange> & { readonly founding?: Founding | undefined } = {},
 ): Promise<TenantRecord> {
   const existing = await readRecord(context, deletedKey(tenant.id));
   if (existing?.tenant.state === 'purging')
@@ -60,6 +64,7 @@ export async function reserveSuccessor(
     isResizing: tenant.size > 1,
     growsWithNodes: false,
     stateBefore: tenant.state === 'suspended' ? 'suspended' : 'active',
+    ...founding,
   } as const;
   const none = { tenant: deleted, due: null, modRevision: 0n };
   return writeRecord(context, existing ?? none, reserved, change);

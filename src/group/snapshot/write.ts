@@ -75,11 +75,12 @@ export async function sendSnapshot<Progress extends Transfer>(
   tenant: TenantId,
   from: Progress,
   source: SnapshotSource<Partial<Progress>>,
+  place: number = foundingSlots[0],
 ): Promise<SendResult<Progress>> {
   let progress = from;
   const runStep = async (step: RestoreStep): Promise<SendResult<Progress>> => {
     try {
-      return resultOf(await sendStep(env, tenant, from.group, step), progress);
+      return resultOf(await sendStep(env, tenant, from.group, step, { place }), progress);
     } catch (error) {
       if (!(error instanceof MemberUnreachableError)) throw error;
       if (step.case === 'commit')
@@ -119,16 +120,21 @@ function resultOf<Progress>(reply: RestoreReply, progress: Progress): SendResult
     case Outcome.UNREACHABLE:
       return { kind: 'unavailable', cause: 'unreachable', detail: detail || unreachable, progress };
     default: {
-      const detail = 'member 1 runs an incompatible version';
+      const detail = 'the first member runs an incompatible version';
       return { kind: 'unavailable', cause: 'incompatible', detail, progress };
     }
   }
 }
 
 /** If this call is lost, the next transfer clears the frames, or the member does after an hour. */
-export async function abandonTransfer(env: GroupEnv, tenant: TenantId, group: string) {
+export async function abandonTransfer(
+  env: GroupEnv,
+  tenant: TenantId,
+  group: string,
+  place: number = foundingSlots[0],
+) {
   const step = { case: 'abandon', value: true } as const;
-  await sendStep(env, tenant, group, step, { attempts: 1 }).catch(() => {});
+  await sendStep(env, tenant, group, step, { attempts: 1, place }).catch(() => {});
 }
 
 /** Sends one step, with retries. Throws MemberUnreachableError. */

@@ -11,7 +11,7 @@ import {
   SuccessionSchema,
   Tombstone_Kind,
 } from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+import { foundingSlots, informedSlotsMin } from '../../api/limits.ts';
 import { assignedRegion, hintsIn, type LocationHint } from '../../api/location-hints.ts';
 import type { TenantId } from '../../api/member.ts';
 import { hintsOfSlot } from '../../api/spread.ts';
@@ -24,11 +24,6 @@ import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 
 const queryTimeoutMs = 2_000;
-/**
- * This many founding slots must know where the group is before its members change, because any one
- * of them may lose its storage.
- */
-export const informedSlotsMin = 2;
 /** Retries cover a slot that does not know yet that it was removed. */
 const queryAttempts = 8;
 export const retryDelayMs = 250;

@@ -55,15 +55,36 @@ export class Founder {
   async checkUnused(step: 'upload' | 'birth'): Promise<'fresh' | 'exists' | 'unreachable'> {
     this.state.ensureIdentity();
     if (!(await this.platform.mayFound())) return 'unreachable';
+    const isAppointed = this.appointedGroup !== null;
+    const found = isAppointed ? 'fresh' : await this.lookForGroup();
+    if (found !== 'fresh') return found;
+    // The ID is reserved only after the upload. A held tenant waits for exactly this snapshot.
+    const verdict = step === 'birth' ? await this.verdict() : 'allowed';
+    if (verdict === 'gone') return 'exists';
+    const isStaying = isAppointed ? !this.platform.isLeaving() : this.areStaying([1]);
+    return verdict !== 'unknown' && isStaying ? 'fresh' : 'unreachable';
+  }
+
+  /**
+   * The ID of the group that this slot alone may create from a snapshot, or null. The control plane
+   * appoints a slot while a node is down (control/tenants/founders.ts).
+   */
+  get appointedGroup(): string | null {
+    const { incarnation, tombstone } = this.state.identity ?? {};
+    if (tombstone?.kind !== Tombstone_Kind.ELSEWHERE) return null;
+    const [founder, ...others] = tombstone.members?.voters ?? [];
+    const isSelf = founder?.place === this.platform.slot && founder.incarnation === incarnation;
+    return isSelf && others.length === 0 ? tombstone.groupId : null;
+  }
+
+  private async lookForGroup(): Promise<'fresh' | 'exists' | 'unreachable'> {
+    // Another slot gets a snapshot only as the appointed founder, so this one has lost its data since.
+    if (this.platform.slot !== 1) return 'exists';
     const responses = [...(await this.query(foundingSlots)).values()];
     const additional = await this.query(this.platform.furtherSlots());
     if (knownGroup([...responses, ...additional.values()])) return 'exists';
     const isFresh = responses.every((response) => response?.state.case === 'incarnation');
-    if (!isFresh || !this.hasEnoughNodes(additional)) return 'unreachable';
-    // The ID is reserved only after the upload. A held tenant waits for exactly this snapshot.
-    const verdict = step === 'birth' ? await this.verdict() : 'allowed';
-    if (verdict === 'gone') return 'exists';
-    return verdict !== 'unknown' && this.areStaying([1]) ? 'fresh' : 'unreachable';
+    return isFresh && this.hasEnoughNodes(additional) ? 'fresh' : 'unreachable';
   }
 
   private async checkAndCreate(size: number): Promise<MemberReply | null> {

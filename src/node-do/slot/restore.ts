@@ -1,6 +1,6 @@
 /**
- * Restores a tenant from a snapshot (docs/operate/backups.md), in slot 1, before its group is created. The
- * chunks fill staging tables next to those of an empty state machine. The last step installs them
+ * Restores a tenant from a snapshot (docs/operate/backups.md), in slot 1 or in an appointed slot (founder.ts),
+ * before its group is created. The chunks fill staging tables next to those of an empty state machine. The last step installs them
  * and creates a group with this one member, in one transaction. Until then the slot counts as
  * uninitialized.
  *
@@ -59,6 +59,10 @@ export class Restore {
     return !this.state.identity?.birth && !this.state.identity?.tombstone;
   }
 
+  private get mayReceive(): boolean {
+    return this.isFresh || this.founder.appointedGroup !== null;
+  }
+
   get isInProgress(): boolean {
     return this.lastRequestAt !== null && this.platform.now() - this.lastRequestAt < inProgressMs;
   }
@@ -67,7 +71,7 @@ export class Restore {
     if (step.case === 'inspect')
       return create(RestoreReplySchema, { outcome: Outcome.DONE, occupant: occupant(this.state) });
     if (step.case === 'vacate') return this.vacate(step.value);
-    if (!this.isFresh) return this.replyIfUsed(id);
+    if (!this.mayReceive) return this.replyIfUsed(id);
     switch (step.case) {
       case 'begin':
         return this.begin(id);
@@ -121,7 +125,7 @@ export class Restore {
       });
       if (ready) return restoreReply(Outcome.DONE);
       await this.platform.yieldTurn();
-      if (!this.isFresh) return this.replyIfUsed(id);
+      if (!this.mayReceive) return this.replyIfUsed(id);
     }
     return restoreReply(Outcome.FORGOTTEN);
   }
@@ -130,7 +134,7 @@ export class Restore {
   private async chunks(id: string, { number, data }: RestoreChunk): Promise<RestoreReply> {
     for (const [at, chunk] of data.entries()) {
       if (at > 0) await this.platform.yieldTurn();
-      if (!this.isFresh) return this.replyIfUsed(id);
+      if (!this.mayReceive) return this.replyIfUsed(id);
       const reply = this.chunk(id, number + at, chunk);
       if (reply.outcome !== Outcome.DONE) return reply;
     }
@@ -165,13 +169,14 @@ export class Restore {
     const machine = this.staged();
     const isComplete = machine?.receiving?.id === id && machine.receiving.cursor === String(chunks);
     if (!machine || !isComplete) return restoreReply(Outcome.FORGOTTEN);
+    const groupId = this.founder.appointedGroup ?? id;
     let birth: BirthRecord | undefined;
     const reply = this.attempt(() => {
       machine.completeReceive();
       machine.install(Number(bumpRevision));
       machine.renewSecret(this.newSecret());
       machine.addServiceRecords(tokens, settings);
-      birth = recordRestored(this.state, id, machine.appliedIndex, options);
+      birth = recordRestored(this.state, groupId, machine.appliedIndex, options);
     });
     if (!birth || reply.outcome !== Outcome.DONE) return reply;
     this.machine = null;
@@ -210,7 +215,7 @@ export class Restore {
     this.write(() => machine.abandonReceive());
     await inPages(this.platform, this.clearing(machine), () => this.machine === machine);
     // Another attempt, or a group, may have begun meanwhile.
-    if (this.lastRequestAt === null && this.isFresh) this.platform.setAlarm(null);
+    if (this.lastRequestAt === null && this.mayReceive) this.platform.setAlarm(null);
   }
 
   private *clearing(machine: StateMachine): Generator<void, void> {
@@ -233,7 +238,7 @@ export class Restore {
   private async refusal(id: string, step: 'upload' | 'birth'): Promise<RestoreReply | null> {
     const state = await this.founder.checkUnused(step);
     // Other events ran while the slots were queried.
-    if (!this.isFresh) return this.replyIfUsed(id);
+    if (!this.mayReceive) return this.replyIfUsed(id);
     if (state === 'exists') return restoreReply(Outcome.BORN);
     return state === 'unreachable' ? restoreReply(Outcome.UNREACHABLE) : null;
   }
@@ -241,7 +246,7 @@ export class Restore {
   /** Returns null if no attempt has left data here. */
   private staged(): StateMachine | null {
     const { platform, code } = this.state;
-    if (!this.isFresh || !StateMachine.exists(platform.sql)) return null;
+    if (!this.mayReceive || !StateMachine.exists(platform.sql)) return null;
     this.machine ??= StateMachine.open(platform.sql, {}, code.rules);
     return this.machine;
   }
@@ -256,7 +261,8 @@ export class Restore {
       return restoreReply(Outcome.DONE);
     } catch (error) {
       if (isInvalidData(error)) return restoreReply(Outcome.UNREADABLE, String(error));
-      return restoreReply(Outcome.UNREACHABLE, `member 1 could not store the snapshot: ${error}`);
+      const detail = `member ${this.platform.slot} could not store the snapshot: ${error}`;
+      return restoreReply(Outcome.UNREACHABLE, detail);
     }
   }
 

@@ -96,7 +96,7 @@ export async function serveDrillRestore(
     { frames, refuse: (refusal) => refusal },
     { bump_revision: null, replace: false },
     keepGoing,
-    new RestoredName(() => withOwnDeadline(call), copy, null, { ifEmpty: true }),
+    new RestoredName(() => withOwnDeadline(call), copy, null, { ifEmpty: true, outage: null }),
   );
   return response.ok ? json({ name: copy.name }, noStore, 201) : response;
 }

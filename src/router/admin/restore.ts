@@ -25,8 +25,9 @@ import {
   type TenantRecord,
 } from '../../control/rows/record.ts';
 import { readRecord } from '../../control/rows/records.ts';
-import { countVoters, newTenant } from '../../control/tenants/create.ts';
+import { countVoters, tenantForFreeName, UnreachableSlots } from '../../control/tenants/create.ts';
 import { replaceableRecord } from '../../control/tenants/current.ts';
+import { findOutage, type Outage } from '../../control/tenants/founders.ts';
 import { firstIdOf } from '../../control/tenants/names.ts';
 import { checkReplaceable } from '../../control/tenants/replace.ts';
 import { RestoredName } from '../../control/tenants/restored-name.ts';
@@ -90,7 +91,7 @@ export async function restoreAsOperator(
     // A name that has no group yet needs no record. A tenant that clients have only read from can
     // be replaced.
     const mayReplace = tenantPattern.test(site.name) && (!isDefault || rights === 'operator');
-    if (!mayReplace || !(await wasUsed(env, site.name))) return null;
+    if (!mayReplace || !(await needsRecord(env, site.name))) return null;
   }
   return serveTable(find, request, env, systemTenant, site, runtime);
 }
@@ -126,8 +127,13 @@ export async function restoreAsClient(
   runtime: RequestRuntime,
 ): Promise<Response | null> {
   if (!isAuthorized(request, env) || isCustomer(credentialsOf(request, env))) return null;
-  if (!(await wasUsed(env, site.name))) return null;
+  if (!(await needsRecord(env, site.name))) return null;
   return serveTable(findForClient, request, env, systemTenant, site, runtime);
+}
+
+/** Whether the restored group cannot have the name as its ID. */
+async function needsRecord(env: RouterEnv, name: string): Promise<boolean> {
+  return (await wasUsed(env, name)) || (await findOutage(env)) !== null;
 }
 
 async function wasUsed(env: RouterEnv, name: string): Promise<boolean> {
@@ -199,7 +205,12 @@ async function restoreNamed(
   const name = tenantNameOf(raw);
   // The upload may take a long time, so each step gets its own deadline.
   const call = () => ({ ...original, deadline: startDeadline(stepMs, steadyMs()) });
-  const record = await replaceableRecord(call(), name);
+  const outage = await findOutage(original.env);
+  const record = await replaceableRecord(call(), name).catch((error) => {
+    // `tenantForFreeName` decides whether the nodes that are down may hide an implicit tenant.
+    if (outage && error instanceof UnreachableSlots && name !== defaultTenant) return null;
+    throw error;
+  });
   check?.(record);
   if (record !== null) {
     const { id } = record.tenant;
@@ -212,14 +223,15 @@ async function restoreNamed(
         keepGoing,
       );
     await checkReplaceable(call(), record);
-    if (!query.replace) await checkEmpty(call(), record.tenant);
+    if (!query.replace) await checkEmpty(call(), record.tenant, outage);
   }
   const tenant = record
     ? successorOf(record.tenant)
-    : await tenantToCreate(call(), name, inherited);
+    : await tenantToCreate(call(), name, inherited, outage);
   await closePredecessors(call(), tenant);
   const restored = { ...original, env: envFor(original.env, tenant), tenant: tenant.id };
-  const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace });
+  const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace, outage });
+  await hooks.beforeUpload();
   return restoreTenant(restored, openSource(), query, keepGoing, hooks);
 }
 
@@ -227,18 +239,23 @@ async function tenantToCreate(
   call: Call,
   name: string,
   { jurisdiction, origin }: Inherited,
+  outage: Outage | null,
 ): Promise<Tenant> {
   const retired = await readRow(call, retiredKey(name));
   const spec = { labels: {}, adopt: false, ...(jurisdiction && { jurisdiction }) };
   return {
-    ...(await newTenant(call, name, spec, retired !== null)),
+    ...(await tenantForFreeName(call, name, spec, retired !== null, outage)),
     default_history: undefined,
     ...(origin && { origin }),
   };
 }
 
 /** Fails early to avoid a useless upload. The fence makes the final decision. Throws Refusal. */
-async function checkEmpty(call: Call, { name, id, state }: Tenant): Promise<void> {
+async function checkEmpty(
+  call: Call,
+  { name, id, state }: Tenant,
+  outage: Outage | null,
+): Promise<void> {
   const needs = configOf(call.env).apiToken ? '' : ', which requires API_TOKEN';
   const refuse = (reason: string) =>
     new Refusal(
@@ -246,6 +263,8 @@ async function checkEmpty(call: Call, { name, id, state }: Tenant): Promise<void
       `${name} ${reason}; restore under a different name, or replace it with --replace (replace=1)${needs}`,
     );
   if (state !== 'active') throw refuse(`is ${state}`);
+  // This check queries every slot.
+  if (outage) return;
   const isUsed = await hasData(call, id).catch((error) => {
     throw new Refusal('not-ready', `cannot check whether ${name} is empty: ${error.message}`);
   });

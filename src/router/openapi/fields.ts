@@ -208,7 +208,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   waiting: 'The number of waiting clients',
   wanted: 'The IDs of the members that should vote once they are reachable',
   warning:
-    'A warning about the chosen regions or history, or the reason why local reads are not on yet',
+    'A warning about missing members, lost tokens or the chosen regions or history, or the reason why local reads are not on yet',
   who: 'The caller: `operator`, `user:…`, `person:…` or `token:…`. Empty for an anonymous caller',
   write: 'The keys that you can write',
 

@@ -3,11 +3,10 @@
  * nodes are still down, and ends with all listed nodes running.
  */
 import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/api/cluster/node-list.ts';
-import { foundingSlots } from '../../../src/api/limits.ts';
+import { foundingSlots, informedSlotsMin } from '../../../src/api/limits.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../../src/api/member.ts';
 import { desiredVoters } from '../../../src/control/placement.ts';
 import { beginRebuild, finishRebuild } from '../../../src/control/rebuild/cluster.ts';
-import { informedSlotsMin } from '../../../src/node-do/peers/slot-client.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
 import { access, keys, throughEveryRouter, withTraffic } from './clients.ts';

@@ -12,6 +12,7 @@ import {
   furtherSlots,
   haveNodesChanged,
   isInherited,
+  isLeaving,
   isOnRemovedNode,
   isRemoved,
   joinedNodes,
@@ -366,6 +367,7 @@ export class Sites extends Deployment {
       mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
       furtherSlots: () => furtherSlots(env),
       founderSlots: () => founderSlots(env, id),
+      isLeaving: () => isLeaving(env),
       isInherited: () => isInherited(env, id, instance.slot),
       isOnRemovedNode: (slot) => isOnRemovedNode(env, id, slot),
       returnCheck: {

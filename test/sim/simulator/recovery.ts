@@ -4,9 +4,8 @@
  * retries the command at the survivor until it succeeds.
  */
 
-import { foundingSlots } from '../../../src/api/limits.ts';
+import { foundingSlots, informedSlotsMin } from '../../../src/api/limits.ts';
 import { incarnationOf, slotOf } from '../../../src/node-do/ids.ts';
-import { informedSlotsMin } from '../../../src/node-do/peers/slot-client.ts';
 import { writeRefusal } from '../../../src/node-do/write-refusals.ts';
 import { allMembers } from '../../../src/raft/configuration.ts';
 import type { MemberId } from '../../../src/raft/types.ts';

@@ -8,7 +8,15 @@ import type { PointInTime } from '../../../api/util/parse-time.ts';
 import { BadSnapshot, callBytes, framesOf } from '../../../backup/format.ts';
 import { inBatches } from '../../../backup/parts.ts';
 import { awaitVoters, expectedVoters, growRestored } from '../../../control/members/restored.ts';
+import type { Founders } from '../../../control/rows/record.ts';
 import { type Replaced, revisionAbove } from '../../../control/tenants/fence.ts';
+import {
+  founderLostReason,
+  type Outage,
+  reachableSize,
+  receiverOf,
+} from '../../../control/tenants/founders.ts';
+import { missingMembers } from '../../../control/tenants/outage.ts';
 import { TimeIsUp } from '../../../group/deadline.ts';
 import { groupSize, type KeepAlive } from '../../../group/env.ts';
 import { type OpenBackup, openBackup } from '../../../group/snapshot/read.ts';
@@ -88,6 +96,9 @@ export interface RestoreHooks {
   readonly replaced?: Replaced | undefined;
   /** True if the group has replaced a tenant but may not accept requests yet. */
   readonly mayBeClosed?: boolean;
+  /** Both are set if the group starts while a node is down. */
+  readonly outage?: Outage | null;
+  readonly founders?: Founders | undefined;
 }
 
 const noHooks: RestoreHooks = { beforeBirth: async () => {}, afterBirth: async () => {} };
@@ -101,14 +112,14 @@ export async function restoreTenant(
 ): Promise<Response> {
   if (query.replace && hooks === noHooks)
     return source.refuse(problem('permission-denied', replacingDenied));
-  const group = randomId();
+  const group = hooks.founders?.groupId ?? randomId();
   // A failed attempt is cleaned up even if the client has disconnected.
   const work = send(call, group, source, query.bump_revision ?? 0, hooks);
   keepGoing(work.catch(() => {}));
   const restored = await work.catch(errorResponse);
   if (!(restored instanceof Response) && restored.kind === 'done')
     return addMembers(call, group, restored.revision, hooks);
-  return source.refuse(restored instanceof Response ? restored : failureResponse(restored));
+  return source.refuse(restored instanceof Response ? restored : failureResponse(restored, hooks));
 }
 
 /** The source cannot be read twice, so the transfer is never resumed. */
@@ -119,6 +130,7 @@ async function send(
   bump: number,
   hooks: RestoreHooks,
 ): Promise<SendResult<Transfer>> {
+  const slot = receiverOf(hooks.founders);
   let hasBegun = false;
   async function* batches() {
     hasBegun = true;
@@ -127,11 +139,17 @@ async function send(
   const finish = () => hooks.beforeBirth().then(() => ({ bumpRevision: BigInt(bump) }));
   let result: SendResult<Transfer> | undefined;
   try {
-    result = await sendSnapshot(env, tenant, { group, sent: 0 }, { batches: batches(), finish });
+    result = await sendSnapshot(
+      env,
+      tenant,
+      { group, sent: 0 },
+      { batches: batches(), finish },
+      slot,
+    );
   } finally {
     const mayBeFounded = result?.kind === 'unavailable' && result.cause === 'unconfirmed';
     if (hasBegun && result?.kind !== 'done' && !mayBeFounded)
-      await abandonTransfer(env, tenant, group);
+      await abandonTransfer(env, tenant, group, slot);
   }
   if (result.kind === 'done') await hooks.afterBirth();
   return result;
@@ -151,12 +169,17 @@ async function addMembers(
   loaded: number,
   hooks: RestoreHooks,
 ): Promise<Response> {
-  const { replaced } = hooks;
+  const { replaced, outage } = hooks;
   const revision = Math.max(loaded, replaced ? revisionAbove(replaced) : 0);
   const { env, tenant, request } = call;
   const size = groupSize(env, tenant);
   const headers = addRevision({ ...noStore }, tenant, revision);
-  const restored = { group, revision, voters: [foundingSlots[0]], replaced };
+  const restored = {
+    group,
+    revision,
+    voters: [receiverOf(hooks.founders) ?? foundingSlots[0]],
+    replaced,
+  };
   if (hooks.mayBeClosed) {
     const detail = 'the tenant does not accept requests yet; see GET /admin/jobs';
     return json({ ...restored, wanted: restored.voters, detail }, headers, 202);
@@ -165,15 +188,23 @@ async function addMembers(
   const obstacle = hooks === noHooks ? await growRestored(env, tenant, size) : undefined;
   const wanted = expectedVoters(env, tenant, size);
   const count = Math.min(size, wanted.length);
-  const voters = await awaitVoters(env, tenant, count, () => !obstacle && !request.signal?.aborted);
-  if (voters.length >= count) return json({ ...restored, voters }, headers, 201);
+  const reachable = Math.min(count, outage ? reachableSize(env, tenant, outage) : count);
+  const isWanted = () => !obstacle && !request.signal?.aborted;
+  const voters = await awaitVoters(env, tenant, reachable, isWanted);
+  const warning =
+    outage && missingMembers({ name: 'the tenant', size: count }, voters.length, outage);
+  if (voters.length >= reachable) return json({ ...restored, voters, ...warning }, headers, 201);
   const detail = obstacle ?? 'the other members are still being added; see GET /admin/jobs';
   return json({ ...restored, wanted, detail }, headers, 202);
 }
 
-function failureResponse(result: Exclude<SendResult<Transfer>, { kind: 'done' }>): Response {
+function failureResponse(
+  result: Exclude<SendResult<Transfer>, { kind: 'done' }>,
+  { founders }: RestoreHooks,
+): Response {
   switch (result.kind) {
     case 'occupied':
+      if (founders) return problem('not-ready', founderLostReason('the tenant'));
       return problem(
         'tenant-exists',
         'the tenant already exists; if a read has just created it, retry. Otherwise restore the snapshot under a different name, or replace the tenant with --replace (replace=1), which requires API_TOKEN',
