@@ -30,6 +30,8 @@ export interface Group {
   layout: Layout | null;
   /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
+  /** A request from this isolate has succeeded, or has an unknown outcome. This is not a hint. */
+  hasAdmitted: boolean;
   /** Advice for the operator, if the last search for the leader has failed because the Worker is misconfigured. */
   setupAdvice: string;
   /** The size of the replies to recent scans, or null before the first (admission/entrants.ts). */
@@ -121,6 +123,7 @@ export function groupOf(tenant: TenantId): Group {
     searcher: null,
     layout: null,
     isDeleted: false,
+    hasAdmitted: false,
     setupAdvice: '',
     scanBytes: null,
     rateLimitedUntilMs: { requests: 0, renewals: 0 },
@@ -177,4 +180,8 @@ export function suspectAll(): void {
 
 export function isDeleted(tenant: TenantId): boolean {
   return cache().groups.get(tenant)?.isDeleted ?? false;
+}
+
+export function hasAdmitted(tenant: TenantId): boolean {
+  return cache().groups.get(tenant)?.hasAdmitted ?? false;
 }

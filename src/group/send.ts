@@ -61,6 +61,7 @@ export async function sendToLeader(request: GroupRequest): Promise<GroupResult> 
     const { response, servedBy } = first;
     span?.finish(first);
     if (confirmsHint(servedBy, group, hint)) {
+      group.hasAdmitted = true;
       learnFromReply(group, servedBy);
       return { ok: true, response, servedBy, membersMs: nowMs - startedMs };
     }
@@ -119,6 +120,7 @@ export async function sendToGroup(
     ? searchForLeader(request, group, inFlight)
     : sendVia(request, group, via));
   learnFromReply(group, result.servedBy);
+  group.hasAdmitted ||= result.ok || result.outcomeUnknown;
   if (result.ok) return result;
   if (result.error === 'TenantDeleted') group.isDeleted = true;
   if (counted !== null) recordRateLimit(group, result, counted);

@@ -101,6 +101,12 @@ export function witnessesOf(status: GroupStatus): MemberStatus[] {
   return newest ? [...wiped, newest] : wiped;
 }
 
+/** Whether the group serves, as far as its witnesses know. Null if none has responded. */
+export function isOpen(status: GroupStatus): boolean | null {
+  const witnesses = witnessesOf(status);
+  return witnesses.length === 0 ? null : witnesses.every(({ isDeleted }) => !isDeleted);
+}
+
 /** The ID of the tenant that has replaced this one, if any. */
 export function replacedBy(status: GroupStatus): TenantId | undefined {
   return witnessesOf(status).find((member) => member.replacedBy)?.replacedBy;

@@ -7,7 +7,7 @@
  */
 import type { TenantId } from '../api/member.ts';
 import type { GroupEnv } from './env.ts';
-import { type GroupStatus, groupStatus, replacedBy, witnessesOf } from './status.ts';
+import { type GroupStatus, groupStatus, isOpen, replacedBy } from './status.ts';
 
 /**
  * The open group that `id` leads to, which may be `id` itself. Null if none is found. It founds no group.
@@ -23,8 +23,7 @@ export async function followSuccessors(
     visited.add(next);
     const status = await groupStatus(env, next);
     if (next !== id) checkSuccessor?.(status);
-    const witnesses = witnessesOf(status);
-    if (witnesses.length > 0 && witnesses.every(({ isDeleted }) => !isDeleted)) return next;
+    if (isOpen(status)) return next;
     next = replacedBy(status);
   }
   return null;

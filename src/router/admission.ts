@@ -8,13 +8,7 @@ import { dateMs, steadyMs } from '../api/clock.ts';
 import { configOf } from '../api/config.ts';
 import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../api/member.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';
-import {
-  currentIdOf,
-  findHolder,
-  findSuccessor,
-  idOf,
-  nameResolvesTo,
-} from '../control/tenants/names.ts';
+import { currentIdOf, findHolder, idOf, nameResolvesTo } from '../control/tenants/names.ts';
 import { startDeadline } from '../group/deadline.ts';
 import type { KeepAlive } from '../group/env.ts';
 import { certificateOf, logRejection, rejection } from './auth/certificates.ts';
@@ -292,9 +286,7 @@ export async function verifiedClaims(
   // An isolate that resolved the name directly has not learned of the replacement from the old
   // group.
   if (isBound || (tenantPattern.test(tenant) && tenant !== name)) return null;
-  const open = await findSuccessor(env, tenant);
-  // The groups learn of a replacement after the registry.
-  const successor = open === tenant ? ((await findHolder(env, tenant)) ?? tenant) : open;
+  const successor = (await findHolder(env, tenant)) ?? tenant;
   const isNamed = successor !== tenant && (await nameResolvesTo(env, name, successor));
   return isNamed ? { ...claims, tenant: successor } : null;
 }

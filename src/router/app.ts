@@ -14,7 +14,7 @@ import { rpcAt } from '../api/etcd/rpcs.ts';
 import { type TenantId, tenantPattern } from '../api/member.ts';
 import { configureMemory } from '../api/memory/budget.ts';
 import { warnOfLostData } from '../control/backups/round.ts';
-import { cachedIdOf } from '../control/tenants/names.ts';
+import { cachedIdOf, checkForDeletion } from '../control/tenants/names.ts';
 import { countRequest } from '../group/counters.ts';
 import { anonymous, type Credentials } from '../group/credentials.ts';
 import { isDeleted } from '../group/group.ts';
@@ -36,7 +36,14 @@ import { pageNotFound, preflight, redirectTo } from './etcd/headers.ts';
 import { normalizePath } from './etcd/paths.ts';
 import { type Probe, serveHealth, serveLivez, serveReadyz, serveVersion } from './health.ts';
 import { isHost } from './http/host.ts';
-import { confinedSite, type NamedSite, rawPath, rawQuery, siteOf } from './http/path.ts';
+import {
+  confinedSite,
+  type NamedSite,
+  rawPath,
+  rawQuery,
+  selectorOf,
+  siteOf,
+} from './http/path.ts';
 import { hasValidTarget, requestUrl } from './http/target.ts';
 import { skipBody } from './http/upload.ts';
 import { serveMetrics } from './metrics/metrics.ts';
@@ -344,12 +351,19 @@ function unauthenticated(
  * may see.
  */
 function addPublicRoutes(app: RouterApp): void {
-  const probing = (serve: (probe: Probe, check: string | null) => Promise<Response>) =>
-    unauthenticated((incoming) => {
-      const { request, env, site, presented } = incoming;
+  const probing = (serve: (probe: Probe, check: string | null) => Promise<Response>) => {
+    const probe = (incoming: RequestContext, isFirst = true): Response | Promise<Response> => {
+      const { request, env, site, presented, ctx } = incoming;
       const check = site.path.split('/')[2] ?? null;
-      const runProbe = (tenant: TenantId | null, credentials: Credentials | null) =>
-        serve({ request, env, tenant, credentials }, check);
+      const runProbe = async (tenant: TenantId | null, credentials: Credentials | null) => {
+        const response = await serve({ request, env, tenant, credentials }, check);
+        if (tenant === null || credentials === null || !isFirst) return response;
+        // Resolving the tenant again finds the group that has replaced a closed one.
+        if (isDeleted(tenant)) return probe(incoming, false);
+        const checking = checkForDeletion({ env, tenant }, selectorOf(site), response.status);
+        ctx?.waitUntil(checking);
+        return response;
+      };
       // This check is about the node, so it must not wait for the registry to find the caller's tenant.
       if (site.path === '/readyz/serving') return runProbe(null, null);
       if (presented.certificate !== null) {
@@ -363,13 +377,7 @@ function addPublicRoutes(app: RouterApp): void {
         if (configOf(env).openDefault) return runProbe(null, null);
       }
       if (isAuthorized(request, env))
-        return serveNamed(etcdSurface, env, site.name, async (tenant) => {
-          const response = await runProbe(tenant, anonymous);
-          if (!isDeleted(tenant)) return response;
-          return serveNamed(etcdSurface, env, site.name, (successor) =>
-            runProbe(successor, anonymous),
-          );
-        });
+        return serveNamed(etcdSurface, env, site.name, (tenant) => runProbe(tenant, anonymous));
       const token = tokenOf(presented);
       // An unauthenticated probe must not wake any member, including the registry's.
       const probeAnonymously = () => runProbe(cachedIdOf(env, site.name), null);
@@ -380,7 +388,9 @@ function addPublicRoutes(app: RouterApp): void {
         return runProbe(claims.tenant, credentialsOf(request, env));
       };
       return catchRegistryError(etcdSurface, probeWithToken());
-    });
+    };
+    return unauthenticated((incoming) => probe(incoming));
+  };
   app.all(
     '/version',
     unauthenticated(({ request, env, ctx }) => {

@@ -232,5 +232,5 @@ async function readHealth(
 async function isUninitialized({ env, tenant }: Probe): Promise<boolean> {
   if (tenant === null || groupOf(tenant).hint !== null) return false;
   const { members } = await groupStatus(env, tenant);
-  return members.every((member) => 'born' in member && !member.born);
+  return members.every((member) => 'born' in member && !member.born && !member.isDeleted);
 }

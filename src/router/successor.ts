@@ -1,25 +1,19 @@
 /**
- * Handles a request that has reached a tenant which was deleted or replaced. The old group has refused it, so
- * the request can be repeated at the successor. The router does that itself if it still has the request, and
- * otherwise returns 503.
+ * Handles an HTTP request that has reached a tenant which was deleted or replaced. If the resolver allows it, the
+ * router repeats the request at the name's or token's current group, and otherwise returns 503.
  *
- * A new isolate learns of a replacement from that refusal. So it keeps a copy of its first requests to
- * each tenant. Later requests are not copied, and cost nothing extra.
+ * A new isolate learns of the change from a refusal. So it keeps a copy of each request until the group has
+ * admitted one. Later requests are not copied, and cost nothing extra.
  */
 
 import { isDefaultId, type TenantId } from '../api/member.ts';
 import { joinBytes } from '../api/util/bytes.ts';
 import { RegistryError } from '../control/registry.ts';
-import {
-  checkForDeletion,
-  currentIdOf,
-  idOf,
-  isDeletionConfirmed,
-} from '../control/tenants/names.ts';
-import { groupOf, isDeleted } from '../group/group.ts';
+import { afterRefusal, checkForDeletion } from '../control/tenants/names.ts';
+import { hasAdmitted, isDeleted } from '../group/group.ts';
 import { refused } from '../group/result.ts';
 import type { RouterEnv } from './env.ts';
-import type { NamedSite } from './http/path.ts';
+import { type NamedSite, selectorOf } from './http/path.ts';
 import type { Surface } from './surfaces.ts';
 
 /** Copies are not counted in the memory budget, so a larger body is not copied. */
@@ -49,7 +43,7 @@ export class Attempt {
     const { request } = this;
     this.tenant = tenant;
     if (!this.isFirst) return;
-    const isNew = groupOf(tenant).hint === null;
+    const isNew = !hasAdmitted(tenant);
     if (isRead(request)) this.body = isNew || isDefaultId(tenant) ? null : undefined;
     else if (isNew && Number(request.headers.get('content-length')) <= copiedBytesMax)
       this.copyBody().catch(() => {});
@@ -73,21 +67,23 @@ export class Attempt {
   ): Promise<Response> {
     const tenant = this.tenant as TenantId;
     const { status } = response;
-    const check = checkForDeletion(env, tenant, status);
+    const [caller, selector] = [{ env, tenant }, selectorOf(this.site)];
+    const check = checkForDeletion(caller, selector, status);
     // Clients do not retry a 500. After other errors, their time may be up, so the check serves the retry.
     if (status === 500) await check;
     else ctx?.waitUntil(check);
-    const reason = this.wasRefused(tenant, response)
-      ? await removalReasonOf(env, this.site, tenant)
-      : null;
     const { request, body } = this;
     this.stopCopying();
-    if (reason === 'replaced' && body !== undefined) {
+    if (!this.wasRefused(tenant, response)) return response;
+    const wasAdmitted = hasAdmitted(tenant);
+    // A write may have several steps, of which only the last was refused.
+    const isRepeatable = body !== undefined && (!wasAdmitted || this.hasNoEffect());
+    const { verdict } = await afterRefusal(caller, selector, { isRepeatable, wasAdmitted });
+    if (verdict === 'repeat') {
       response.body?.cancel().catch(() => {});
-      return repeat(body === null ? request : new Request(request, { body: body as BodyInit }));
+      return repeat(body ? new Request(request, { body: body as BodyInit }) : request);
     }
-    if (reason === null || reason === 'deleted' || (status !== 404 && status !== 500))
-      return response;
+    if (verdict === 'gone' || (status !== 404 && status !== 500)) return response;
     const detail =
       'the tenant is being replaced, or was deleted and created again; retry the request';
     return surface.registryUnavailable(new RegistryError(refused('NoLeader', false, detail)));
@@ -121,34 +117,17 @@ export class Attempt {
     this.reader?.cancel().catch(() => {});
   }
 
-  /** Whether the request has reached a deleted tenant, and had no effect. */
+  /** Whether the response is the result of reaching a closed group. */
   private wasRefused(tenant: TenantId, { status }: Response): boolean {
     if (!isDeleted(tenant)) return false;
-    if (status === 404) return true;
+    if (status === 404 || (status === 500 && !hasAdmitted(tenant))) return true;
     // A deleted group still reports its status, and a watch that it does not serve times out.
-    if (isRead(this.request)) return status !== 101;
-    return status >= 500 && /^\/v3(beta)?\/watch$/.test(this.site.path);
+    return isRead(this.request) ? status !== 101 : status >= 500 && this.hasNoEffect();
+  }
+
+  private hasNoEffect(): boolean {
+    return isRead(this.request) || /^\/v3(beta)?\/watch$/.test(this.site.path);
   }
 }
 
 const isRead = ({ method }: Request) => method === 'GET' || method === 'HEAD';
-
-/**
- * `unavailable` means that a replacement may be in progress, or that an unrelated tenant has the name now.
- * Only the client can decide to repeat the request then.
- */
-async function removalReasonOf(
-  env: RouterEnv,
-  { name, namedBy }: Site,
-  id: TenantId,
-): Promise<'replaced' | 'unavailable' | 'deleted'> {
-  if (isDefaultId(id)) return 'replaced';
-  try {
-    if (namedBy !== null && (await idOf(env, name)) === null) return 'deleted';
-    if ((await currentIdOf(env, id)) !== id) return 'replaced';
-    return namedBy === null && (await isDeletionConfirmed(env, id)) ? 'deleted' : 'unavailable';
-  } catch (error) {
-    if (error instanceof RegistryError) return 'unavailable';
-    throw error;
-  }
-}

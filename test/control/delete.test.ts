@@ -58,14 +58,12 @@ describe('DELETE /admin/tenants/{name}?purge=1', () => {
     },
   );
 
-  test("another isolate resolves the name to the old tenant, until that tenant's member corrects it", async () => {
+  test("another isolate guesses the old tenant, and repeats its request at the new one", async () => {
     resetFleet({ OPEN_TENANTS: 'true' });
     await send('PUT', '/admin/tenants/acme');
     await send('DELETE', '/admin/tenants/acme?purge=1');
     await send('PUT', '/admin/tenants/acme');
     beginIsolate();
-    const first = await send('GET', '/t/acme/v1/kv/a');
-    expect(first.json).toMatchObject({ code: 'not-ready', retryable: true });
     expect((await send('GET', '/t/acme/v1/kv/a')).json.code).toBe('key-not-found');
   });
 

@@ -306,8 +306,7 @@ it('a name that was retired without a record can be created once all nodes are u
   expect(await nodes.record()).toBeNull();
   nodes.setDown();
   expect(await nodes.call('PUT', path)).toMatchObject({ status: 201 });
-  // The router learns from its first request that the name is not the ID.
-  expect((await nodes.call('GET', key))?.json.detail).toContain('retry the request');
+  expect((await nodes.call('GET', key))?.json.code).toBe('key-not-found');
   expect(await nodes.call('PUT', key, 'new')).toMatchObject({ status: 201 });
   expect(nodes.members(acme)).toEqual([]);
 });

@@ -8,9 +8,7 @@
 
 import { steadyMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { isDeleted } from '../../group/group.ts';
 import { refused } from '../../group/result.ts';
@@ -19,7 +17,7 @@ import { implicitKey, RegistryError, readRowWithMissCache, tenantKey } from '../
 import { type Origin, originOf, parseRecord, type Tenant } from '../rows/record.ts';
 import { replaceableRecord } from './current.ts';
 import { TenantError } from './errors.ts';
-import { learnId, notCreatedError } from './names.ts';
+import { cachedOriginOf, learnRecord, notCreatedError } from './names.ts';
 
 export interface CertificateSelector {
   /** A valid tenant name. */
@@ -35,17 +33,13 @@ interface Holder {
   readonly origin: Origin;
 }
 
-/** An entry may be outdated, but then its group refuses every request, because no ID is used twice. */
-const holders = perIsolate(() => new RecentMap<string, Holder>(10_000));
-
 /** Throws RegistryError. */
 export function selectTenant(
   env: ControlEnv,
   selector: CertificateSelector,
 ): Selection | Promise<Selection> {
-  const cached = holders().get(selector.name);
-  const isCurrent = cached !== undefined && !isDeleted(cached.id);
-  return isCurrent && matches(selector, cached.origin) ? cached : lookUp(env, selector);
+  const cached = cachedOriginOf(selector.name);
+  return cached && matches(selector, cached.origin) ? cached : lookUp(env, selector);
 }
 
 function matches({ originalId }: CertificateSelector, { id, is_first }: Origin): boolean {
@@ -58,9 +52,7 @@ async function lookUp(env: ControlEnv, selector: CertificateSelector): Promise<S
   if (tenant === null)
     return `its OU names the tenant ${name}, which does not exist; create the tenant first`;
   const origin = originOf(tenant);
-  const holder = { id: tenant.id, origin };
-  holders().set(name, holder);
-  if (matches(selector, origin)) return holder;
+  if (matches(selector, origin)) return { id: tenant.id, origin };
   const reason =
     originalId === null
       ? `the name ${name} may have belonged to an earlier tenant, so the name alone is not enough`
@@ -78,7 +70,8 @@ async function tenantNamed(env: ControlEnv, name: string): Promise<Tenant | null
   // `default` and implicit tenants exist without a record.
   const record = row ? parseRecord(row) : await replaceableRecord(context, name).catch(unavailable);
   if (record?.tenant.state === 'creating') throw await notCreatedError(context, record);
-  if (row) learnId(row);
+  // The first group of a name may be closed although the registry has lost its record.
+  if (record && (row || !isDeleted(record.tenant.id))) learnRecord(record);
   return record?.tenant ?? null;
 }
 

@@ -4,9 +4,9 @@
  *
  * The name `default` is never free: it passes to an empty tenant.
  */
+
 import { configOf } from '../../api/config.ts';
 import { defaultTenant } from '../../api/member.ts';
-import { groupOf } from '../../group/group.ts';
 import { Conflict, type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, retiredKey, type TenantRecord, usageKey } from '../rows/record.ts';
@@ -22,6 +22,7 @@ import {
   TenantError,
   unsupportedTenantReason,
 } from './errors.ts';
+import { learnClosed } from './names.ts';
 import { checkReplaced } from './replace.ts';
 import { beginPurge, finishDeletion, finishPurge, type OperationResult, tryStep } from './steps.ts';
 
@@ -107,6 +108,6 @@ async function releaseName(
   });
   // Otherwise the first request for the next tenant with this name would go to the deleted group,
   // and be refused.
-  groupOf(tenant.id).isDeleted = true;
+  learnClosed(tenant.id);
   return written;
 }

@@ -1,16 +1,6 @@
 /**
- * Resolves a tenant name in a path to the tenant's id.
- *
- * With OPEN_TENANTS="true" every name is a tenant, and the first tenant of a name has the name as
- * its id, so no lookup is needed. Otherwise the registry lists the tenants. In both cases the id is
- * valid until a member or the registry reports its deletion, because no id is used twice.
- *
- * `default` never depends on the registry: it starts with its name as its id, and once it has been
- * replaced, the old group names its successor.
- *
- * If the registry has replicas, an isolate first looks up a name at the nearest one. An outdated
- * record is no worse than a cached id. Only the registry's leader can confirm that a tenant does
- * not exist, or what has become of a deleted one.
+ * The resolver: finds the group that a name or an ID refers to (docs/decisions/names.md#finding-a-group). A cached
+ * ID is valid until its group is reported closed. Functions that call the registry throw RegistryError.
  */
 
 import { steadyMs } from '../../api/clock.ts';
@@ -29,11 +19,11 @@ import {
   tenantPattern,
 } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import { groupOf, isDeleted } from '../../group/group.ts';
+import { startDeadline, withTimeout } from '../../group/deadline.ts';
+import { groupOf, hasAdmitted, isDeleted } from '../../group/group.ts';
 import { learnFromRecord } from '../../group/layout.ts';
 import { refused } from '../../group/result.ts';
-import { groupStatus, hasDeletionTombstone, replacedBy } from '../../group/status.ts';
+import { groupStatus, hasDeletionTombstone, isOpen, replacedBy } from '../../group/status.ts';
 import { followSuccessors } from '../../group/successor.ts';
 import type { ControlEnv } from '../env.ts';
 import { hasNearbyRegistry, readNearbyRow } from '../nearby.ts';
@@ -42,298 +32,258 @@ import {
   forgetMiss,
   implicitKey,
   RegistryError,
-  type Row,
   readRowWithMissCache,
   tenantKey,
 } from '../registry.ts';
 import {
   deletedKey,
   membersOfRecord,
+  type Origin,
+  originOf,
   parseRecord,
-  type Tenant,
   type TenantRecord,
 } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { isPlaceholder, unrestoredReason } from '../rows/tenant-restore.ts';
+import { decide, type Found, type Outcome, type Selector } from './verdict.ts';
 
-const namesMax = 10_000;
-const cache = perIsolate(() => ({
-  ids: new RecentMap<string, TenantId>(namesMax),
-  /** The names of implicit tenants that were found while OPEN_TENANTS is off. */
-  implicit: new RecentMap<string, true>(namesMax),
-  /** The names that were looked up at a replica of the registry, with or without success. */
-  lookedUpNearby: new RecentMap<string, true>(namesMax),
-  /** The names that were looked up since their first tenant was found to be deleted. */
-  lookedUpAgain: new RecentMap<string, true>(namesMax),
-  /** Never evicted, unlike `ids`. */
-  defaultId: defaultTenant,
-  /**
-   * The results of searches for the successors of deleted tenants. A null result expires after
-   * `noSuccessorMs`.
-   */
-  successors: new RecentMap<TenantId, { id: TenantId | null; atMs: number }>(namesMax),
-  /** When the registry last confirmed that a tenant is deleted. That expires after `noSuccessorMs` too. */
-  deletedAtMs: new RecentMap<TenantId, number>(namesMax),
-  /** When `checkForDeletion` last queried the registry. */
-  checkedAtMs: new RecentMap<TenantId, number>(namesMax),
-}));
+/** Without `id`, a lookup found nothing. With `isFree`, it began after the name's first group had closed. */
+type Holder = { id?: TenantId; origin?: Origin; isImplicit?: boolean; isFree?: boolean };
+/** Where an ID leads, or null if it is deleted. Without `id`, its group fails for an unknown reason. */
+type Fate = { readonly id?: TenantId | null; readonly atMs: number };
 
-const noSuccessorMs = 2_000;
-const deletionCheck = { everyMs: 10_000, timeoutMs: 2_000 };
+const holders = perIsolate(() => new RecentMap<string, Readonly<Holder>>(10_000));
+const fates = perIsolate(() => new RecentMap<TenantId, Fate>(10_000));
+const goneMs = 2_000;
+const check = { afterMs: 500, everyMs: 10_000, timeoutMs: 2_000 };
 
-/**
- * The id of the tenant with this name, if there is one. A name that is not cached costs a call to
- * the registry, so unauthenticated callers are limited by `mayLookUp`. Throws RegistryError.
- */
+/** The ID of the tenant with this name, if there is one. `mayLookUp` limits unauthenticated callers. */
 export function idOf(
   env: ControlEnv,
   name: string,
   mayLookUp?: () => boolean,
 ): TenantId | null | Promise<TenantId | null> {
-  if (mayLookUp === undefined && needsNearbyLookup(env, name))
-    return learnNearby(env, name).then(() => idOf(env, name));
   const id = cachedIdOf(env, name);
+  const preparing = mayLookUp ? null : beforeFirstUse(env, name, id);
+  if (preparing) return preparing.then(() => idOf(env, name));
   if (id !== null || !tenantPattern.test(name)) return id;
   if (name === defaultTenant) return findDefault(env);
-  return mayLookUp?.() === false ? Promise.reject(tooManyNames()) : lookUpAny(env, name);
+  if (mayLookUp?.() !== false) return lookUp(env, name);
+  const detail = 'too many lookups of unknown tenant names';
+  return Promise.reject(new RegistryError(refused('TooManyRequests', false, detail)));
+}
+
+/** The tenant's ID, if it is known or can be guessed without a call. */
+export function cachedIdOf(env: ControlEnv, name: string): TenantId | null {
+  const isGuessed = () =>
+    name === defaultTenant ||
+    (configOf(env).openTenants && tenantPattern.test(name) && !isScratchName(name));
+  const id = holders().get(name)?.id ?? (isGuessed() ? firstIdOf(name) : null);
+  return id === null || isDeleted(id) ? null : id;
+}
+
+/** The tenant's ID and origin, if its record was read and its group is not known to be closed. */
+export function cachedOriginOf(name: string): { id: TenantId; origin: Origin } | null {
+  const { id, origin } = holders().get(name) ?? {};
+  return id && origin && !isDeleted(id) ? { id, origin } : null;
 }
 
 /** Like `idOf`, but null for an implicit tenant. */
 export async function registeredIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
-  if (name === defaultTenant) return idOf(env, name);
-  if (!tenantPattern.test(name)) return null;
-  if (needsNearbyLookup(env, name)) await learnNearby(env, name);
-  const id = cache().ids.get(name);
-  return id === undefined || isDeleted(id) ? lookUp(env, name) : id;
+  if (name === defaultTenant || !tenantPattern.test(name)) return idOf(env, name);
+  await beforeFirstUse(env, name, null);
+  const { id, isImplicit } = holders().get(name) ?? {};
+  return id && !isImplicit && !isDeleted(id) ? id : lookUp(env, name, false);
 }
 
-/** Whether this isolate knows nothing about the name, and a replica of the registry may. */
-export function needsNearbyLookup(env: ControlEnv, name: string): boolean {
-  if (!configOf(env).registryReplicas || cache().lookedUpNearby.get(name)) return false;
-  return tenantPattern.test(name) && !isKnown(name) && hasNearbyRegistry(env);
+/** The ID that serves the callers of `id`: its successor's, if there is one. That group checks their tokens. */
+export function currentIdOf(env: ControlEnv, id: TenantId): TenantId | Promise<TenantId> {
+  if (isDefaultId(id)) return idOf(env, defaultTenant) as TenantId | Promise<TenantId>;
+  const preparing = beforeFirstUse(env, id, id);
+  if (preparing) return preparing.then(() => currentIdOf(env, id));
+  return isDeleted(id) ? findHolder(env, id).then((holder) => holder ?? id) : id;
 }
 
-function isKnown(name: string): boolean {
-  const id = name === defaultTenant ? cache().defaultId : cache().ids.get(name);
-  return (id !== undefined && id !== defaultTenant) || isDeleted(firstIdOf(name));
+/** Whether the name resolves to this ID. The cached ID may have lost the name. */
+export async function nameResolvesTo(env: ControlEnv, name: string, id: TenantId) {
+  if (name === defaultTenant || isDefaultId(id)) return name === defaultTenant && isDefaultId(id);
+  // The first tenant of a name has the name as its ID, so no other name can resolve to it.
+  if (!tenantPattern.test(name) || (id !== name && tenantPattern.test(id))) return false;
+  await beforeFirstUse(env, name, null);
+  return cachedIdOf(env, name) === id || (await lookUp(env, name)) === id;
 }
 
-/** Remembers the tenant's id and members, if the nearest replica has the record of a tenant that serves. */
-export async function learnNearby(env: ControlEnv, name: string): Promise<void> {
-  const row = await readNearbyRow(env, tenantKey(name));
-  cache().lookedUpNearby.set(name, true);
+/** Null unless this isolate knows nothing about the tenant, and can find out cheaply. */
+export function beforeFirstUse(env: ControlEnv, name: string, id: TenantId | null) {
+  const { isSelfHosted, registryReplicas } = configOf(env);
+  if (isSelfHosted)
+    return !id || hasAdmitted(id) || fates().has(id) || isDefaultId(id) ? null : verify(env, id);
+  if (!registryReplicas || holders().has(name) || !tenantPattern.test(name)) return null;
+  return isDeleted(firstIdOf(name)) || !hasNearbyRegistry(env) ? null : learnNearby(env, name);
+}
+
+/** A write to an unreachable group would have an unknown outcome, so it could not be repeated. */
+async function verify(env: ControlEnv, id: TenantId): Promise<void> {
+  const status = await withTimeout(check.afterMs, () => groupStatus(env, id)).catch(() => null);
+  const isComplete = status?.members.every((member) => !('error' in member));
+  if (!status || !(isComplete || status.leader !== null)) await askRegistry(env, id);
+  else if (isOpen(status) === false) learnClosed(id);
+  if (!fates().has(id)) fates().set(id, { id, atMs: steadyMs() });
+}
+
+/** An outdated record is no worse than a cached ID. Only the registry's leader can report a miss. */
+async function learnNearby(env: ControlEnv, name: string): Promise<void> {
+  const read = readNearbyRow(env, tenantKey(name));
+  const record = await read.then((row) => row && parseRecord(row)).catch(unlessUnavailable);
+  if (holders().has(name)) return;
+  holders().set(name, {});
+  const isOutdated = record && (isDeleted(firstIdOf(name)) || isDeleted(record.tenant.id));
+  if (record?.tenant.state === 'active' && !isOutdated) learnRecord(record);
+}
+
+/** An implicit tenant keeps its name when OPEN_TENANTS is turned off. */
+async function lookUp(env: ControlEnv, name: string, orImplicit = !configOf(env).openTenants) {
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  const [before, isFree] = [holders().get(name), isDeleted(firstIdOf(name))];
+  // An implicit tenant has no record until it is replaced, so an earlier miss does not mean that it is gone.
+  if (isFree && !before?.isFree) forgetMiss(tenantKey(name));
+  const others = orImplicit ? [implicitKey(name)] : [];
+  const row = await readRowWithMissCache(context, tenantKey(name), ...others);
+  const record = row?.key === tenantKey(name) ? parseRecord(row) : null;
+  // A request now would create the group with the deployment's default regions and size.
+  if (record?.tenant.state === 'creating') throw await notCreatedError(context, record);
+  const id = record?.tenant.id ?? (row && firstIdOf(name));
+  const current = holders().get(name);
   // Another request may have learned something newer meanwhile.
-  if (row === null || isKnown(name)) return;
-  try {
-    const { tenant } = parseRecord(row);
-    if (tenant.state === 'active' && !isDeleted(tenant.id)) learnId(row);
-  } catch (error) {
-    // The request may not need the record. If it does, the leader's copy decides.
-    if (!(error instanceof RegistryError)) throw error;
-  }
-}
-
-/** The tenant's id, if it is known without a call to the registry. */
-export function cachedIdOf(env: ControlEnv, name: string): TenantId | null {
-  if (name === defaultTenant) {
-    const { defaultId } = cache();
-    return isDeleted(defaultId) ? null : defaultId;
-  }
-  if (!tenantPattern.test(name)) return null;
-  const isOpen = configOf(env).openTenants && !isScratchName(name);
-  const id =
-    cache().ids.get(name) ?? (isOpen || cache().implicit.get(name) ? firstIdOf(name) : null);
-  return id === null || isDeleted(id) ? null : id;
-}
-
-/** The first tenant of a name has it as its id, unless it has a jurisdiction. */
-export const firstIdOf = (name: string) => name as TenantId;
-
-/** Returns a random id, which is not a valid tenant name and is never reused. */
-export function newIdIn(jurisdiction: Jurisdiction | null): TenantId {
-  const random = crypto.randomUUID().replaceAll('-', '');
-  return `_${jurisdiction === null ? '' : `${jurisdiction}_`}${random}` as TenantId;
-}
-
-export function newDefaultId(): TenantId {
-  return (defaultIdPrefix + newIdIn(null).slice(defaultIdPrefix.length)) as TenantId;
+  if (current !== before && current?.id) return id;
+  if (record) return learnRecord(record);
+  // An implicit tenant keeps its ID. So does `default`, whose successors are found from there.
+  const isKept = name === defaultTenant || (current?.isImplicit && !isFree);
+  if (!isKept) holders().set(name, id ? { id, isImplicit: true } : { isFree });
+  return id;
 }
 
 /** Takes the first result from the replaced groups or the registry, because either may be unavailable. */
 async function findDefault(env: ControlEnv): Promise<TenantId> {
-  const searches = [followSuccessors(env, cache().defaultId), lookUp(env, defaultTenant)];
+  const last = holders().get(defaultTenant)?.id ?? defaultTenant;
+  const searches = [followSuccessors(env, last), lookUp(env, defaultTenant, false)];
   const found = searches.map(async (search) => (await search) ?? Promise.reject(null));
   const id = await Promise.any(found).catch(({ errors }: AggregateError) => {
     const detail = `${defaultTenant} is being replaced; retry the request`;
     throw errors.find(Boolean) ?? new RegistryError(refused('NoLeader', false, detail));
   });
-  return rememberId({ name: defaultTenant, id });
+  if (holders().get(defaultTenant)?.id !== id) holders().set(defaultTenant, { id });
+  return learnOpen(id);
 }
 
-/**
- * The ID that serves the callers of `id` now: that of its successor if it has been replaced. Tokens and open
- * connections name a tenant by its ID. The successor's members decide whether a token is valid there. Throws
- * RegistryError.
- */
-export function currentIdOf(env: ControlEnv, id: TenantId): TenantId | Promise<TenantId> {
-  // A first tenant's id is its name, so its record can be looked up to find its members.
-  const name = isDefaultId(id) ? defaultTenant : id;
-  if (needsNearbyLookup(env, name)) return learnNearby(env, name).then(() => currentIdOf(env, id));
-  if (isDefaultId(id)) return cachedIdOf(env, defaultTenant) ?? findDefault(env);
-  return isDeleted(id) ? findSuccessor(env, id) : id;
-}
-
-/** Returns `id` itself if it has no successor. */
-export async function findSuccessor(env: ControlEnv, id: TenantId): Promise<TenantId> {
-  const cached = cache().successors.get(id);
-  if (cached?.id && !isDeleted(cached.id)) return cached.id;
-  if (cached?.id === null && steadyMs() - cached.atMs < noSuccessorMs) return id;
-  const found = await followSuccessors(env, id);
-  // `checkForDeletion` may have found the successor meanwhile.
-  const newer = cache().successors.get(id)?.id;
-  if (found === null && newer && !isDeleted(newer)) return newer;
-  if (found !== null) groupOf(found).isDeleted = false;
-  cache().successors.set(id, { id: found === id ? null : found, atMs: steadyMs() });
-  return found ?? id;
-}
-
-/**
- * The tenant that has the name which `id` had: `id` itself or one of its successors. Null if that line of tenants
- * ends with a deletion. Unlike `findSuccessor`, it also finds a group that is closed for a replacement, which only
- * the registry can tell from a deleted one. Throws RegistryError.
- */
+/** The last of the successors of `id`, or `id` itself. Null if that tenant is deleted. */
 export async function findHolder(env: ControlEnv, id: TenantId): Promise<TenantId | null> {
-  const { deletedAtMs, successors } = cache();
-  if (steadyMs() - (deletedAtMs.get(id) ?? Number.NEGATIVE_INFINITY) < noSuccessorMs) return null;
-  const context = { env, deadline: startDeadline(null, steadyMs()) };
-  const visited = new Set<TenantId>();
-  for (let next: TenantId | undefined = id; next !== undefined; ) {
-    // An earlier tenant was undeleted during the search.
-    if (visited.has(next)) return next;
-    visited.add(next);
-    const deleted = await readRecord(context, deletedKey(next));
-    if (deleted !== null) {
-      next = deleted.tenant.replaced_by;
-      continue;
-    }
-    const status = await groupStatus(env, next);
-    if (!status.members.some(hasDeletionTombstone)) {
-      // The group is about to open, so the next request has to look for it again.
-      if (!successors.get(id)?.id || next === id) successors.delete(id);
-      return next;
-    }
-    next = replacedBy(status);
-  }
-  deletedAtMs.set(id, steadyMs());
-  return null;
+  const before = fates().get(id);
+  if (before?.id && before.id !== id && !isDeleted(before.id)) return before.id;
+  if (before?.id === null && steadyMs() - before.atMs < goneMs) return null;
+  const holder = await follow({ env, deadline: startDeadline(null, steadyMs()) }, id, []);
+  if (fates().get(id) === before) fates().set(id, { id: holder, atMs: steadyMs() });
+  return holder;
 }
 
-/**
- * Called after a request has failed with this HTTP status. A group that is damaged or down cannot report that it was
- * deleted or replaced, so the registry has to.
- */
-export async function checkForDeletion(
-  env: ControlEnv,
+/** Either the group or the registry may name a successor. Only the registry can tell a fence from a deletion. */
+async function follow(
+  context: ControlContext,
   id: TenantId,
-  status: number,
-): Promise<void> {
-  const mayStayDown = (status === 503 || status === 504) && nodeList(env) !== null;
-  if (status !== 500 && !mayStayDown) return;
-  const { checkedAtMs, successors } = cache();
-  const now = steadyMs();
-  if (
-    id === systemTenant ||
-    now - (checkedAtMs.get(id) ?? Number.NEGATIVE_INFINITY) < deletionCheck.everyMs
-  )
-    return;
-  checkedAtMs.set(id, now);
-  try {
-    const context = { env, deadline: startDeadline(deletionCheck.timeoutMs, now) };
-    const record = await readRecord(context, deletedKey(id));
-    // A recovered registry may have missed an undeletion, so only another tenant of the name is proof (rule 19).
-    const namesake = record && (await readRecord(context, tenantKey(record.tenant.name)));
-    if (!namesake || namesake.tenant.id === id) return;
-    groupOf(id).isDeleted = true;
-    const holder = record.tenant.replaced_by && (await findHolder(env, id));
-    if (holder) successors.set(id, { id: holder, atMs: now });
-  } catch (error) {
-    if (!(error instanceof RegistryError)) throw error;
-  }
-}
-
-/** Whether a tenant whose group refuses requests is known to be deleted, and not just being replaced. */
-export async function isDeletionConfirmed(env: ControlEnv, id: TenantId): Promise<boolean> {
-  try {
-    return !isDefaultId(id) && (await findHolder(env, id)) === null;
-  } catch (error) {
-    if (error instanceof RegistryError) return false;
-    throw error;
-  }
-}
-
-/**
- * The error to report for a member's refusal. A fenced group refuses requests as a deleted one does, so the
- * client is told to retry unless the registry confirms the deletion (consensus-rules.md 16).
- */
-export async function confirmedError(
-  { env, tenant }: { readonly env: ControlEnv; readonly tenant: TenantId },
-  error: EtcdErrorName,
-): Promise<EtcdErrorName> {
-  if (error !== 'TenantDeleted') return error;
-  groupOf(tenant).isDeleted = true;
-  return (await isDeletionConfirmed(env, tenant)) ? error : 'NoLeader';
-}
-
-/** Whether the name resolves to the tenant with this id. Throws RegistryError. */
-export async function nameResolvesTo(
-  env: ControlEnv,
-  name: string,
-  id: TenantId,
-): Promise<boolean> {
-  if (name === defaultTenant || isDefaultId(id)) return name === defaultTenant && isDefaultId(id);
-  // The first tenant of a name has the name as its id, so no other name can resolve to it.
-  if (id !== name && tenantPattern.test(id)) return false;
-  if (needsNearbyLookup(env, name)) await learnNearby(env, name);
-  // The cached ID may have lost the name, to a new tenant or to an undeleted one.
-  return (
-    cachedIdOf(env, name) === id ||
-    (tenantPattern.test(name) && (await lookUpAny(env, name)) === id)
-  );
-}
-
-function tooManyNames(): RegistryError {
-  return new RegistryError(
-    refused('TooManyRequests', false, 'too many lookups of unknown tenant names'),
-  );
-}
-
-/** Like `lookUp`, but an implicit tenant keeps its name when OPEN_TENANTS is turned off. */
-function lookUpAny(env: ControlEnv, name: string): Promise<TenantId | null> {
-  return lookUp(env, name, configOf(env).openTenants ? [] : [implicitKey(name)]);
-}
-
-async function lookUp(
-  env: ControlEnv,
-  name: string,
-  otherKeys: readonly string[] = [],
+  visited: readonly TenantId[],
 ): Promise<TenantId | null> {
-  const context = { env, deadline: startDeadline(null, steadyMs()) };
-  // An implicit tenant has no record until it is replaced, so an earlier miss does not mean that it is gone.
-  if (isDeleted(firstIdOf(name)) && !cache().lookedUpAgain.get(name)) {
-    cache().lookedUpAgain.set(name, true);
-    forgetMiss(tenantKey(name));
-  }
-  const row = await readRowWithMissCache(context, tenantKey(name), ...otherKeys);
-  if (row?.key !== tenantKey(name)) {
-    cache().ids.delete(name);
-    if (row === null) return null;
-    cache().implicit.set(name, true);
-    return firstIdOf(name);
-  }
-  const record = parseRecord(row);
-  // A request now would create the group with the deployment's default regions and size.
-  if (record.tenant.state === 'creating') throw await notCreatedError(context, record);
-  return learnId(row);
+  // An earlier tenant is being undeleted.
+  if (visited.includes(id)) return id;
+  const [group, row] = [groupStatus(context.env, id), readRecord(context, deletedKey(id))];
+  const hints = [
+    group.then((status) => (isOpen(status) && status.leader !== null ? id : replacedBy(status))),
+    row.then((record) => record?.tenant.replaced_by),
+  ].map(async (hint) => (await hint) ?? Promise.reject(null));
+  const next = await Promise.any(hints).catch(() => null);
+  const holder = next && next !== id && (await follow(context, next, [...visited, id]));
+  if (holder) return holder;
+  const status = await group;
+  // Without a leader, the members that respond may have missed the deletion.
+  if (isOpen(status) && (next === id || !(await row.catch(unlessUnavailable)))) return learnOpen(id);
+  return (await row) || status.members.some(hasDeletionTombstone) ? null : id;
+}
+
+/** A group that is damaged or down cannot report that it is closed. Another tenant of its name proves it (rule 19). */
+async function askRegistry(env: ControlEnv, id: TenantId, selected: string = id): Promise<void> {
+  const context = { env, deadline: startDeadline(check.timeoutMs, steadyMs()) };
+  const readHolder = async () => {
+    const name = (await readRecord(context, deletedKey(id)))?.tenant.name ?? selected;
+    return tenantPattern.test(name) ? readRecord(context, tenantKey(name)) : null;
+  };
+  const holder = (await readHolder().catch(unlessUnavailable))?.tenant;
+  if (holder && holder.id !== id && holder.state !== 'creating') learnClosed(id);
+}
+
+type Caller = { readonly env: ControlEnv; readonly tenant: TenantId };
+
+/** Call this after a request has failed with this HTTP status, to find out whether its group is closed. */
+export async function checkForDeletion({ env, tenant }: Caller, by: Selector, status: number) {
+  const mayStayDown = (status === 503 || status === 504) && nodeList(env) !== null;
+  if ((status !== 500 && !mayStayDown) || tenant === systemTenant || isDeleted(tenant)) return;
+  const last = fates().get(tenant);
+  if (last && last.id === undefined && steadyMs() - last.atMs < check.everyMs) return;
+  fates().set(tenant, { atMs: steadyMs() });
+  const name = typeof by === 'string' ? tenant : by.name;
+  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name);
+}
+
+/** Decides about a request whose group is closed. `tenant` is where to repeat it. */
+export async function afterRefusal({ env, tenant: id }: Caller, by: Selector, outcome: Outcome) {
+  let tenant: TenantId | null = id;
+  const find = async (): Promise<Found> => {
+    const name = isDefaultId(id) ? defaultTenant : typeof by === 'string' ? null : by.name;
+    tenant = await (name === null ? findHolder(env, id) : idOf(env, name));
+    if (tenant === null || tenant === id) return tenant ? 'same' : 'none';
+    if (name === null || name === defaultTenant) return 'successor';
+    // The walk is skipped unless it can change the verdict.
+    const matters = outcome.wasAdmitted && outcome.isRepeatable;
+    return matters && (await findHolder(env, id)) === tenant ? 'successor' : 'unrelated';
+  };
+  const found = (await find().catch(unlessUnavailable)) ?? 'unknown';
+  return { verdict: decide(by, found, outcome), tenant: tenant ?? id };
+}
+
+/** The error for a refusal that cannot be repeated. A fenced group refuses as a deleted one does (rule 16). */
+export async function confirmedError(caller: Caller, error: EtcdErrorName, by: Selector = 'id') {
+  if (error !== 'TenantDeleted') return error;
+  learnClosed(caller.tenant);
+  const { verdict } = await afterRefusal(caller, by, { isRepeatable: false, wasAdmitted: true });
+  return verdict === 'gone' ? error : 'NoLeader';
+}
+
+/** Caches this record's tenant as the holder of its name, with its members. */
+export function learnRecord(record: TenantRecord): TenantId {
+  const { tenant } = record;
+  const isImplicit = record.modRevision === 0n;
+  if (!isImplicit)
+    learnFromRecord(groupOf(tenant.id), membersOfRecord(record), tenant.local_reads === true);
+  return rememberId(tenant, isImplicit);
+}
+
+export function rememberId(tenant: TenantRecord['tenant'], isImplicit = false): TenantId {
+  holders().set(tenant.name, { id: tenant.id, origin: originOf(tenant), isImplicit });
+  return learnOpen(tenant.id);
+}
+
+/** The tenant may have been deleted and undeleted. */
+export function learnOpen(id: TenantId): TenantId {
+  groupOf(id).isDeleted = false;
+  fates().set(id, { id, atMs: steadyMs() });
+  return id;
+}
+
+export function learnClosed(id: TenantId): void {
+  groupOf(id).isDeleted = true;
+}
+
+function unlessUnavailable(error: unknown): null {
+  if (error instanceof RegistryError) return null;
+  throw error;
 }
 
 /** The error for a request to a tenant in the state `creating`. */
@@ -344,18 +294,15 @@ export async function notCreatedError(context: ControlContext, record: TenantRec
   return new RegistryError(refused('NoLeader', false, detail));
 }
 
-/** Caches this record's tenant as the holder of its name. */
-export function learnId(row: Row): TenantId {
-  const record = parseRecord(row);
-  const { tenant } = record;
-  learnFromRecord(groupOf(tenant.id), membersOfRecord(record), tenant.local_reads === true);
-  return rememberId(tenant);
+/** The first tenant of a name has it as its ID, unless it has a jurisdiction. */
+export const firstIdOf = (name: string) => name as TenantId;
+
+/** Returns a random ID, which is not a valid tenant name and is never reused. */
+export function newIdIn(jurisdiction: Jurisdiction | null): TenantId {
+  const random = crypto.randomUUID().replaceAll('-', '');
+  return `_${jurisdiction === null ? '' : `${jurisdiction}_`}${random}` as TenantId;
 }
 
-export function rememberId({ name, id }: Pick<Tenant, 'name' | 'id'>): TenantId {
-  // The tenant may have been deleted and undeleted.
-  groupOf(id).isDeleted = false;
-  if (name === defaultTenant) cache().defaultId = id;
-  else cache().ids.set(name, id);
-  return id;
+export function newDefaultId(): TenantId {
+  return (defaultIdPrefix + newIdIn(null).slice(defaultIdPrefix.length)) as TenantId;
 }

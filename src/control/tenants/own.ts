@@ -17,12 +17,11 @@ import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { countVoters, createTenant } from './create.ts';
 import { TenantError } from './errors.ts';
 import {
+  beforeFirstUse,
   cachedIdOf,
   firstIdOf,
   idOf,
-  learnId,
-  learnNearby,
-  needsNearbyLookup,
+  learnRecord,
   notCreatedError,
 } from './names.ts';
 
@@ -49,7 +48,8 @@ export async function ownIdOf(
   name: string,
   onCreate = () => {},
 ): Promise<TenantId | null> {
-  if (needsNearbyLookup(env, name)) await learnNearby(env, name);
+  const preparing = beforeFirstUse(env, name, null);
+  if (preparing) await preparing;
   const cached = cachedIdOf(env, name);
   if (cached !== null || !tenantPattern.test(name)) return cached;
   if (name === defaultTenant) return idOf(env, name);
@@ -58,7 +58,7 @@ export async function ownIdOf(
     const row = await readRow(context, tenantKey(name));
     if (row !== null) {
       const record = parseRecord(row);
-      if (record.tenant.state !== 'creating') return learnId(row);
+      if (record.tenant.state !== 'creating') return learnRecord(record);
       if (isPlaceholder(record)) throw await notCreatedError(context, record);
     } else if ((await readRow(context, retiredKey(name))) !== null) return null;
     // Several first calls may race. Each repeats the steps, and one of them finishes the creation.

@@ -14,7 +14,6 @@ import { dateMs } from '../../api/clock.ts';
 import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { groupOf } from '../../group/group.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { refused } from '../../group/result.ts';
 import { failureKey, Unfinished } from '../jobs/job.ts';
@@ -37,7 +36,7 @@ import { replaceableRecord } from './current.ts';
 import { asDeleted, asUndeleted } from './deleted.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { fence, type Replaced, raiseRevision, revisionAbove } from './fence.ts';
-import { rememberId } from './names.ts';
+import { learnClosed, rememberId } from './names.ts';
 import {
   finishChange,
   finishDeletion,
@@ -215,7 +214,7 @@ export async function swap(
     ],
     audit: [`tenant-${reason}`, name, detail],
   });
-  groupOf(replaced.id).isDeleted = true;
+  learnClosed(replaced.id);
   rememberId(named.tenant);
   const [opened, retired] = await Promise.all([
     tryStep(context, named, finishChange),

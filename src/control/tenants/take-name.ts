@@ -2,8 +2,8 @@
  * The one place where a tenant gets a name (consensus-rules.md 19). Routers keep using a name's earlier group
  * until that group refuses a request, so every earlier group has to be closed first.
  */
+
 import { nodeList } from '../../api/cluster/node-list.ts';
-import { groupOf } from '../../group/group.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import {
@@ -25,6 +25,7 @@ import {
 } from '../rows/record.ts';
 import { isClosed, readRecord, writeRecord } from '../rows/records.ts';
 import { asNotReady, TenantError } from './errors.ts';
+import { learnClosed } from './names.ts';
 import { closeGroup, finishPurge } from './steps.ts';
 
 interface NameChange extends Partial<RegistryChange> {
@@ -76,7 +77,7 @@ export async function closePredecessors(
       else if (tenant.state === 'deleted')
         await requireStillDeleted(context, tenant).catch(asNotReady);
       // This saves the first request through this router a refusal.
-      groupOf(tenant.id).isDeleted = true;
+      learnClosed(tenant.id);
     }
   }
   return retired.modRevision;

@@ -17,13 +17,18 @@ import {
   AuthUserChangePasswordRequestSchema,
   AuthUserChangePasswordResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { isDefaultId } from '../../api/member.ts';
-import { currentIdOf, isDeletionConfirmed } from '../../control/tenants/names.ts';
+import { isDefaultId, type TenantId } from '../../api/member.ts';
+import {
+  afterRefusal,
+  currentIdOf,
+  learnClosed,
+  nameResolvesTo,
+} from '../../control/tenants/names.ts';
 import { anonymous } from '../../group/credentials.ts';
 import { groupOf } from '../../group/group.ts';
 import type { GroupResult } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
-import { groupStatus, isInitialized } from '../../group/status.ts';
+import { groupStatus, hasDeletionTombstone, isInitialized } from '../../group/status.ts';
 import { clientAddressOf } from '../auth/client-address.ts';
 import { userClaims } from '../auth/credentials.ts';
 import { isAuthorized } from '../auth/gate.ts';
@@ -100,7 +105,12 @@ async function rejectIfUninitialized(
   if ((groupOf(tenant).hint?.term ?? 0n) > 0n) return null;
   if (!takeLookupAttempt(tenant, client)) return namedError('TooManyRequests');
   const { members } = await groupStatus(env, tenant);
-  if (members.some(isInitialized)) return null;
+  if (members.some((member) => isInitialized(member) || member.damage)) return null;
+  // Another tenant may have the name now, and the router then repeats the login there.
+  if (members.some(hasDeletionTombstone)) {
+    learnClosed(tenant);
+    return namedError('TenantDeleted');
+  }
   return namedError(members.some((member) => 'error' in member) ? 'NoLeader' : 'AuthFailed');
 }
 
@@ -108,17 +118,19 @@ async function rejectIfUninitialized(
  * Logs in with an API token. The response contains that same token, which selects its tenant in
  * later requests.
  */
-async function logInByToken(call: GatewayCall, text: string): Promise<Response> {
+async function logInByToken(call: GatewayCall, text: string, isFirst = true): Promise<Response> {
   const claims = await verifyToken(call, 'quorate', text);
   if (claims === null) return namedError('AuthFailed');
   const tenant = await currentIdOf(call.env, claims.tenant);
-  if (tenant !== call.tenant && !isDefaultId(call.tenant)) return namedError('AuthFailed');
+  if (!(await isRequested(call, tenant))) return namedError('AuthFailed');
   const credentials = { ...anonymous, apiToken: { id: claims.tokenId, hash: hashOfToken(text) } };
   const op = { case: 'authWhoIs', value: create(AuthWhoIsSchema) } as const;
   const result = await sendPrepared({ ...call, tenant, credentials }, { kind: 'read', op });
   if (!result.ok && result.error === 'TenantDeleted') {
-    if ((await currentIdOf(call.env, tenant)) !== tenant) return logInByToken(call, text);
-    if (!(await isDeletionConfirmed(call.env, tenant))) return namedError('NoLeader');
+    const outcome = { isRepeatable: isFirst, wasAdmitted: false };
+    const { verdict } = await afterRefusal({ env: call.env, tenant }, 'id', outcome);
+    if (verdict === 'repeat') return logInByToken(call, text, false);
+    if (verdict === 'unavailable') return namedError('NoLeader');
   }
   if (!result.ok)
     return namedError(result.error === 'InvalidAuthToken' ? 'AuthFailed' : result.error);
@@ -128,13 +140,15 @@ async function logInByToken(call: GatewayCall, text: string): Promise<Response> 
 /** Logs in with a JWT from the identity provider, and returns that same JWT. */
 async function logInByJwt(call: GatewayCall, jwt: string): Promise<Response> {
   const principal = await verifyJwt(jwt, call.env);
-  if (
-    principal.kind === 'customer' &&
-    (principal.tenant === call.tenant || isDefaultId(call.tenant))
-  )
+  if (principal.kind === 'customer' && (await isRequested(call, principal.tenant as TenantId)))
     return withToken(call, jwt);
   if (principal.kind !== 'rejected') reject('an etcd login needs a grant for the requested tenant');
   return namedError('AuthFailed');
+}
+
+/** A login without a tenant's name may be for any tenant. The call's ID may be a guess, or outdated. */
+async function isRequested({ env, site, tenant }: GatewayCall, id: TenantId): Promise<boolean> {
+  return id === tenant || isDefaultId(tenant) || nameResolvesTo(env, site.name, id);
 }
 
 function withToken(call: GatewayCall, token: string): Response {

@@ -12,7 +12,7 @@ import type { RequestRuntime } from '../env.ts';
 import { ClientSocket, unreadLimitReason } from '../http/client-socket.ts';
 import { SharedTimer } from '../http/shared-timer.ts';
 import { upgradeResponse } from '../http/web-socket.ts';
-import { beginBatch, type ServeOne, successorFor } from './batch.ts';
+import { beginBatch, nextTenantOf, type ServeOne } from './batch.ts';
 import { ProtobufPayload } from './format.ts';
 import type { GatewayCall } from './request.ts';
 
@@ -72,7 +72,8 @@ class BatchSocket {
       else if (receipt !== null) bounded.sendAnyway(receipt);
       batch.release(results);
     }
-    if (isDeleted(batchCall.tenant))
-      this.context = { ...this.context, tenant: await successorFor(batchCall) };
+    if (!isDeleted(batchCall.tenant)) return;
+    const tenant = await nextTenantOf(batchCall);
+    if (!(tenant instanceof Response)) this.context = { ...this.context, tenant };
   }
 }

@@ -17,13 +17,14 @@ import {
 } from '../../api/wire/batch-messages.ts';
 import { frame } from '../../api/wire/frames.ts';
 import { RegistryError } from '../../control/registry.ts';
-import { currentIdOf } from '../../control/tenants/names.ts';
+import { afterRefusal } from '../../control/tenants/names.ts';
+import type { Selector } from '../../control/tenants/verdict.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { selectionOf } from '../auth/certificates.ts';
+import { rejection, selectionOf } from '../auth/certificates.ts';
 import { streamBytes } from '../http/byte-stream.ts';
 import { isTracingEnabled, RequestTrace } from '../request-trace.ts';
 import { BatchSender } from './batch-sender.ts';
-import { gatewayError } from './errors.ts';
+import { gatewayError, namedError } from './errors.ts';
 import { ProtobufPayload, protobufFormat } from './format.ts';
 import { type GatewayCall, readRequest } from './request.ts';
 
@@ -173,31 +174,27 @@ async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<
   }
 }
 
-/**
- * Returns the tenant that serves the caller now, which differs from the batch's tenant once that
- * has been replaced.
- */
-export async function successorFor({
-  request,
-  env,
-  tenant,
-  credentials,
-}: Pick<GatewayCall, 'request' | 'env' | 'tenant' | 'credentials'>): Promise<TenantId> {
-  if (isBoundToId({ tenant, credentials })) return tenant;
-  try {
-    // The successor may belong to another customer, so a certificate is checked again.
-    const selected = await selectionOf(request, env);
-    if (selected !== null) return typeof selected === 'string' ? tenant : selected.id;
-    return await currentIdOf(env, tenant);
-  } catch (error) {
-    if (error instanceof RegistryError) return tenant;
-    throw error;
-  }
+type Caller = Pick<GatewayCall, 'request' | 'env' | 'tenant' | 'site' | 'credentials'>;
+
+/** A batch is admitted only once, so its calls may follow a name only if no token selects the tenant. */
+export function batchSelectorOf({ tenant, site, credentials }: Caller): Selector {
+  const { apiToken, needsAuth, isCertified } = credentials;
+  // No member checks a grant from the identity provider, so the grant is valid for one tenant ID only.
+  if (apiToken?.identity && !isCertified && !isDefaultId(tenant)) return 'fixed';
+  return apiToken || needsAuth ? 'id' : { name: site.name };
 }
 
-/** No member checks a grant from the identity provider, so the grant is valid for one tenant ID only. */
-export function isBoundToId({ tenant, credentials }: Pick<GatewayCall, 'tenant' | 'credentials'>) {
-  return (
-    Boolean(credentials.apiToken?.identity) && !credentials.isCertified && !isDefaultId(tenant)
-  );
+/** Returns the tenant that serves the caller now that its group is closed, or the error for its calls. */
+export async function nextTenantOf(caller: Caller): Promise<TenantId | Response> {
+  // Each call is a single request, so the group cannot have admitted a call that it has refused.
+  const outcome = { isRepeatable: true, wasAdmitted: false };
+  const { verdict, tenant } = await afterRefusal(caller, batchSelectorOf(caller), outcome);
+  // The next tenant may belong to another customer, so a certificate is checked again.
+  const selected = await selectionOf(caller.request, caller.env).catch((error: unknown) => {
+    if (!(error instanceof RegistryError)) throw error;
+  });
+  if (typeof selected === 'string')
+    return gatewayError(GrpcCode.PermissionDenied, `quorate: ${rejection(selected)}`);
+  if (verdict === 'repeat' && (selected === null || selected?.id === tenant)) return tenant;
+  return namedError(verdict === 'gone' ? 'TenantDeleted' : 'NoLeader');
 }

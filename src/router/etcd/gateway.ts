@@ -10,11 +10,7 @@ import { type Methods, type Rpc, rpcAt } from '../../api/etcd/rpcs.ts';
 import { Time } from '../../api/gen/calls_pb.js';
 import { maxMessageBytes } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import {
-  checkForDeletion,
-  findSuccessor,
-  isDeletionConfirmed,
-} from '../../control/tenants/names.ts';
+import { checkForDeletion, confirmedError } from '../../control/tenants/names.ts';
 import { servedByHeader } from '../../group/call.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
@@ -24,16 +20,15 @@ import type { PreparedRequest, Sendable } from '../../group/prepare.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 import type { GroupResult, Refused } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
-import { rejection, selectionOf } from '../auth/certificates.ts';
 import { withClient } from '../auth/client-address.ts';
 import { credentialsOf, isCustomer } from '../auth/credentials.ts';
 import type { PresentedCredentials } from '../auth/token-format.ts';
 import type { RequestRuntime, RouterEnv } from '../env.ts';
-import type { NamedSite } from '../http/path.ts';
+import { type NamedSite, selectorOf } from '../http/path.ts';
 import { RequestMemory } from '../http/request-memory.ts';
 import { addUser, authenticate, changePassword } from './auth-service.ts';
 import { BadMessage } from './bad-message.ts';
-import { batchPath, isBoundToId, serveBatch, successorFor } from './batch.ts';
+import { batchPath, batchSelectorOf, nextTenantOf, serveBatch } from './batch.ts';
 import { serveBatchSocket } from './batch-socket.ts';
 import { serveCallSocket } from './call-socket.ts';
 import { clusterServices } from './cluster.ts';
@@ -103,7 +98,7 @@ export function serveGateway(
     return serveBatchSocket({ ...context, request, credentials }, abort, serveBatchedCall);
   }
   if (rpc.path === 'watch')
-    return counted(tenant, rpc, () => serveWatch(request, env, tenant, { keepBatch, abort }));
+    return counted(tenant, rpc, () => serveWatch(request, env, tenant, site, { keepBatch, abort }));
   if (!isSocket) return serveBody(rpc, request, context, presented);
   // A socket may be aborted with all of its work, so its calls must not carry those of other
   // requests.
@@ -167,10 +162,12 @@ async function serveSocketMessage(
   if (deadline instanceof Response) return deadline;
   const credentials = credentialsOf(request, context.env);
   const response = await dispatch(rpc, { ...context, request, credentials, payload, deadline });
-  checkAfterFailure(context, response);
   // The router has seen only the upgrade, so it cannot tell this client about a replacement.
-  const isClosed = response.status === 404 && isDeleted(context.tenant);
-  if (!isClosed || (await isDeletionConfirmed(context.env, context.tenant))) return response;
+  const [{ status }, selector] = [response, selectorOf(context.site)];
+  if (status >= 500) context.keepGoing(checkForDeletion(context, selector, status));
+  const isClosed = status === 404 && isDeleted(context.tenant);
+  if (!isClosed || (await confirmedError(context, 'TenantDeleted', selector)) !== 'NoLeader')
+    return response;
   return rpc.method.methodKind === 'unary' ? namedError('NoLeader') : streamRefusal('NoLeader');
 }
 
@@ -196,40 +193,30 @@ async function serveBatchedCall(path: string, call: GatewayCall): Promise<Uint8A
     return namedError('PermissionDenied');
   const end = countRpc(call.tenant, rpc);
   let result = await sendCall(rpc, call, null);
-  if (!(result instanceof Response || result.ok) && result.error === 'TenantDeleted')
-    result = (await retryAtSuccessor(rpc, call)) ?? result;
-  if (result instanceof Response || !result.ok) {
-    const response = refusal(result);
-    checkAfterFailure(call, response);
-    return end(response);
-  }
+  if (!(result instanceof Response || result.ok)) result = await retryInBatch(rpc, call, result);
+  if (result instanceof Response || !result.ok) return end(refusal(result));
   end(batchedSuccess);
   return result.response;
 }
 
-/** For the errors inside a batch or a socket, which the router does not see. */
-function checkAfterFailure({ env, tenant, keepGoing }: GatewayContext, { status }: Response): void {
-  if (status >= 500) keepGoing(checkForDeletion(env, tenant, status));
-}
-
-/**
- * Retries a call at the tenant's successor, because a batch has no status of its own that would
- * make the router retry it. Returns null if the caller has no tenant anymore.
- */
-async function retryAtSuccessor(rpc: Rpc, { sendInBatch: _, ...call }: GatewayCall) {
-  const tenant = await successorFor(call);
-  if (tenant === call.tenant && call.credentials.isCertified) {
-    const selection = await selectionOf(call.request, call.env).catch(() => null);
-    if (typeof selection === 'string')
-      return gatewayError(GrpcCode.PermissionDenied, `quorate: ${rejection(selection)}`);
+/** Repeats a call whose group is closed, because a batch has no status that would make the router do so. */
+async function retryInBatch(rpc: Rpc, { sendInBatch: _, ...call }: GatewayCall, failure: Refused) {
+  const { status } = refusal(failure);
+  if (status >= 500) {
+    const check = checkForDeletion(call, batchSelectorOf(call), status);
+    // As for HTTP (../successor.ts), only an error that clients do not retry waits for the check.
+    if (status === 500) await check;
+    else call.keepGoing(check);
   }
-  const result = tenant === call.tenant ? null : await sendCall(rpc, { ...call, tenant }, null);
-  const isRefused =
-    result === null ||
-    (!(result instanceof Response || result.ok) && result.error === 'TenantDeleted');
-  if (!isRefused || (await isDeletionConfirmed(call.env, tenant))) return result;
-  const isLeftBehind = isBoundToId(call) && (await findSuccessor(call.env, tenant)) !== tenant;
-  return isLeftBehind ? null : namedError('NoLeader');
+  const isClosed = failure.error === 'TenantDeleted' || (status === 500 && isDeleted(call.tenant));
+  if (!isClosed) return failure;
+  if (failure.outcomeUnknown) return namedError('OutcomeUnknown');
+  const tenant = await nextTenantOf(call);
+  if (tenant instanceof Response) return tenant;
+  const next = { ...call, tenant };
+  const result = await sendCall(rpc, next, null);
+  if (result instanceof Response || result.ok || result.error !== 'TenantDeleted') return result;
+  return namedError(await confirmedError(next, result.error, batchSelectorOf(next)));
 }
 
 function dispatch(rpc: Rpc, original: GatewayCall): Response | Promise<Response> {

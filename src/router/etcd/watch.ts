@@ -10,6 +10,7 @@ import { type WatchRequest, WatchRequestSchema } from '../../api/gen/rpc_pb.js';
 import { timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
 import { confirmedError } from '../../control/tenants/names.ts';
+import type { Selector } from '../../control/tenants/verdict.ts';
 import { type Deadline, parseGrpcTimeout, remainingMs } from '../../group/deadline.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { sharedWatchesMax } from '../../group/watch/shared-connection.ts';
@@ -17,6 +18,7 @@ import { EtcdWatchStream } from '../../watch/etcd-stream.ts';
 import type { WatchMessage } from '../../watch/message.ts';
 import { credentialsOf } from '../auth/credentials.ts';
 import type { RequestRuntime, RouterEnv } from '../env.ts';
+import { type NamedSite, selectorOf } from '../http/path.ts';
 import { keepAliveAfterMs, streamResponse } from '../http/response-stream.ts';
 import { badStream, gatewayError, namedError, streamRefusal } from './errors.ts';
 import type { MessageFormat } from './format.ts';
@@ -39,6 +41,7 @@ export async function serveWatch(
   request: Request,
   env: RouterEnv,
   tenant: TenantId,
+  site: NamedSite,
   { keepBatch, abort }: Pick<RequestRuntime, 'keepBatch' | 'abort'>,
 ): Promise<Response> {
   if (request.headers.get('upgrade')?.toLowerCase() === 'websocket')
@@ -58,6 +61,7 @@ export async function serveWatch(
     request,
     env,
     tenant,
+    selector: selectorOf(site),
     requests,
     deadline,
     format: payload.format,
@@ -69,6 +73,7 @@ interface WatchCall {
   readonly request: Request;
   readonly env: RouterEnv;
   readonly tenant: TenantId;
+  readonly selector: Selector;
   readonly requests: readonly WatchRequest[];
   readonly deadline: Deadline;
   readonly format: MessageFormat;
@@ -98,7 +103,10 @@ async function serveStream(call: WatchCall): Promise<Response> {
   if (first === null && setupAdvice) return namedError('Misconfigured', setupAdvice);
   if (first === null) return namedError(isClientDeadline ? 'DeadlineExceeded' : 'Timeout');
   if (first.type === 'noLeader') return streamRefusal('NoLeader');
-  if (first.type === 'denied' && (await confirmedError(call, first.error)) === 'NoLeader') {
+  if (
+    first.type === 'denied' &&
+    (await confirmedError(call, first.error, call.selector)) === 'NoLeader'
+  ) {
     session.close();
     return streamRefusal('NoLeader');
   }

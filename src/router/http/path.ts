@@ -1,4 +1,5 @@
 import { defaultTenant } from '../../api/member.ts';
+import type { Selector } from '../../control/tenants/verdict.ts';
 import { subdomainOf } from './host.ts';
 
 /** The parsed URL of a request. */
@@ -89,4 +90,9 @@ export function rawQuery(url: string): string {
 /** workerd decodes UTF-8 that a client sends without percent-encoding, as curl does in a query. */
 export function percentEncoded(text: string): string {
   return /^[ -~]*$/.test(text) ? text : text.replace(/[^ -~]+/g, encodeURIComponent);
+}
+
+/** What the URL says about the tenant. Without a name, the caller's credentials have selected an ID. */
+export function selectorOf({ name, namedBy }: Pick<NamedSite, 'name' | 'namedBy'>): Selector {
+  return namedBy === null ? 'id' : { name };
 }

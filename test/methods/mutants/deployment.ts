@@ -27,9 +27,9 @@ export const deploymentMutants: readonly Mutant[] = [
   },
   {
     bug: 'in a simulated deployment, a token client gets 404 during a replacement',
-    within: 'isDeletionConfirmed',
-    find: '(await findHolder(env, id)) === null',
-    replace: 'true',
+    within: 'decide',
+    find: "found === 'same' || found === 'unknown') return 'unavailable'",
+    replace: "found === 'same' || found === 'unknown') return 'gone'",
     foundBy,
   },
   {

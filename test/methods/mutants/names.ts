@@ -29,9 +29,9 @@ export const nameMutants: readonly Mutant[] = [
   {
     rule: 16,
     bug: 'a client whose token selects the tenant gets 404 during a replacement',
-    within: 'isDeletionConfirmed',
-    find: '(await findHolder(env, id)) === null',
-    replace: 'true',
+    within: 'decide',
+    find: "found === 'same' || found === 'unknown') return 'unavailable'",
+    replace: "found === 'same' || found === 'unknown') return 'gone'",
     foundBy: 'token clients get 503',
   },
   {

@@ -5,8 +5,10 @@
  * and issues a new token with the same rights. A token can be revoked only once, so a link works
  * only once.
  */
+
 import * as v from 'valibot';
 import { dateMs } from '../../../api/clock.ts';
+import { nameResolvesTo } from '../../../control/tenants/names.ts';
 import { operator } from '../../../group/credentials.ts';
 import { verifyToken } from '../../auth/token-keys.ts';
 import { type Call, json } from '../../routing/call.ts';
@@ -24,8 +26,12 @@ export async function signIn(
     'the sign-in link has expired or has already been used',
   );
   const claims = await verifyToken(call, 'link', link);
-  if (claims === null || claims.tenant !== call.tenant) throw refused;
-  const asOperator = { ...call, credentials: operator };
+  if (claims === null) throw refused;
+  const { tenant } = claims;
+  // The call's ID may be a guess, or outdated.
+  if (tenant !== call.tenant && !(await nameResolvesTo(call.env, call.site.name, tenant)))
+    throw refused;
+  const asOperator = { ...call, tenant, credentials: operator };
   const used = await revoke(asOperator, claims.tokenId).catch((error: unknown) => {
     throw isRefusal(error, 'token-not-found') ? refused : error;
   });

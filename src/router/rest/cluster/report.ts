@@ -9,11 +9,14 @@
 import { slowCommitMs } from '../../../api/limits.ts';
 import { isReplicaSlot } from '../../../api/location-hints.ts';
 import type { MemberLag, MemberStatus } from '../../../api/member.ts';
+import { learnClosed } from '../../../control/tenants/names.ts';
+import { hasAdmitted } from '../../../group/group.ts';
 import { lagsOf } from '../../../group/lag.ts';
 import { regionRiskOf } from '../../../group/region-risk.ts';
 import {
   type GroupStatus,
   groupStatus,
+  isOpen,
   outdatedSlots,
   type Unreachable,
 } from '../../../group/status.ts';
@@ -114,6 +117,8 @@ export async function usage(call: Call): Promise<Response> {
 /** Collects the members' reports. While auth is enabled, only authenticated users may see them. */
 export async function queryMembers(call: Call, requestHeaders: HeadersInit = {}): Promise<Report> {
   const found = await groupStatus(call.env, call.tenant, requestHeaders);
+  // A closed group still reports its status, but another tenant may have the name now.
+  if (isOpen(found) === false && !hasAdmitted(call.tenant)) learnClosed(call.tenant);
   const responding = found.members.filter((member) => 'born' in member);
   const { apiToken, needsAuth } = call.credentials;
   if (apiToken || needsAuth || responding.some(({ authEnabled }) => authEnabled))

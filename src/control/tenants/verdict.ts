@@ -1,0 +1,25 @@
+/** Decides what happens to a request whose group is closed (docs/decisions/names.md#finding-a-group). */
+
+/** How a request selects its tenant. An `id` leads to its successors, but a `fixed` ID does not. */
+export type Selector = { readonly name: string } | 'id' | 'fixed';
+
+/** What the selector leads to now. `same` is a group that is closed only for a replacement. */
+export type Found = 'same' | 'successor' | 'unrelated' | 'none' | 'unknown';
+
+/** A repeated request must be authorized again. With `unavailable`, the client is told to retry. */
+export type Verdict = 'repeat' | 'gone' | 'unavailable';
+
+export interface Outcome {
+  /** The request certainly had no effect, and the router still has it. */
+  readonly isRepeatable: boolean;
+  /** The group may have admitted the request before it closed, as it does with a waiting lock. */
+  readonly wasAdmitted: boolean;
+}
+
+export function decide(selector: Selector, found: Found, outcome: Outcome): Verdict {
+  if (found === 'same' || found === 'unknown') return 'unavailable';
+  if (found === 'none' || selector === 'fixed') return 'gone';
+  if (found === 'unrelated' && selector === 'id') return 'gone';
+  const mayMove = found === 'successor' || !outcome.wasAdmitted;
+  return mayMove && outcome.isRepeatable ? 'repeat' : 'unavailable';
+}
