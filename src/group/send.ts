@@ -61,7 +61,7 @@ export async function sendToLeader(request: GroupRequest): Promise<GroupResult> 
     const { response, servedBy } = first;
     span?.finish(first);
     if (confirmsHint(servedBy, group, hint)) {
-      group.hasAdmitted = true;
+      group.hasAdmitted ||= !isAboutMembers(request);
       learnFromReply(group, servedBy);
       return { ok: true, response, servedBy, membersMs: nowMs - startedMs };
     }
@@ -88,6 +88,9 @@ export async function readIfFounded(request: GroupRequest): Promise<GroupResult>
   const hint = { slot: 1, term: 0n, slots: [], suspect: false };
   return sendToGroup(request, { hint, startedMs, reply: Promise.resolve(reply) });
 }
+
+/** Even a closed group serves these requests. */
+const isAboutMembers = ({ op }: GroupRequest) => op.case === 'ping' || op.case === 'maintenance';
 
 function canSendDirectly(request: GroupRequest, group: Group, hint: LeaderHint) {
   const { env, kind, op, repeatable } = request;
@@ -120,7 +123,7 @@ export async function sendToGroup(
     ? searchForLeader(request, group, inFlight)
     : sendVia(request, group, via));
   learnFromReply(group, result.servedBy);
-  group.hasAdmitted ||= result.ok || result.outcomeUnknown;
+  group.hasAdmitted ||= (result.ok || result.outcomeUnknown) && !isAboutMembers(request);
   if (result.ok) return result;
   if (result.error === 'TenantDeleted') group.isDeleted = true;
   if (counted !== null) recordRateLimit(group, result, counted);

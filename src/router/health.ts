@@ -22,11 +22,12 @@ import { MaintenanceQuerySchema } from '../api/gen/member_pb.js';
 import type { TenantId } from '../api/member.ts';
 import { hasCaughtUp } from '../control/nodes/caught-up.ts';
 import { joiningNodes } from '../control/nodes/health.ts';
+import { learnClosed } from '../control/tenants/names.ts';
 import type { Credentials } from '../group/credentials.ts';
 import { startDeadline } from '../group/deadline.ts';
 import { groupOf } from '../group/group.ts';
 import { sendToGroup } from '../group/send.ts';
-import { groupStatus } from '../group/status.ts';
+import { groupStatus, isOpen } from '../group/status.ts';
 import type { RouterEnv } from './env.ts';
 import { etcdHeaders, getOnly, plainText } from './etcd/headers.ts';
 import { countHealth } from './etcd/rpc-counts.ts';
@@ -231,6 +232,8 @@ async function readHealth(
 /** Returns true if every founding slot reports that it belongs to no group. */
 async function isUninitialized({ env, tenant }: Probe): Promise<boolean> {
   if (tenant === null || groupOf(tenant).hint !== null) return false;
-  const { members } = await groupStatus(env, tenant);
-  return members.every((member) => 'born' in member && !member.born && !member.isDeleted);
+  const status = await groupStatus(env, tenant);
+  // A closed group passes the checks, but another tenant may have the name now.
+  if (isOpen(status) === false) learnClosed(tenant);
+  return status.members.every((member) => 'born' in member && !member.born);
 }

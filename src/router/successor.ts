@@ -68,16 +68,18 @@ export class Attempt {
     const tenant = this.tenant as TenantId;
     const { status } = response;
     const [caller, selector] = [{ env, tenant }, selectorOf(this.site)];
-    const check = checkForDeletion(caller, selector, status);
+    // A watch keeps trying a damaged group until it times out.
+    const mayBeDamaged = status === 500 || (this.isWatch() && !hasAdmitted(tenant));
+    const check = checkForDeletion(caller, selector, mayBeDamaged ? 500 : status);
     // Clients do not retry a 500. After other errors, their time may be up, so the check serves the retry.
-    if (status === 500) await check;
+    if (mayBeDamaged) await check;
     else ctx?.waitUntil(check);
     const { request, body } = this;
     this.stopCopying();
     if (!this.wasRefused(tenant, response)) return response;
     const wasAdmitted = hasAdmitted(tenant);
     // A write may have several steps, of which only the last was refused.
-    const isRepeatable = body !== undefined && (!wasAdmitted || this.hasNoEffect());
+    const isRepeatable = body !== undefined && (!wasAdmitted || isRead(request) || this.isWatch());
     const { verdict } = await afterRefusal(caller, selector, { isRepeatable, wasAdmitted });
     if (verdict === 'repeat') {
       response.body?.cancel().catch(() => {});
@@ -122,11 +124,11 @@ export class Attempt {
     if (!isDeleted(tenant)) return false;
     if (status === 404 || (status === 500 && !hasAdmitted(tenant))) return true;
     // A deleted group still reports its status, and a watch that it does not serve times out.
-    return isRead(this.request) ? status !== 101 : status >= 500 && this.hasNoEffect();
+    return isRead(this.request) ? status !== 101 : status >= 500 && this.isWatch();
   }
 
-  private hasNoEffect(): boolean {
-    return isRead(this.request) || /^\/v3(beta)?\/watch$/.test(this.site.path);
+  private isWatch(): boolean {
+    return /^\/v(1|3|3beta)\/watch$/.test(this.site.path);
   }
 }
 

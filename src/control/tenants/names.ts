@@ -204,8 +204,15 @@ async function follow(
   if (holder) return holder;
   const status = await group;
   // Without a leader, the members that respond may have missed the deletion.
-  if (isOpen(status) && (next === id || !(await row.catch(unlessUnavailable)))) return learnOpen(id);
-  return (await row) || status.members.some(hasDeletionTombstone) ? null : id;
+  if (isOpen(status) && (next === id || !(await row.catch(unlessUnavailable))))
+    return learnOpen(id);
+  if ((await row) || status.members.some(hasDeletionTombstone)) return null;
+  if (isOpen(status) !== null || visited[0] === undefined) return id;
+  // An unreachable successor may have been purged with its row. Later ones have the same origin.
+  const first = (await readRecord(context, deletedKey(visited[0])))?.tenant;
+  const last = first && (await readRecord(context, tenantKey(first.name)))?.tenant;
+  const isLater = last && last.state !== 'creating' && originOf(last).id === originOf(first).id;
+  return isLater ? last.id : id;
 }
 
 /** A group that is damaged or down cannot report that it is closed. Another tenant of its name proves it (rule 19). */

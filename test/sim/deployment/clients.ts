@@ -1,6 +1,7 @@
 /** Clients that read and write a few keys, by name, by token and in sessions. Every written value is unique. */
 import { connect, QuorateError } from '../../../src/client/index.ts';
 import type { Access, Exchange, Token } from './ledger.ts';
+import { protocols } from './protocols.ts';
 import { type Run, Violation } from './run.ts';
 
 export const keys = ['a', 'b'];
@@ -53,6 +54,11 @@ function anyToken(run: Run, name: string): Token | undefined {
 
 export function anyAccess(run: Run, name: string, site = run.anyRouter()): Promise<Access> {
   const token = anyToken(run, name);
+  if (run.usesAllProtocols && run.chance(0.4)) {
+    const client = { name, site, key: run.random.pick(keys), token };
+    const sent = run.random.pick(Object.values(protocols))(run, client);
+    if (sent) return sent;
+  }
   if (run.chance(0.5)) return access(run, name, 'PUT', { site, token });
   return access(run, name, 'GET', {
     site,

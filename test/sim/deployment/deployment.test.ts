@@ -35,6 +35,18 @@ test('a simulated deployment keeps its promises', { timeout: 900_000 }, async ()
   expect(rows.filter((row) => events.has(row)).length).toBeGreaterThan(0.7 * rows.length);
 });
 
+test('a name passes from tenant to tenant', { timeout: 300_000 }, async () => {
+  const events = new Set<string>();
+  for (const seed of seeds) for (const event of await check(seed, 'names')) events.add(event);
+  const served = ['name PUT', 'token GET', 'batch', 'etcd', 'watch', 'login', 'lock'];
+  const required = [
+    ...served.map((kind) => `${kind} ok`),
+    ...['create', 'replace', 'undelete', 'delete', 'watch event', 'lock waits'],
+    'first request while a node is down',
+  ];
+  expect(required.filter((event) => !events.has(event))).toEqual([]);
+});
+
 test.for([110, 150])('seed %i grows and shrinks a cluster', { tags: 'nightly' }, async (seed) => {
   expect(await check(seed)).toContain('cluster scaled');
 });

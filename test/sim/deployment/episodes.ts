@@ -25,6 +25,7 @@ import {
   resize,
   takingName,
 } from './operations.ts';
+import { withWaitingLock } from './protocols.ts';
 import type { Choice, Run } from './run.ts';
 
 export const combinations = {
@@ -57,7 +58,10 @@ export async function runEpisode(run: Run, name: string): Promise<void> {
   if (hasSession) await session.writeAndRead();
   for (let count = random.pick([0, 0, 1, 1, 2, 3]); count > 0; count -= 1)
     run.inBackground(someRoundTrips(run).then(() => run.draw(faults, name)));
-  await run.draw(episodes, name);
+  const episode = () => run.draw(episodes, name);
+  await (run.usesAllProtocols && run.chance(0.15)
+    ? withWaitingLock(run, name, episode)
+    : episode());
   if (hasSession) for (const site of fleet.routers) await session.call(site, 'a');
   if (run.chance(0.6)) await throughEveryRouter(run, name);
   // The next episode may begin before or after a job finishes an interrupted operation.

@@ -75,6 +75,8 @@ export function versionOf({ key, written, revision, status, json }: Access): Ver
 
 export class Ledger {
   readonly accesses: Access[] = [];
+  /** The requests that read and write no key, such as logins. */
+  readonly admissions: Access[] = [];
   readonly actions: Action[] = [];
   readonly tokens: Token[] = [];
   /** The requests that state a tenant's size or its voters. */

@@ -1,9 +1,11 @@
 /** Looks inside a group's members, as no client or operator can. These functions wake the members. */
+import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { allMembers, hasQuorum } from '../../../src/raft/configuration.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Run } from './run.ts';
+import { sourceOf } from './safety.ts';
 import { replicaOf } from './sites.ts';
 
 /** The running members, with the most advanced one first. Those of a group that a recovery gave up do not count. */
@@ -68,4 +70,19 @@ export function hasSoundMajority(
   const newest = newestViewOf(group);
   if (!newest) return harmed === undefined;
   return hasQuorum(newest.configuration, (id) => !harmed?.has(id) && !isExcluded(slotOf(id)));
+}
+
+/** Only an operator can repair a tenant without a sound majority, or one whose members cannot tell who is right. */
+export function needsOperator(run: Run, id: string): boolean {
+  const group = run.fleet.group(id);
+  const hasAlarm = () =>
+    membersOf(group).some(({ replica }) => replica.machine.alarms.isRaised(AlarmType.CORRUPT));
+  return !hasSoundMajority(run, group) || (wasFalsified(run, id) && hasAlarm());
+}
+
+/** A clone or a restored tenant inherits the alarms of its source. */
+function wasFalsified(run: Run, id: string | undefined): boolean {
+  return (
+    id !== undefined && (run.falsified.has(id) || wasFalsified(run, sourceOf(run.ledger, id)?.id))
+  );
 }

@@ -1,4 +1,3 @@
-import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
 import { finalBackupWaitMs } from '../../../src/control/tenants/reconciler.ts';
@@ -6,8 +5,9 @@ import { isKnownAsDamaged } from '../damage.ts';
 import { hour } from '../disaster.ts';
 import { access, hurry, keys } from './clients.ts';
 import { during, groupOf, members } from './faults.ts';
+import { checkFirstRequests } from './first-request.ts';
 import type { Exchange } from './ledger.ts';
-import { hasSoundMajority, leaderOf, membersOf } from './members.ts';
+import { hasSoundMajority, leaderOf, membersOf, needsOperator } from './members.ts';
 import { patch } from './operations.ts';
 import {
   checkBuiltInGroups,
@@ -17,7 +17,6 @@ import {
   voterNodes,
 } from './placement.ts';
 import { type Run, Violation } from './run.ts';
-import { sourceOf } from './safety.ts';
 import { checkProgressWhileSlow } from './slowness.ts';
 
 /** Longer than the longest backoff of a job. */
@@ -31,6 +30,7 @@ export async function checkRecovery(run: Run): Promise<void> {
   await fleet.sleep(settleMs);
   const settledAtMs = fleet.world.now;
   for (const name of names) await checkServes(run, name);
+  for (const name of names) await checkFirstRequests(run, name);
   if (run.chance(0.4)) await checkSearch(run, run.random.pick(names));
   const slowed = run.random.pick(names);
   const { holder: slowedId } = ledger.current(slowed);
@@ -73,21 +73,6 @@ export function checkBackups(run: Run): void {
       .find(({ written, revision }) => written !== undefined && revision > saved);
     if (unsaved) throw new Violation(`no backup has an acknowledged write: ${unsaved.text}`);
   }
-}
-
-/** Only an operator can repair a tenant without a sound majority, or one whose members cannot tell who is right. */
-function needsOperator(run: Run, id: string): boolean {
-  const group = run.fleet.group(id);
-  const hasAlarm = () =>
-    membersOf(group).some(({ replica }) => replica.machine.alarms.isRaised(AlarmType.CORRUPT));
-  return !hasSoundMajority(run, group) || (wasFalsified(run, id) && hasAlarm());
-}
-
-/** A clone or a restored tenant inherits the alarms of its source. */
-function wasFalsified(run: Run, id: string | undefined): boolean {
-  return (
-    id !== undefined && (run.falsified.has(id) || wasFalsified(run, sourceOf(run.ledger, id)?.id))
-  );
 }
 
 async function persist(send: () => Promise<Exchange>): Promise<Exchange> {

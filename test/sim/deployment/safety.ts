@@ -32,7 +32,7 @@ export function checkSafety(ledger: Ledger): void {
     checkName(ledger, name);
     for (const id of ledger.idsOf(name)) checkKeys(ledger, id);
   }
-  for (const access of ledger.accesses) {
+  for (const access of [...ledger.accesses, ...ledger.admissions]) {
     if (access.outcome === 'ok') checkAdmission(ledger, access);
     else checkRefusal(ledger, access);
   }

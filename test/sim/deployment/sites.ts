@@ -98,7 +98,7 @@ export class Route {
   add(id: string, url: string): void {
     if (id === systemTenant) return;
     this.called.add(id);
-    if (url.startsWith(memberPaths.client)) this.last = id;
+    if (url.startsWith(memberPaths.client) || url === memberPaths.watch) this.last = id;
     if (url.startsWith(memberPaths.restore)) this.restored = id;
     if (url.startsWith(memberPaths.wipe)) this.wiped = id;
   }

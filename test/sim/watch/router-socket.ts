@@ -48,8 +48,8 @@ export function upgrade(cluster: Cluster, call: Traffic): Promise<Response> {
   return cluster.carry(call, async () => {
     const webSocket = new RouterSocket(cluster, call);
     if (cluster.openWatch(call.to, webSocket.atMember))
-      return { status: 101, webSocket } as unknown as Response;
+      return { status: 101, headers: new Headers(), webSocket } as unknown as Response;
     webSocket.atMember.leave();
-    return new Response(null, { status: 503 });
+    return new Response(null, { status: cluster.instance(call.to).member.isGone ? 410 : 503 });
   });
 }

@@ -1,0 +1,145 @@
+/** Finding a tenant's group after the router's ID for it has turned out to be wrong. */
+import { describe, expect, it, vi } from 'vitest';
+import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { encodeCalls } from '../../src/api/wire/batch-messages.ts';
+import { decide, type Found, type Selector } from '../../src/control/tenants/verdict.ts';
+import { makeUnreadable } from '../sim/damage.ts';
+import { Bucket, Deployment } from '../sim/disaster.ts';
+import { beginIsolate } from '../support/isolate.ts';
+
+describe('the verdict on a refused request', () => {
+  const selectors = { name: { name: 'acme' }, id: 'id', fixed: 'fixed' } as const;
+  const outcomes = [
+    { isRepeatable: true, wasAdmitted: false },
+    { isRepeatable: true, wasAdmitted: true },
+    { isRepeatable: false, wasAdmitted: false },
+    { isRepeatable: false, wasAdmitted: true },
+  ];
+  const [repeat, gone, retry] = ['repeat', 'gone', 'unavailable'];
+  const always = (verdict: string) => outcomes.map(() => verdict);
+  const undecided = { same: always(retry), unknown: always(retry), none: always(gone) };
+  /** Each list has the verdicts for `outcomes`. */
+  const table: Record<keyof typeof selectors, Record<Found, string[]>> = {
+    name: {
+      ...undecided,
+      successor: [repeat, repeat, retry, retry],
+      unrelated: [repeat, retry, retry, retry],
+    },
+    id: { ...undecided, successor: [repeat, repeat, retry, retry], unrelated: always(gone) },
+    fixed: { ...undecided, successor: always(gone), unrelated: always(gone) },
+  };
+
+  it('is the one in the table, in all 60 cases', () => {
+    for (const [kind, rows] of Object.entries(table))
+      for (const [found, expected] of Object.entries(rows)) {
+        const selector: Selector = selectors[kind as keyof typeof selectors];
+        const verdicts = outcomes.map((outcome) => decide(selector, found as Found, outcome));
+        expect([kind, found, verdicts]).toEqual([kind, found, expected]);
+      }
+  });
+});
+
+describe('a name that was deleted and created again', () => {
+  const [path, base] = ['/admin/tenants/acme', '/t/acme'];
+
+  /** Returns a router that has used the former tenant, and starts a new one. */
+  async function recreate(query = '') {
+    vi.spyOn(console, 'error').mockImplementation(() => {});
+    const site = new Deployment(new Bucket(), { BACKUP_EVERY: '', OPEN_TENANTS: 'true' });
+    await site.must('PUT', path, {});
+    const { token: oldToken } = await site.must('POST', `${base}/v1/tokens`, { scope: 'write' });
+    const oldRouter = new Isolate();
+    enterIsolate(oldRouter);
+    await site.must('PUT', `${base}/v1/kv/k`, 'old');
+    beginIsolate();
+    await site.must('DELETE', path + query);
+    const { id } = await site.must('PUT', path, {});
+    await site.must('PUT', `${base}/v1/kv/k`, 'new');
+    beginIsolate();
+    return { site, id, oldRouter, oldToken };
+  }
+
+  it.each(['', '?purge=1'])('reports its status to a new router (DELETE%s)', async (query) => {
+    const { site, id } = await recreate(query);
+    expect((await site.must('GET', `${base}/v1/status`)).tenant).toBe(id);
+  });
+
+  it.each(['', '?purge=1'])('is what a new router probes (DELETE%s)', async (query) => {
+    const { site } = await recreate(query);
+    await site.must('POST', `${base}/v3/maintenance/alarm`, {
+      action: 'ACTIVATE',
+      alarm: 'NOSPACE',
+    });
+    beginIsolate();
+    const init = { headers: { authorization: 'Bearer secret' } };
+    const response = await site.world.settle(site.fetch(`${base}/health`, init));
+    expect(new TextDecoder().decode(response?.body)).toContain('NOSPACE');
+  });
+
+  it.each(['purged', 'damaged'])('checks a first password after the %s group', async (kind) => {
+    const { site, id } = await recreate('?purge=1');
+    if (kind === 'damaged') makeUnreadable(site.group('acme'), 1, 'sqlite_master');
+    const { traffic } = site.group(id);
+    await site.world.pass(60_000);
+    const calls = traffic.length;
+    const login = { name: 'root', password: 'x' };
+    const { status } = await site.call('POST', `${base}/v3/auth/authenticate`, login, '');
+    expect([status, traffic.length > calls]).toEqual([400, true]);
+  });
+
+  it('runs a first transaction only at the ID that it carries', async () => {
+    const { site, id } = await recreate();
+    const then = [{ type: 'put', key: 'k', value: 'txn' }];
+    const txn = (tenant_id: string) => site.call('POST', `${base}/v1/txn`, { tenant_id, then });
+    expect((await txn('acme')).json.code).toBe('tenant-replaced');
+    expect(await site.must('GET', `${base}/v1/kv/k`)).toBe('new');
+    beginIsolate();
+    expect((await txn(id)).json.succeeded).toBe(true);
+  });
+
+  it('serves a batch that an old router has admitted by name, but not by token', async () => {
+    const { site, oldRouter, oldToken } = await recreate();
+    const call = { rpc: 'kv/range', request: Uint8Array.of(10, 1, 107) };
+    const body = encodeCalls([{ ...call, timeoutMs: 0, traceparent: '' }]);
+    const batch = async (token: string) => {
+      const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/protobuf' };
+      const sent = site.fetch(`${base}/v3/batch`, { method: 'POST', headers, body });
+      return new TextDecoder().decode((await site.world.settle(sent))?.body);
+    };
+    expect(await batch(oldToken)).toContain('the tenant was deleted');
+    enterIsolate(oldRouter);
+    expect(await batch('secret')).toContain('new');
+  });
+
+  it("does not give a new router's waiting client the next tenant's lock", async () => {
+    const site = new Deployment(new Bucket(), { BACKUP_EVERY: '', OPEN_TENANTS: 'true' });
+    await site.must('PUT', path, {});
+    await site.must('POST', `${base}/v1/locks/job`, { ttl: 600 });
+    beginIsolate();
+    const waiting = site.request('POST', `${base}/v1/locks/job`, { ttl: 600, wait: 25 });
+    await site.world.pass(1_000);
+    // The waiting client learns of the deletion only after the name has its next tenant.
+    const sockets = vi.spyOn(EventTarget.prototype, 'dispatchEvent').mockReturnValue(true);
+    await site.must('DELETE', path);
+    await site.must('PUT', path, {});
+    sockets.mockRestore();
+    expect((await site.world.settle(waiting))?.status).toBe(503);
+  });
+});
+
+it.each(['kept', 'purged'])('a token leads past a middle group that is down (%s)', async (kind) => {
+  const site = new Deployment(new Bucket(), { BACKUP_EVERY: '' });
+  await site.must('PUT', '/admin/tenants/acme', {});
+  const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'read' });
+  const middle = (await site.must('POST', '/admin/tenants/acme/replace', {})).id;
+  // A replacement purges an empty tenant.
+  if (kind === 'kept') await site.must('PUT', '/t/acme/v1/kv/k', '');
+  const last = (await site.must('POST', '/admin/tenants/acme/replace', {})).id;
+  site.group(middle).refuse = () => true;
+  beginIsolate();
+  const { traffic } = site.group(last);
+  const calls = traffic.length;
+  // The last tenant is empty, so it does not know the token.
+  const { status } = await site.call('GET', '/v1/kv/k', undefined, token);
+  expect([status, traffic.length > calls]).toEqual([401, true]);
+});

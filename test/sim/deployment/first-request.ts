@@ -1,0 +1,73 @@
+/** A router that has just started serves its first request, whatever has happened to the name's former groups. */
+import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
+import { access, keys } from './clients.ts';
+import { during, startNode, stopNode } from './faults.ts';
+import type { Token } from './ledger.ts';
+import { hasSoundMajority, needsOperator } from './members.ts';
+import { type Client, protocols } from './protocols.ts';
+import { type Run, Violation } from './run.ts';
+
+const requests = {
+  get: (run: Run, client: Client) => access(run, client.name, 'GET', client),
+  put: (run: Run, client: Client) => access(run, client.name, 'PUT', client),
+  ...protocols,
+};
+
+/** Call this while there is no fault and no operation. */
+export async function checkFirstRequests(run: Run, name: string): Promise<void> {
+  const { fleet, ledger } = run;
+  const { holder, record } = ledger.current(name);
+  const isBusy = record && (record.due || record.tenant.state !== 'active');
+  if (holder === null || isBusy || needsOperator(run, holder)) return;
+  const tokens = ledger.tokens.filter((token) => token.name === name);
+  const own = tokens.find(({ issue }) => issue.route.last === holder);
+  const sendEach = async () => {
+    for (const request of Object.values(requests).filter(() => run.chance(0.4))) {
+      const { outcome, text } = await sendFirst(run, name, request, run.chance(0.4) ? own : null);
+      if (outcome !== 'ok' && !needsOperator(run, holder))
+        throw new Violation(`a router's first request failed: ${text}`);
+    }
+  };
+  await sendEach();
+  // On Cloudflare, no object stays down. A cluster has a member of `default` on every node.
+  if (!run.hasNodes || name === defaultTenant) return;
+  const former = ledger.idsOf(name).filter((id) => id !== holder);
+  const down = former.filter(() => run.chance(0.6));
+  run.log(`blocking the former groups [${down}]`);
+  await during(
+    run,
+    (id) => down.includes(id),
+    async () => {
+      await sendEach();
+      // Only the registry can lead past a group that is down, and a purge deletes its row.
+      if (ledger.actions.some(({ text }) => text.includes('purge=1')) || !run.isSmall) return;
+      for (const token of tokens) {
+        const id = token.issue.route.last;
+        if (down.includes(id) || needsOperator(run, id)) continue;
+        const { status, text } = await sendFirst(run, name, requests.get, token);
+        if (status >= 500) throw new Violation(`a former token got no final response: ${text}`);
+      }
+    },
+  );
+  const node = run.anyRouter();
+  const survives = (id: string) =>
+    hasSoundMajority(run, fleet.group(id), (slot) => fleet.siteOf(id, slot) === node);
+  if (fleet.down.size > 0 || !survives(holder) || !survives(systemTenant)) return;
+  run.log(`node ${node} stops`);
+  run.events.add('first request while a node is down');
+  stopNode(run, node);
+  await sendEach();
+  startNode(run, node);
+}
+
+async function sendFirst(
+  run: Run,
+  name: string,
+  request: (typeof requests)[keyof typeof requests],
+  token: Token | null | undefined,
+) {
+  const client = { name, site: run.anyRouter(), key: run.random.pick(keys) };
+  run.log(`router ${client.site} restarts`);
+  run.fleet.crashRouter(client.site);
+  return request(run, { ...client, token: token ?? undefined }) ?? requests.put(run, client);
+}
