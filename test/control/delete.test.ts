@@ -58,7 +58,7 @@ describe('DELETE /admin/tenants/{name}?purge=1', () => {
     },
   );
 
-  test("another isolate guesses the old tenant, and repeats its request at the new one", async () => {
+  test('another isolate guesses the old tenant, and repeats its request at the new one', async () => {
     resetFleet({ OPEN_TENANTS: 'true' });
     await send('PUT', '/admin/tenants/acme');
     await send('DELETE', '/admin/tenants/acme?purge=1');
