@@ -2,11 +2,13 @@
  * This isolate's cached knowledge of each tenant's group. All of it is a hint: a wrong one costs a
  * call or some time, but never causes a wrong result.
  */
+
 import { steadyMs } from '../api/clock.ts';
 import { perIsolate } from '../api/isolate.ts';
 import type { TenantId } from '../api/member.ts';
 import type { RateBucket } from '../api/rate-buckets.ts';
 import { RecentMap } from '../api/util/recent-map.ts';
+import { WideReads } from './wide-reads.ts';
 
 export interface Group {
   /**
@@ -34,8 +36,7 @@ export interface Group {
   hasAdmitted: boolean;
   /** Advice for the operator, if the last search for the leader has failed because the Worker is misconfigured. */
   setupAdvice: string;
-  /** The size of the replies to recent scans, or null before the first (admission/entrants.ts). */
-  scanBytes: number | null;
+  readonly wideReads: WideReads;
   /** Until when the tenant is rate-limited (rate.ts), or 0. */
   readonly rateLimitedUntilMs: Record<RateBucket, number>;
 }
@@ -125,7 +126,7 @@ export function groupOf(tenant: TenantId): Group {
     isDeleted: false,
     hasAdmitted: false,
     setupAdvice: '',
-    scanBytes: null,
+    wideReads: new WideReads(),
     rateLimitedUntilMs: { requests: 0, renewals: 0 },
   };
   cache().groups.set(tenant, group);

@@ -9,12 +9,13 @@ import { rateBucketOf } from '../../api/rate-buckets.ts';
 import type { MemberOp } from '../call.ts';
 import { groupOf } from '../group.ts';
 import type { GroupRequest } from '../result.ts';
-import { type Entrant, seatWeight } from './gate.ts';
+import { isWideRead } from '../wide-reads.ts';
+import type { Entrant } from './gate.ts';
 
 const bytesPerWeight = 128;
 /** A request that is not batched needs a call of its own. */
 const callWeight = 8;
-/** A scan may read much more than it returns. */
+/** A wide read may scan much more than it returns. */
 const scanWeight = 64;
 /** A larger command is no release of a lock, and is not decoded. */
 const releaseBytesMax = 4_096;
@@ -41,21 +42,13 @@ export function entrantOf(
 
 function weightOf(request: GroupRequest, mayShare: boolean): number {
   const { op, tenant } = request;
-  if (isScan(request)) return scanWeight + (groupOf(tenant).scanBytes ?? Infinity) / bytesPerWeight;
+  if (isWideRead(request))
+    return (
+      (mayShare ? callWeight : scanWeight) +
+      groupOf(tenant).wideReads.expectedBytes / bytesPerWeight
+    );
   const bytes = op.case === 'command' ? op.value.length : 0;
   return (mayShare ? 1 : callWeight) + bytes / bytesPerWeight;
-}
-
-function isScan({ kind, op, replyBytesBound = Infinity }: GroupRequest): boolean {
-  return kind !== 'write' && replyBytesBound === Infinity && op.case !== 'leaseKeepAlive';
-}
-
-/** The size of a tenant's recent scans predicts the cost of its next one. */
-export function recordReply(request: GroupRequest, bytes: number): void {
-  if (!isScan(request)) return;
-  const group = groupOf(request.tenant);
-  const earlier = Math.min(group.scanBytes ?? 0, seatWeight * bytesPerWeight);
-  group.scanBytes = Math.max(bytes, 0.9 * earlier);
 }
 
 /** `etcdctl endpoint health` reads the key `health`, and Kubernetes reads `/registry/health`. */

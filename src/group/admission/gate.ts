@@ -14,7 +14,7 @@ import type { KeepAlive } from '../env.ts';
 import { Lane } from './lane.ts';
 
 /** A tenant's small requests share calls and commits, so they also share a seat, up to this total weight. */
-export const seatWeight = 1_024;
+const seatWeight = 1_024;
 /** With fewer requests in progress, the load is not measured. */
 const measuredFrom = 4;
 /** A canceled request runs no `finally`, so its seat is freed after this long. */

@@ -148,9 +148,10 @@ export function respond<D extends DescMessage>(
 
 /** Like `respond`, for a message that is already encoded as protobuf. */
 export function respondEncoded(
-  { payload: { format } }: GatewayCall,
+  { payload: { format }, memory }: GatewayCall,
   desc: DescMessage,
   message: Uint8Array,
 ): Response {
-  return new Response(format.reencode(desc, message), format.success);
+  const body = format.reencode(desc, message);
+  return memory?.respond(body, format.success) ?? new Response(body, format.success);
 }

@@ -53,6 +53,14 @@ export class RequestMemory {
     }
   }
 
+  /** Creates the response. A large body is not copied into it, only to be read again by `finish`. */
+  respond(body: BodyInit, init: ResponseInit): Response {
+    if (this.reply === null || !(body instanceof Uint8Array)) return new Response(body, init);
+    this.reply.release();
+    this.reply = null;
+    return new Response(sendCounted(body, 'responses', this.request.signal), init);
+  }
+
   /** Releases everything. A large response is then counted until the client has read it. */
   finish(response: Response): Response | Promise<Response> {
     this.release();
