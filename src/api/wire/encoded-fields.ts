@@ -127,6 +127,22 @@ export function writeVarint(bytes: Uint8Array, start: number, value: number): nu
   return at + 1;
 }
 
+/** The size of an int64 that may need all of its bits, such as a lease ID. */
+export function longBytes(value: bigint): number {
+  return value < 0n ? 10 : Math.ceil(value.toString(2).length / 7);
+}
+
+/** Returns the offset after the int64. */
+export function writeLong(bytes: Uint8Array, start: number, value: bigint): number {
+  let at = start;
+  let rest = BigInt.asUintN(64, value);
+  for (; rest >= 0x80n; rest >>= 7n) {
+    bytes[at] = Number(rest & 0x7fn) | 0x80;
+    at += 1;
+  }
+  return writeVarint(bytes, at, Number(rest));
+}
+
 /** Reads a number of up to 53 bits, and returns it with the offset after it. */
 export function readVarint(bytes: Uint8Array, start: number): { value: number; end: number } {
   let value = 0;

@@ -23,10 +23,12 @@ import {
   encodedField,
   encodedNumber,
   fieldBytes,
+  longBytes,
   numberTagOf,
   tagOf,
   varintBytes,
   writeFieldHeader,
+  writeLong,
   writeVarint,
 } from '../../api/wire/encoded-fields.ts';
 import type { NewestVersion } from '../../kv/state/recent-reads.ts';
@@ -108,11 +110,9 @@ export function encodeTtlPut(header: Uint8Array, { created, lease }: TtlPutRespo
 
 /** The ID is positive, but too large for the number that `encodedNumber` takes. */
 function encodeLeaseId(id: bigint): Uint8Array {
-  const bytes = [leaseTag];
-  let rest = id;
-  for (; rest >= 0x80n; rest >>= 7n) bytes.push(Number(rest & 0x7fn) | 0x80);
-  bytes.push(Number(rest));
-  return new Uint8Array(bytes);
+  const bytes = new Uint8Array(1 + longBytes(id));
+  writeLong(bytes, writeVarint(bytes, 0, leaseTag), id);
+  return bytes;
 }
 
 /** Encodes the response to a delete of one key. */
