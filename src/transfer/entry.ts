@@ -11,6 +11,14 @@ export interface Entry {
   readonly metadata?: unknown;
 }
 
+/** Text stays a string during an export, because the service sends it and the file holds it as text. */
+export type Data = string | Uint8Array;
+
+export interface ExportedEntry extends Pick<Entry, 'expiresAtMs' | 'metadata'> {
+  readonly key: Data;
+  readonly value: Data;
+}
+
 /** A problem with one entry. The code that catches it adds the line or the key. */
 export class EntryError extends Error {}
 
@@ -41,7 +49,7 @@ export interface Contents {
 export interface Writer {
   readonly start: string;
   /** Throws EntryError if the format cannot hold the entry. */
-  readonly format: (entry: Entry) => string;
+  readonly format: (entry: ExportedEntry) => string;
   readonly separator: string;
   readonly end: string;
 }
@@ -52,9 +60,10 @@ const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 export const decodeUtf8 = (bytes: Uint8Array): string => decoder.decode(bytes);
 
 /** Returns null if the bytes are not valid UTF-8. */
-export function textOf(bytes: Uint8Array): string | null {
+export function textOf(data: Data): string | null {
+  if (typeof data === 'string') return data;
   try {
-    return decodeUtf8(bytes);
+    return decodeUtf8(data);
   } catch {
     return null;
   }
@@ -76,7 +85,7 @@ export function plainEntry(name: string, value: string | null): Entry {
 }
 
 /** The key and value for a format that holds only text. */
-export function plainPair(entry: Entry): [name: string, value: string] {
+export function plainPair(entry: ExportedEntry): [name: string, value: string] {
   const [name, value] = [textOf(entry.key), textOf(entry.value)];
   if (name === null || value === null)
     throw new EntryError('this format cannot hold binary data; use --format quorate');

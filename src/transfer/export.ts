@@ -1,14 +1,23 @@
 /** Reads a prefix at one revision, and formats it as a file. Only one page is in memory at a time. */
 import { dateMs } from '../api/clock.ts';
 import { deadlineOf, isFixedLeaseIdOf } from '../api/fixed-leases.ts';
-import { isMetadataKey } from '../client/adapters/metadata.ts';
+import { isMetadataKey, metadataOf } from '../client/adapters/metadata.ts';
 import type { Client, Item } from '../client/index.ts';
-import { type Entry, EntryError, encodeUtf8, quoted, type Warn, type Writer } from './entry.ts';
+import { keyOf } from '../client/item.ts';
+import {
+  type Data,
+  EntryError,
+  type ExportedEntry,
+  encodeUtf8,
+  quoted,
+  type Warn,
+  type Writer,
+} from './entry.ts';
 import { envWriter } from './env.ts';
 import type { Format } from './formats.ts';
 import { objectWriter, quorateWriter, workersKvWriter } from './json.ts';
 import { isMoveKey } from './move/state.ts';
-import { companionOf, type Stored, storedOf } from './stored.ts';
+import { companionOf } from './stored.ts';
 import { yamlWriter } from './yaml.ts';
 
 export interface ExportOptions {
@@ -41,13 +50,13 @@ export class Export {
   async *chunks(): AsyncGenerator<Uint8Array> {
     const writer = writerOf(this.options, (message) => this.warnings.add(message));
     let chunk = writer.start;
-    for await (const stored of this.read()) {
+    for await (const [item, companion] of this.read()) {
       try {
-        chunk +=
-          (this.count > 0 ? writer.separator : '') + writer.format(await this.entryOf(stored));
+        const entry = await this.entryOf(item, companion);
+        chunk += (this.count > 0 ? writer.separator : '') + writer.format(entry);
       } catch (cause) {
         if (!(cause instanceof EntryError)) throw cause;
-        throw new Error(`cannot export ${quoted(stored.key)}: ${cause.message}`, { cause });
+        throw new Error(`cannot export ${quoted(item.keyBytes)}: ${cause.message}`, { cause });
       }
       this.count += 1;
       if (chunk.length < chunkLength) continue;
@@ -57,43 +66,44 @@ export class Export {
     yield encodeUtf8(chunk + writer.end);
   }
 
-  private async *read(): AsyncGenerator<Stored> {
+  private async *read(): AsyncGenerator<[item: Item, companion: Item | null]> {
     const { prefix, at } = this.options;
     const { revision } = await this.db.list({ prefix }, { at, limit: 1, keysOnly: true });
     this.revision = revision;
     let previous: Item | null = null;
     for await (const item of this.db.list({ prefix }, { revision })) {
-      if (previous) yield storedOf(previous, await this.findCompanion(previous, item));
+      if (previous) yield [previous, await this.findCompanion(previous, item)];
       previous = isMetadataKey(item.key) || isMoveKey(item.key) ? null : item;
     }
-    if (previous) yield storedOf(previous, null);
+    if (previous) yield [previous, null];
   }
 
   /** A key's metadata is the next key, unless others also extend its name with a zero byte. */
-  private async findCompanion({ keyBytes }: Item, next: Item): Promise<Item | null> {
-    const name = companionOf(keyBytes);
+  private async findCompanion(item: Item, next: Item): Promise<Item | null> {
+    const nextKey = keyIn(next);
+    if (typeof nextKey === 'string' && !nextKey.includes('\0')) return null;
+    const name = companionOf(keyIn(item));
     if (name === next.key) return next;
-    if (name === null || next.keyBytes[keyBytes.length] !== 0) return null;
+    if (name === null || next.keyBytes[item.keyBytes.length] !== 0) return null;
     return this.db.get(name, { revision: this.revision });
   }
 
-  private async entryOf({
-    key: fullKey,
-    value,
-    metadata,
-    expiresAtMs,
-    item,
-  }: Stored): Promise<Entry> {
+  private async entryOf(item: Item, companion: Item | null): Promise<ExportedEntry> {
     const { format, prefix, valuesOnly } = this.options;
     // Only Quorate's format records the prefix.
-    const key = format === 'quorate' ? fullKey : fullKey.subarray(prefix.length);
+    const isWhole = format === 'quorate' || prefix.length === 0;
+    const key = isWhole ? keyIn(item) : item.keyBytes.subarray(prefix.length);
+    const { value = '' } = item;
     if (valuesOnly) return { key, value };
-    return { key, value, metadata, expiresAtMs: expiresAtMs ?? (await this.leaseDeadline(item)) };
+    const metadata = metadataOf(item, companion) ?? undefined;
+    const { lease, expiresAt } = item;
+    const expiresAtMs =
+      expiresAt?.getTime() ?? (lease === null ? undefined : await this.leaseDeadline(lease, item));
+    return { key, value, metadata, expiresAtMs };
   }
 
   /** Returns when the key's lease expires if nobody renews it. */
-  private async leaseDeadline({ lease, keyBytes }: Item): Promise<number | undefined> {
-    if (lease === null) return undefined;
+  private async leaseDeadline(lease: string, { keyBytes }: Item): Promise<number> {
     const nowMs = dateMs();
     this.leaseDeadlines ??= new Map(
       (await this.db.leases.list()).map(({ id, ttl }) => [id, nowMs + ttl * 1_000]),
@@ -115,6 +125,8 @@ export class Export {
     return nowMs;
   }
 }
+
+const keyIn = (item: Item): Data => keyOf(item.key, item.toJSON().key_encoding);
 
 function writerOf({ format, tenant, prefix }: ExportOptions, warn: Warn): Writer {
   switch (format) {

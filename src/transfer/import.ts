@@ -34,8 +34,6 @@ interface Written {
   readonly sentMs: number;
 }
 
-/** An entry needs up to two operations. */
-const batchKeysMax = maxTxnOps / 2;
 const concurrentBatches = 4;
 const attemptsMax = 5;
 /** A deadline that is late by less than this still rounds to the same second. */
@@ -155,7 +153,7 @@ export class Import {
 
   /** After a failure, waits for the requests in flight, and prefers to report an unknown outcome. */
   private async forEachBatch(work: (batch: readonly Step[]) => Promise<void>): Promise<void> {
-    const batches = batchesOf(this.file.entries());
+    const batches = batchesOf(this.file.entries(), this.ifDifferent);
     const errors: unknown[] = [];
     const run = async () => {
       // Leaving the loop closes the shared generator, which ends the other loops too.
@@ -176,17 +174,21 @@ const hasRevision = ({ key }: Entry, value: number) =>
 const conflictError = (message: string) =>
   new QuorateError({ code: 'precondition-failed', message });
 
-function* batchesOf(entries: Iterable<Entry>): Generator<Step[]> {
+function* batchesOf(entries: Iterable<Entry>, ifDifferent: IfDifferent): Generator<Step[]> {
   let batch: Step[] = [];
-  let [index, bytes] = [0, 0];
+  let [index, operations, bytes] = [0, 0, 0];
   for (const entry of entries) {
-    const size = requestBytesOf(entry);
-    if (batch.length === batchKeysMax || (batch.length > 0 && bytes + size > maxBatchBytes)) {
+    // Overwriting a key, which includes correcting its deadline, also replaces its metadata.
+    const isSingle =
+      ifDifferent !== 'overwrite' && (entry.metadata ?? entry.expiresAtMs) === undefined;
+    const [count, size] = [isSingle ? 1 : 2, requestBytesOf(entry)];
+    if (operations + count > maxTxnOps || (batch.length > 0 && bytes + size > maxBatchBytes)) {
       yield batch;
-      [batch, bytes] = [[], 0];
+      [batch, operations, bytes] = [[], 0, 0];
     }
     batch.push({ index, entry });
     index += 1;
+    operations += count;
     bytes += size;
   }
   if (batch.length > 0) yield batch;

@@ -1,8 +1,16 @@
 /** One key in Quorate's JSON or in Workers KV's bulk JSON. Either file may use the other's fields. */
 import { dateMs } from '../api/clock.ts';
 import { parsePointInTime } from '../api/util/parse-time.ts';
-import { base64, withAllDigits } from '../client/item.ts';
-import { type Entry, EntryError, encodeUtf8, textOf, type Warn } from './entry.ts';
+import { base64, sizeOf, withAllDigits } from '../client/item.ts';
+import {
+  type Data,
+  type Entry,
+  EntryError,
+  type ExportedEntry,
+  encodeUtf8,
+  textOf,
+  type Warn,
+} from './entry.ts';
 import type { JsonNode } from './json-node.ts';
 
 export type Fields = Record<string, unknown>;
@@ -91,24 +99,24 @@ function parseExpiry(fields: Fields): Pick<Entry, 'expiresAtMs' | 'ttlMs'> {
   return { expiresAtMs: seconds * 1_000 };
 }
 
-/** Returns the field as text, or in base64 together with the fields of `marker`. */
-export function encodeField(name: string, bytes: Uint8Array, marker: Fields): Fields {
-  const text = textOf(bytes);
-  return text === null ? { [name]: base64(bytes), ...marker } : { [name]: text };
+/** Returns the data as text, or else in base64 and with the name of that encoding. */
+export function encodeField(data: Data): [text: string, encoding?: 'base64'] {
+  const text = textOf(data);
+  return text === null ? [base64(data as Uint8Array), 'base64'] : [text];
 }
 
-export function quorateItem({ key, value, expiresAtMs, metadata }: Entry): Fields {
-  return {
-    ...encodeField('key', key, { key_encoding: 'base64' }),
-    ...encodeField('value', value, { encoding: 'base64' }),
-    expires_at: expiresAtMs && new Date(expiresAtMs),
-    metadata,
-  };
+export function quorateItem(entry: ExportedEntry): Fields {
+  const { expiresAtMs, metadata } = entry;
+  const [key, key_encoding] = encodeField(entry.key);
+  const [value, encoding] = encodeField(entry.value);
+  const expires_at = expiresAtMs && new Date(expiresAtMs);
+  return { key, key_encoding, value, encoding, expires_at, metadata };
 }
 
-export function workersKvItem({ key, value, expiresAtMs, metadata }: Entry, warn: Warn): Fields {
+export function workersKvItem(entry: ExportedEntry, warn: Warn): Fields {
+  const { key, expiresAtMs, metadata } = entry;
   const name = textOf(key);
-  if (name === null || /^\.{0,2}$/.test(name) || key.length > workersKv.keyBytesMax)
+  if (name === null || /^\.{0,2}$/.test(name) || sizeOf(key) > workersKv.keyBytesMax)
     throw new EntryError(
       `a key in Workers KV must have 1 to ${workersKv.keyBytesMax} bytes of UTF-8, and cannot be "." or ".."`,
     );
@@ -118,9 +126,11 @@ export function workersKvItem({ key, value, expiresAtMs, metadata }: Entry, warn
     );
   if (metadata !== undefined && typeof metadata !== 'object')
     warn('some metadata is not an object, and `wrangler kv bulk put` rejects such keys');
+  const [value, encoding] = encodeField(entry.value);
   return {
     key: name,
-    ...encodeField('value', value, { base64: true }),
+    value,
+    base64: encoding && true,
     expiration: expiresAtMs && Math.round(expiresAtMs / 1_000),
     metadata,
   };

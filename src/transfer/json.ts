@@ -3,6 +3,7 @@ import {
   type Contents,
   type Entry,
   EntryError,
+  type ExportedEntry,
   plainEntry,
   plainPair,
   type Source,
@@ -119,7 +120,8 @@ function compactToken(token: string): string {
 }
 
 export function quorateWriter(tenant: string | undefined, prefix: Uint8Array): Writer {
-  const header = { tenant, ...encodeField('prefix', prefix, { prefix_encoding: 'base64' }) };
+  const [text, encoding] = encodeField(prefix);
+  const header = { tenant, prefix: text, prefix_encoding: encoding };
   const start = `${JSON.stringify(header).slice(0, -1)},"items":[`;
   return writerOf(start, (entry) => JSON.stringify(quorateItem(entry)), ']}');
 }
@@ -137,6 +139,6 @@ export const objectWriter = (): Writer =>
     '}',
   );
 
-function writerOf(start: string, lineOf: (entry: Entry) => string, end: string): Writer {
+function writerOf(start: string, lineOf: (entry: ExportedEntry) => string, end: string): Writer {
   return { start, format: (entry) => `\n  ${lineOf(entry)}`, separator: ',', end: `\n${end}\n` };
 }

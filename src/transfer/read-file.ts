@@ -8,6 +8,7 @@ import { type Contents, type Entry, EntryError, quoted, type Source, textOf } fr
 import { readEnv } from './env.ts';
 import { type Format, syntaxOfName } from './formats.ts';
 import { readJson } from './json.ts';
+import { PackedEntries } from './packed-entries.ts';
 import { sourceOf } from './source.ts';
 import { requestBytesOf } from './stored.ts';
 import { readYaml } from './yaml.ts';
@@ -27,7 +28,7 @@ export interface KeyFile {
   readonly largeKeys: readonly Uint8Array[];
   /** The first key that has a deadline. */
   readonly expiringKey: Uint8Array | undefined;
-  /** Parses the entries again on each call, so that they need not all be in memory. */
+  /** Yields the entries in the file's order, and may be called more than once. */
   readonly entries: () => Iterable<Entry>;
 }
 
@@ -44,20 +45,25 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
   const source = sourceOf(bytes, name, (message) => warnings.add(message));
   const { records, prefix = new Uint8Array() } = contentsOf(source, options.format);
   const keys = new Set<string>();
+  const entries = new PackedEntries();
   const mistakes: string[] = [];
   const largeKeys: Uint8Array[] = [];
   let expiringKey: Uint8Array | undefined;
   for (const { parse, locate } of records()) {
     try {
       const entry = withPrefix(parse(), prefix, options.prefix);
-      checkStorable(entry, options);
+      const text = textOf(entry.key);
+      checkStorable(entry, text, options);
       // No valid text starts with a lone surrogate.
-      const id = textOf(entry.key) ?? `\udc00${base64(entry.key)}`;
+      const id = text ?? `\udc00${base64(entry.key)}`;
       if (keys.has(id))
         throw new EntryError(`${quoted(entry.key)} appears twice; remove one of them`);
       keys.add(id);
       if (isLarge(entry)) largeKeys.push(entry.key);
-      else if (entry.expiresAtMs !== undefined) expiringKey ??= entry.key;
+      else {
+        entries.add(entry);
+        if (entry.expiresAtMs !== undefined) expiringKey ??= entry.key;
+      }
     } catch (error) {
       if (!(error instanceof EntryError)) throw error;
       mistakes.push(mistakes.length < mistakesMax ? locate(error.message) : 'and more');
@@ -70,12 +76,7 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
     largeKeys,
     expiringKey,
     warnings: [...warnings],
-    *entries() {
-      for (const { parse } of records()) {
-        const entry = withPrefix(parse(), prefix, options.prefix);
-        if (largeKeys.length === 0 || !isLarge(entry)) yield entry;
-      }
-    },
+    entries: () => entries,
   };
 }
 
@@ -104,9 +105,8 @@ function withPrefix(entry: Entry, from: Uint8Array, to: Uint8Array | undefined):
 
 const isLarge = (entry: Entry) => requestBytesOf(entry) > maxRequestBytes;
 
-function checkStorable(entry: Entry, { skipLarge }: ReadOptions): void {
+function checkStorable(entry: Entry, name: string | null, { skipLarge }: ReadOptions): void {
   const { key, expiresAtMs = 0, ttlMs = expiresAtMs - dateMs(), metadata } = entry;
-  const name = textOf(key);
   if (name === '') throw new EntryError('the key is empty');
   if (name !== null && isMetadataKey(name))
     throw new EntryError(

@@ -4,7 +4,7 @@ import { bytesEqual } from '../api/util/bytes.ts';
 import { metadataKeyOf, metadataOf, writesOf } from '../client/adapters/metadata.ts';
 import type { Client, Item, Operation } from '../client/index.ts';
 import { sizeOf } from '../client/item.ts';
-import { type Entry, textOf } from './entry.ts';
+import { type Data, type Entry, textOf } from './entry.ts';
 
 export interface Stored extends Entry {
   readonly item: Item;
@@ -30,7 +30,7 @@ export function storedOf(item: Item, companion: Item | null | undefined): Stored
 }
 
 /** Returns null for a key that cannot have metadata. */
-export function companionOf(key: Uint8Array): string | null {
+export function companionOf(key: Data): string | null {
   const name = textOf(key);
   return name === null || name.includes('\0') ? null : metadataKeyOf(name);
 }

@@ -104,6 +104,17 @@ it('writes nothing for an invalid file, a dry run or a conflict', async () => {
   expect(await save({ format: 'json' })).toEqual({ a: '1', b: 'old' });
 });
 
+it('keeps each transaction within the limit of operations', { tags: ['long'] }, async () => {
+  const items = numbered(300).map((item, index) =>
+    index > 150 && index % 3 === 0 ? { ...item, metadata: { index } } : item,
+  );
+  expect(await load(items)).toEqual([0, '300 created']);
+  expect(await save({ format: 'workers-kv' })).toEqual(items);
+  const changed = numbered(300, { value: 'new' });
+  expect(await load(changed, { overwrite: true })).toEqual([0, '300 overwritten']);
+  expect(await save({ format: 'workers-kv' })).toEqual(changed);
+});
+
 it.each([{ metadata: {} }, { expiration_ttl: 600 }])('treats %j as a difference', async (more) => {
   await load(numbered(1, more));
   expect((await load(numbered(1)))[0]).toBe(1);

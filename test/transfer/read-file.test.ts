@@ -145,3 +145,19 @@ it('rejects a TTL that the server would refuse for the metadata', () => {
   const item = { key: 'a', value: '', expiration_ttl: 9e9, metadata: 1 };
   expect(() => read(JSON.stringify([item]))).toThrow('f:1: the expiry is too far');
 });
+
+it('keeps the entries of a file of several megabytes, and yields them again', () => {
+  const items = Array.from({ length: 40 }, (_, index) => ({
+    key: `k${index}`,
+    value: String(index % 10).repeat(index === 30 ? 1_100_000 : (index % 5) * 30_000),
+    metadata: index % 7 === 0 ? { index } : undefined,
+  }));
+  const file = readKeyFile(Buffer.from(JSON.stringify(items)), 'f');
+  const readBack = () =>
+    Array.from(file.entries(), ({ key, value, metadata }) => ({
+      key: String(Buffer.from(key)),
+      value: String(Buffer.from(value)),
+      metadata,
+    }));
+  expect([readBack(), readBack()]).toEqual([items, items]);
+});
