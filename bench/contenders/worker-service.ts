@@ -52,7 +52,7 @@ export async function serveWorker(
   return { url, child };
 }
 
-function configText(
+export function configText(
   port: number,
   data: string,
   { date, flags }: Compatibility,
