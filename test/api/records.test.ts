@@ -7,7 +7,7 @@ import { type Event, EventSchema, KeyValueSchema } from '../../src/api/gen/mvcc_
 import { eventBytes, readEvent, writeEvent } from '../../src/api/wire/records.ts';
 
 const number = fc.oneof(fc.bigInt(0n, 200n), fc.bigInt(0n, 2n ** 53n - 1n));
-const unknownFields = fc.constantFrom(
+const unknownFields = fc.constantFrom<Pick<Event, '$unknown'>>(
   {},
   {},
   { $unknown: [{ no: 1_000, wireType: WireType.Varint, data: Uint8Array.of(1) }] },
