@@ -111,7 +111,7 @@ it('keeps each transaction within the limit of operations', { tags: ['long'] }, 
   expect(await load(items)).toEqual([0, '300 created']);
   expect(await save({ format: 'workers-kv' })).toEqual(items);
   const changed = numbered(300, { value: 'new' });
-  expect(await load(changed, { overwrite: true })).toEqual([0, '300 overwritten']);
+  expect(await load(changed, { overwrite: true })).toEqual([0, '0 created, 300 overwritten']);
   expect(await save({ format: 'workers-kv' })).toEqual(changed);
 });
 
