@@ -67,7 +67,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'no other group is created',
   },
   {
-    rule: 19,
     bug: "resolver: a new router's first request is not repeated at a recreated tenant",
     within: 'decide',
     find: '|| !outcome.wasAdmitted',
@@ -75,7 +74,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'a name passes from tenant to tenant',
   },
   {
-    rule: 19,
     bug: 'resolver: an admitted request is repeated at an unrelated tenant',
     within: 'decide',
     find: '!outcome.wasAdmitted',
@@ -83,7 +81,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'the verdict on a refused request',
   },
   {
-    rule: 19,
     bug: 'resolver: a router forgets that a group has admitted a waiting lock',
     within: 'Attempt.retryAtSuccessor',
     find: 'wasAdmitted = hasAdmitted(tenant)',
@@ -91,7 +88,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: "the next tenant's lock",
   },
   {
-    rule: 19,
     bug: 'resolver: a first request is sent to a former group that is down',
     within: 'verify',
     find: 'await askRegistry(env, id)',
@@ -99,7 +95,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'a name passes from tenant to tenant',
   },
   {
-    rule: 19,
     bug: "resolver: a damaged former group hides the name's tenant after a purge",
     within: 'askRegistry',
     find: '?? selected',
@@ -107,7 +102,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'a name passes from tenant to tenant',
   },
   {
-    rule: 16,
     bug: 'resolver: a purged middle group hides the later successors',
     within: 'follow',
     find: 'isLater ? last.id : id',
@@ -115,7 +109,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'past a middle group that is down',
   },
   {
-    rule: 16,
     bug: 'resolver: only a group can name its successor',
     within: 'follow',
     find: 'record?.tenant.replaced_by',
@@ -123,7 +116,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'past a middle group that is down',
   },
   {
-    rule: 19,
     bug: 'resolver: a batch never follows its name',
     within: 'batchSelectorOf',
     find: 'apiToken || needsAuth',
@@ -131,7 +123,6 @@ export const nameMutants: readonly Mutant[] = [
     foundBy: 'serves a batch that an old router',
   },
   {
-    rule: 19,
     bug: 'resolver: a batch follows its name although a token selects the tenant',
     within: 'batchSelectorOf',
     find: 'apiToken || needsAuth',
