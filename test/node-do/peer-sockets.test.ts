@@ -155,16 +155,15 @@ it('500 busy members share the limit, and aborted ones lose their permits', asyn
   expect(await sender().becomeBusy()).toBeDefined();
 });
 
-it('a receiver closes an abandoned socket, and counts it until the connection ends', async () => {
+it('a receiver closes an abandoned socket, and stops counting it although the sender never confirms that', async () => {
   const sockets = Array.from({ length: socketsMax }, () => new FakeSocket());
   const serve = vi.fn((body: Uint8Array) => body);
   for (const socket of sockets) serveSocket(socket as unknown as WebSocket, serve);
-  await advance(20_000);
+  expect(takePermit(() => {})).toBeNull();
+  await advance(6_000);
   sockets[0]?.receive(1);
   expect(serve).not.toHaveBeenCalled();
   expect(sockets[0]?.close).toHaveBeenCalledOnce();
-  expect(takePermit(() => {})).toBeNull();
-  for (const socket of sockets) socket.dispatchEvent(new Event('error'));
   expect(takePermit(() => {})).not.toBeNull();
   expect(vi.getTimerCount()).toBe(0);
 });

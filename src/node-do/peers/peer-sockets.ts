@@ -168,9 +168,13 @@ export function serveSocket(
   serve: (body: Uint8Array) => Uint8Array | null,
 ): boolean {
   let state: 'used' | 'unused' | 'closed' = 'unused';
+  // This end cannot break the connection, and a dead sender never confirms the close, so the permit does not wait for that.
   const close = () => {
-    if (state !== 'closed') socket.close(1000);
+    if (state === 'closed') return;
     state = 'closed';
+    clearInterval(timer);
+    permit?.release();
+    socket.close(1000);
   };
   const permit = takePermit(close);
   if (!permit) return false;
@@ -190,12 +194,7 @@ export function serveSocket(
       else close();
     }
   };
-  // This end cannot break the connection, so it holds the permit until the sender or the kernel does.
-  listen(socket, onFrame, () => {
-    clearInterval(timer);
-    permit.release();
-    close();
-  });
+  listen(socket, onFrame, close);
   return true;
 }
 
