@@ -241,6 +241,7 @@ scenario('the size that `default` had in 0.5.0 is ignored with a warning', 4, as
   const update = { size: 3, labels: { team: 'a' } };
   const plan = await run.ok('POST', '/admin/plan', { items: [{ name: 'default', update }] });
   expect(plan.problems).toEqual([]);
+  expect(plan.ignores_size).toEqual(['default']);
   expect(await run.ok('PATCH', '/admin/tenants/default', update)).toMatchObject({
     ...update,
     size: 4,

@@ -1,34 +1,21 @@
 /** Restores, clones and replacements while some nodes of a self-hosted cluster are down. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { transformSync } from 'esbuild';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { compile } from '../../bench/app/bundle.ts';
 import type { NodeList } from '../../src/api/cluster/node-list.ts';
-import { ownBindingsName } from '../../src/api/config.ts';
 import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
 import { Founder } from '../../src/node-do/slot/founder.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
 import type { JsonResponse } from '../sim/fleet.ts';
 import { putOp } from '../sim/support.ts';
 import { beginIsolate } from '../support/isolate.ts';
-import { InvocationMeter } from '../support/platform-limits.ts';
-import { releasedScript } from '../support/released-worker.ts';
-import { key, listOf, Nodes, path } from './cluster.ts';
+import { key, listOf, path } from './cluster.ts';
+import { RollbackNodes } from './rollback.ts';
 
 const open = { OPEN_TENANTS: 'true' };
 const headers = { authorization: 'Bearer secret' };
 
-interface Release {
-  readonly default: { fetch(request: Request, env: RouterEnv): Promise<Response> };
-  readonly RaftNode: { prototype: { runJobs(): Promise<void> } };
-}
-
-let bundle: ReturnType<typeof compile> | undefined;
-
 /** A cluster whose tenant `source` has the value "saved". */
-class Restoring extends Nodes {
-  private snapshot = new Uint8Array();
-  private release: Release | null = null;
+class Restoring extends RollbackNodes {
+  snapshot = new Uint8Array();
 
   async prepare(): Promise<this> {
     await this.start();
@@ -49,8 +36,8 @@ class Restoring extends Nodes {
     await this.call('PATCH', `/admin/tenants/${name}`, { size: this.numbers.length });
   }
 
-  async restore(query = '', body = this.snapshot): Promise<JsonResponse | null> {
-    const init = { method: 'POST', headers, body };
+  async restore(query = '', body: BodyInit = this.snapshot): Promise<JsonResponse | null> {
+    const init = { method: 'POST', headers, body, duplex: 'half' };
     const response = await this.fetch(`/t/acme/v1/restore${query}`, init);
     const json = response && JSON.parse(new TextDecoder().decode(response.body));
     return response && { status: response.status, json };
@@ -61,25 +48,10 @@ class Restoring extends Nodes {
     expect((await this.call('PUT', key, 'mistake'))?.status).toBe(201);
   }
 
-  /** From now on, the jobs run the code of 0.6.0, whose slots know of no appointment. */
-  rollBack(): void {
-    bundle ??= compile(transformSync(releasedScript('worker-0.6.0.js'), { format: 'cjs' }).code);
-    const require = () => ({ DurableObject: class {}, WorkerEntrypoint: class {} });
-    const globals = { require, setTimeout, clearTimeout, performance: { now: Date.now } };
-    this.release = bundle(globals) as unknown as Release;
+  /** The slots of 0.6.0 know of no appointment. */
+  override rollBack(): void {
+    super.rollBack('0.6.0');
     vi.spyOn(Founder.prototype, 'appointedGroup', 'get').mockReturnValue(null);
-    const { runJobs } = this.release.RaftNode.prototype;
-    this.jobRunner = (env, runningJobs) => runJobs.call({ controlEnv: () => env, runningJobs });
-  }
-
-  /** Sends a request to the router of 0.6.0. */
-  async callRelease(method: string, target: string, body?: unknown): Promise<JsonResponse> {
-    const init = { method, headers, body: body === undefined ? null : JSON.stringify(body) };
-    const meter = new InvocationMeter(0, 'paid');
-    const env = { ...this.envFor(() => meter), [ownBindingsName]: 'true' };
-    const pending = this.release?.default.fetch(new Request(`http://n${target}`, init), env);
-    const response = await this.world.settle(pending as Promise<Response>);
-    return { status: response.status, json: await this.world.settle(response.json()) };
   }
 
   /** The ID of each group that a member of this tenant belongs to. */
@@ -128,7 +100,7 @@ describe.each(Object.entries(operations))('%s', { tags: 'long' }, (_, operation)
     const nodes = await clusterFor(operation, list, vars);
     nodes.setDown(...down);
     const response = await nodes.world.settle(operation.run(nodes));
-    expect(response?.status, JSON.stringify(response)).toBeLessThan(300);
+    expect([200, 201, 202], JSON.stringify(response)).toContain(response?.status);
     const id = (await nodes.record())?.tenant.id as string;
     expect(id).toMatch(/^_/);
     const { size } = (await nodes.record())?.tenant ?? {};
@@ -246,6 +218,20 @@ describe('rule 2: a restore during an outage', () => {
     nodes.setDown();
     await nodes.expectValue('saved');
     expect(nodes.members('acme')).toEqual([]);
+  });
+
+  it('an implicit tenant that starts during the upload keeps its name', async () => {
+    const nodes = await new Restoring(listOf(3), open).prepare();
+    nodes.setDown(2);
+    const { readable, writable } = new TransformStream();
+    const restoring = nodes.restore('', readable);
+    await nodes.world.pass(1_000);
+    nodes.setDown();
+    await nodes.world.settle(nodes.group('acme').request(1, putOp('k', '"old"'), { groupSize: 1 }));
+    const writer = writable.getWriter();
+    void writer.write(nodes.snapshot).then(() => writer.close());
+    expect((await nodes.world.settle(restoring))?.status).toBe(409);
+    await nodes.expectValue('old');
   });
 
   it('a damaged snapshot leaves the name free for an implicit tenant', async () => {

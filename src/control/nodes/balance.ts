@@ -14,7 +14,12 @@ import { desiredVoters, hasLostNode, isSameSlots } from '../placement.ts';
 import { type ControlContext, RegistryError, tenantKey } from '../registry.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { type SizeSource, voterCount, wantedVoters } from '../rows/wanted-voters.ts';
+import {
+  representsNodes,
+  type SizeSource,
+  voterCount,
+  wantedVoters,
+} from '../rows/wanted-voters.ts';
 import { forgetSize, rememberSize } from './sizes.ts';
 
 /** Each move may copy a whole tenant. */
@@ -47,10 +52,12 @@ async function move(context: ControlContext, status: GroupStatus, source: SizeSo
   const group = newestOf(status) ?? { voters: [] };
   const { record, formerSize } = source;
   if (!record && !isDefaultId(id) && voterCount(group) > votersMax(env))
-    await rememberSize(context, id, group);
+    await rememberSize(context, id);
   const wanted = wantedVoters(env, id, source, group);
   // The loop does not read the record, and the nodes may change again, so it gets the rule and not its result.
-  const rules = ['keep', record?.tenant.size ?? formerSize ?? 'keep', 'automatic'] as const;
+  // For `default`, every version takes any number to mean all nodes, but 0.5.0 limits `automatic` to MEMBERS.
+  const stated = representsNodes(env, id, group, source) ? wanted : formerSize;
+  const rules = ['keep', record?.tenant.size ?? stated ?? 'keep', 'automatic'] as const;
   const size =
     rules.find((target) => wantedVoters(env, id, { target }, group) === wanted) ?? 'keep';
   // A number replaces the target of a resize, so it must come from the current record.

@@ -7,6 +7,8 @@ import * as v from 'valibot';
 import { hasShrunk, votersMax } from '../../api/cluster/node-list.ts';
 import { isDefaultId, type TenantId } from '../../api/member.ts';
 import { groupSize } from '../../group/env.ts';
+import { groupStatus, newestOf } from '../../group/status.ts';
+import { Unfinished } from '../jobs/job.ts';
 import { type GroupMove, readGroupMove } from '../members/group-move.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
 import {
@@ -53,13 +55,19 @@ export async function readSizes(context: ControlContext): Promise<Sizes> {
   return sizes;
 }
 
-/** Stores the size of a group without a record that is about to shrink. */
+/**
+ * Stores the size of a group without a record that is about to shrink. `survivor` stands for a group without a
+ * quorum, whose members cannot change meanwhile. Throws Unfinished too.
+ */
 export async function rememberSize(
   context: ControlContext,
   id: TenantId,
-  group: Members,
+  survivor?: Members,
 ): Promise<void> {
-  const size = await sizeToRecord(context, id, await readGroupMove(context, id), group);
+  const move = await readGroupMove(context, id);
+  const group = survivor ?? newestOf(await groupStatus(context.env, id));
+  if (!group) throw new Unfinished(`no member of ${id} responds`);
+  const size = await sizeToRecord(context, id, move, group);
   const key = shrunkPrefix + id;
   const change = { unchanged: [[key, 0n]], put: [[key, String(size)]], drop: [] } as const;
   await commit(context, change).catch(ignoreConflict);

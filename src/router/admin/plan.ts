@@ -9,7 +9,7 @@ import { type Row, tenantKey } from '../../control/registry.ts';
 import { parseRecord } from '../../control/rows/record.ts';
 import { relatedRows } from '../../control/rows/records.ts';
 import { readRestore } from '../../control/rows/restore.ts';
-import { checkChange, withoutFormerSize } from '../../control/tenants/change.ts';
+import { checkChange, isOutgrownSize, withoutFormerSize } from '../../control/tenants/change.ts';
 import { checkCreation } from '../../control/tenants/create.ts';
 import { currentRecord } from '../../control/tenants/current.ts';
 import { noSuchTenant, TenantError } from '../../control/tenants/errors.ts';
@@ -57,7 +57,9 @@ export async function servePlan(call: Call, { items }: { items: Item[] }): Promi
     );
     problems.push(...(await Promise.all(checks)).flat());
   }
-  return json({ default_size: groupSize(call.env), problems });
+  const outgrown = items.filter(({ name, update }) => isOutgrownSize(call, name, update?.size));
+  const ignored = outgrown.length > 0 && { ignores_size: outgrown.map(({ name }) => name) };
+  return json({ default_size: groupSize(call.env), problems, ...ignored });
 }
 
 function problemOf(error: unknown) {

@@ -7,8 +7,7 @@ import type { Tenant } from '../../../api/responses/tenant.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { adminEndpoint, listLastingTenants, requestJson, tenantPath } from '../requests.ts';
-import { nodesOf } from '../status.ts';
-import { checkPlan, type Obstacle } from './check.ts';
+import { checkPlan, ignoresSize, type Obstacle } from './check.ts';
 import { execute, type Result } from './execute.ts';
 import { type Desired, listOfMistakes, readTenantFile, type TenantFile } from './file.ts';
 import {
@@ -79,7 +78,7 @@ async function withoutOutgrownSize(
   record: Tenant,
 ): Promise<TenantFile> {
   const { size = record.size, ...others } = file.tenants.get(defaultTenant) as Desired;
-  if (size >= record.size || (await nodesOf(connection, [401, 403, 404])) === null) return file;
+  if (size === record.size || !(await ignoresSize(connection, record, size))) return file;
   const warning = file.about(
     defaultTenant,
     'size',

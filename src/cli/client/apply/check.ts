@@ -31,7 +31,7 @@ export async function checkPlan(
 ): Promise<{ obstacles: Obstacle[]; warnings: string[] }> {
   const writes = plan.steps.filter((step) => step.action !== 'delete');
   if (writes.length === 0) return { obstacles: [], warnings: [] };
-  const result = await dryRun(connection, writes);
+  const result = await dryRun(connection, writes.map(itemOf));
   const obstacles = [
     ...(result?.problems ?? []).map((problem) => obstacleOf(file, problem)),
     ...(ignoreDeleted ? [] : await deletedNamesakes(connection, file, writes)),
@@ -44,15 +44,28 @@ export async function checkPlan(
   return { obstacles, warnings };
 }
 
+/** Whether the service reports that the nodes, and not the file, decide the size of this tenant. */
+export async function ignoresSize(
+  connection: Connection,
+  { name, size: present }: Tenant,
+  size: number,
+) {
+  const plan = await dryRun(connection, [{ name, update: { size } }]);
+  if (plan?.ignores_size?.includes(name)) return true;
+  // Version 0.6.0 only refuses a size that `default` has outgrown.
+  const isRefused = plan?.problems.some(({ detail }) => detail.includes('a member on every node'));
+  return size < present && isRefused === true;
+}
+
 /** Returns null if the server has no dry run, as in version 0.2.0. */
 async function dryRun(
   connection: Connection,
-  writes: readonly Write[],
+  unsorted: readonly { readonly name: string; readonly update?: object }[],
 ): Promise<Admin['plan'] | null> {
   const { calls, timeoutMs = adminTimeoutMs } = adminEndpoint(connection);
-  const all = { default_size: 0, problems: [] as Problem[] };
+  const all = { default_size: 0, problems: [] as Problem[], ignores_size: [] as string[] };
   // Sorted, so that the requests read adjacent ranges of the registry.
-  const items = writes.map(itemOf).sort((a, b) => (a.name < b.name ? -1 : 1));
+  const items = unsorted.toSorted((a, b) => (a.name < b.name ? -1 : 1));
   for (let offset = 0; offset < items.length; offset += planItemsMax) {
     const body = JSON.stringify({ items: items.slice(offset, offset + planItemsMax) });
     const request = { method: 'POST', path: '/admin/plan', kind: 'read', body } as const;
@@ -61,9 +74,10 @@ async function dryRun(
       throw error;
     });
     if (response === null) return null;
-    const { default_size, problems } = (await response.json()) as Admin['plan'];
+    const { default_size, problems, ignores_size = [] } = (await response.json()) as Admin['plan'];
     all.default_size = default_size;
     all.problems.push(...problems);
+    all.ignores_size.push(...ignores_size);
   }
   return all;
 }
