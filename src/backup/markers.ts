@@ -3,8 +3,8 @@
  *
  *   _deleted/acme.g5f0c1a2b3c4d5e6f.1797901200000.purged
  *
- * A restore that knows a tenant only by its backups would otherwise bring it back as active. A marker names
- * the Raft group, because a later deployment may use the same directory for other data.
+ * A restore would otherwise bring back a tenant that was purged after the registry's backup, or one that it
+ * knows only by its own backups. A marker names the Raft group, because a later deployment may use the same directory for other data.
  */
 import type { File, Files } from './files.ts';
 import type { Backup, BackupId } from './saved.ts';
@@ -26,17 +26,21 @@ export function writeMarker(
 
 const pattern = /^[^/]+\/(.+)\.g([\da-f]*)\.(\d+)\.(deleted|purged)$/;
 
-/** The markers that had been written at a given time. */
+/** The deletions that had been recorded at a given time, and all purges, because an erasure applies to older backups too. */
 export class Markers {
   private readonly byFolder = new Map<string, (Moment & { readonly fate: Fate })[]>();
 
   constructor(listing: readonly File[], untilMs: number) {
     for (const { name } of listing) {
       const [, folder, group, at, fate] = pattern.exec(name) ?? [];
-      if (folder === undefined || Number(at) > untilMs) continue;
+      if (folder === undefined || (fate === 'deleted' && Number(at) > untilMs)) continue;
       const marker = { group, atMs: Number(at), fate: fate as Fate };
       this.byFolder.set(folder, [...(this.byFolder.get(folder) ?? []), marker]);
     }
+  }
+
+  purgesIn(folder: string): Moment[] {
+    return (this.byFolder.get(folder) ?? []).filter(({ fate }) => fate === 'purged');
   }
 
   /** A tenant's fate after its newest backup. A backup after a deletion means that it was undeleted. */

@@ -58,6 +58,7 @@ export interface Row {
   readonly key: string;
   readonly text: string;
   readonly modRevision: bigint;
+  readonly createRevision?: bigint;
 }
 
 export interface RegistryChange {
@@ -373,6 +374,6 @@ export async function sendToRegistry(
   return result.response;
 }
 
-export function rowOf({ key, value, modRevision }: KeyValue): Row {
-  return { key: decoder.decode(key), text: decoder.decode(value), modRevision };
+export function rowOf({ key, value, modRevision, createRevision }: KeyValue): Row {
+  return { key: decoder.decode(key), text: decoder.decode(value), modRevision, createRevision };
 }

@@ -43,6 +43,7 @@ import {
   retryOnConflict,
 } from './registry.ts';
 import { restoreReconciler } from './restore/job.ts';
+import { recheckReconciler } from './tenants/recheck.ts';
 import { tenantReconciler } from './tenants/reconciler.ts';
 import { drillReconciler } from './tenants/scratch.ts';
 
@@ -65,6 +66,7 @@ const reconcilers: Readonly<Record<JobKind, Reconciler>> = {
   replacement: replacementReconciler,
   move: groupMoveReconciler,
   rebalance: rebalanceReconciler,
+  recheck: recheckReconciler,
   backups: backupReconciler,
   restore: restoreReconciler,
   alert: alertReconciler,

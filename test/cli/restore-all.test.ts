@@ -53,6 +53,20 @@ it.each([
   },
 );
 
+it.each([
+  { words: 'restore acme acme/2027-01-01T000000Z.r2.snapshot', warns: true },
+  { words: 'restore copy acme/2027-01-01T000000Z.r2.snapshot --replace', warns: true },
+  { words: 'restore --all --replace', warns: true },
+  { words: 'restore copy acme/2027-01-01T000000Z.r2.snapshot', warns: false },
+])('$words warns of API tokens before it sends the request: $warns', async ({ words, warns }) => {
+  let before = '';
+  const { code } = await tenants(words, () => {
+    before = vi.mocked(console.error).mock.calls.join('\n');
+    return [200, report(0, false)];
+  });
+  expect([code, before.includes('API tokens')]).toEqual([0, warns]);
+});
+
 it('a dry run exits with 4 if only a later page is incomplete', async () => {
   const { code } = await tenants('restore --all --dry-run --replace', (request) => {
     const isLast = request.includes('"cursor"') && request.includes('"replace":true');

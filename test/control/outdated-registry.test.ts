@@ -2,6 +2,7 @@
 /** A registry that was recovered alone, and has lost the end of an operation. */
 import { expect } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
+import { TenantSettings_State } from '../../src/api/gen/tenant_pb.js';
 import type { TenantId } from '../../src/api/member.ts';
 import { discardSuccessor } from '../../src/control/tenants/successor.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
@@ -152,6 +153,58 @@ scenario('an undeleted tenant keeps its data and its name, even in silence', set
   expect((await run.send('PUT', path, {})).json.detail).toContain('undelete or purge it');
   await undelete();
   expect(await run.read('acme')).toBe(1);
+});
+
+scenario(
+  'an undeleted tenant is not deleted again by the job of its deletion',
+  setup,
+  async (run) => {
+    await run.create('acme');
+    const undelete = () => run.ok('POST', `${path}/undelete`, { id: 'acme' });
+    await lose(run, 1, () => run.ok('DELETE', path).then(undelete));
+    await run.fleet.sleep(2 * hour);
+    expect((await run.send('PUT', path, {})).json.detail).toContain('undelete or purge it');
+    expect(run.fleet.newestOf('acme')?.settings.current?.state).toBe(TenantSettings_State.ACTIVE);
+    await undelete();
+    expect(await run.read('acme')).toBe(1);
+    await run.fleet.sleep(2 * hour);
+    expect(run.fleet.registryKeys('due/')).toEqual([]);
+  },
+);
+
+scenario('a deletion after the recovery overtakes settings that were lost', setup, async (run) => {
+  await run.create('acme');
+  await lose(run, 0, async () => {
+    for (const quota_bytes of [50e6, 60e6, 70e6]) await run.ok('PATCH', path, { quota_bytes });
+  });
+  expect((await run.send('DELETE', path)).status).toBe(200);
+  expect(await run.read('acme')).toBeGreaterThan(400);
+});
+
+scenario('the recovery starts a job that finds what the registry has lost', setup, async (run) => {
+  for (const name of ['acme', 'gone', 'silent']) await run.create(name);
+  const ids: string[] = [];
+  await lose(run, 0, async () => {
+    for (const name of ['acme', 'acme', 'silent']) {
+      ids.push((await run.ok('POST', `/admin/tenants/${name}/replace`, {})).id);
+      await run.insist('PUT', `/t/${name}/v1/kv/k`, 2);
+    }
+    await run.ok('DELETE', '/admin/tenants/gone');
+  });
+  const heal = run.block((id) => id === 'silent');
+  await run.fleet.sleep(minute);
+  expect((await run.ok('GET', path)).id).toBe(ids[1]);
+  heal();
+  await run.fleet.sleep(10 * minute);
+  expect((await run.ok('GET', '/admin/tenants/silent')).id).toBe(ids[2]);
+  const rechecks = async () =>
+    (await run.ok('GET', '/admin/jobs')).items.filter(
+      ({ kind }: { kind: string }) => kind === 'recheck',
+    );
+  expect(await rechecks()).toMatchObject([{ error: expect.stringContaining('deletion of gone') }]);
+  await run.ok('DELETE', '/admin/tenants/gone');
+  await run.fleet.sleep(hour);
+  expect(await rechecks()).toEqual([]);
 });
 
 scenario(

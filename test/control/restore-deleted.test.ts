@@ -121,3 +121,63 @@ test.each([
   beginIsolate();
   expect(await read(next, 'acme')).toBe('acme');
 });
+
+test.each([
+  ['the newest backups', () => ({})],
+  ['backups from before the purge', (at: string) => ({ at })],
+])('a tenant that was purged after its last backup stays purged: %s', async (_, optionsAt) => {
+  const lost = await deployed(['acme', 'kept']);
+  await lost.backUp();
+  const options = optionsAt(new Date(lost.world.now).toISOString());
+  await lost.world.pass(10_000);
+  await lost.must('DELETE', '/admin/tenants/acme?purge=1');
+  await lost.must('DELETE', '/admin/tenants/kept');
+  const next = after(lost);
+  const skipped = {
+    name: 'acme',
+    result: 'skipped',
+    detail: expect.stringContaining('--revive acme'),
+  };
+  const plan = await next.must('POST', '/admin/restore', { ...options, dry_run: true });
+  expect(plan.items).toContainEqual(expect.objectContaining(skipped));
+  for (const _run of [1, 2])
+    expect(await next.restore(options)).toMatchObject({
+      incomplete: false,
+      items: expect.arrayContaining([expect.objectContaining(skipped)]),
+    });
+  expect([await next.keysOf('acme'), (await next.keysOf('kept')).length]).toEqual([404, 1]);
+  await next.must('POST', '/admin/tenants/copy/restore', { backup: lost.bucket.names('acme/')[0] });
+  expect(await next.keysOf('copy')).toHaveLength(1);
+});
+
+test('a revived tenant survives the next disaster', async () => {
+  const lost = await deployed(['acme']);
+  await lost.backUp();
+  await lost.must('DELETE', '/admin/tenants/acme?purge=1');
+  const next = after(lost);
+  await next.restore({ revive: ['acme'] });
+  await next.backUp();
+  const { deployment } = await next.must('GET', '/admin/backups/status');
+  const third = after(next);
+  await third.restore({ deployment });
+  expect(await third.keysOf('acme')).toHaveLength(1);
+});
+
+test('a purge is recorded at the destination although a copy cannot be wiped yet', async () => {
+  const lost = await deployed(['acme']);
+  await lost.backUp();
+  lost.group('acme').refuse = ({ to }) => to === 5;
+  expect((await lost.call('DELETE', '/admin/tenants/acme?purge=1')).status).toBe(202);
+  const next = after(lost);
+  await next.restore();
+  expect(await next.keysOf('acme')).toBe(404);
+});
+
+test('a purged tenant can be revived without a registry', async () => {
+  const lost = await deployed(['acme', 'kept']);
+  await lost.backUp();
+  await lost.must('DELETE', '/admin/tenants/acme?purge=1');
+  const next = withoutRegistry(lost);
+  await next.restore({ without_registry: true, revive: ['acme'] });
+  expect(await next.keysOf('acme')).toHaveLength(1);
+});

@@ -13,6 +13,7 @@ export const jobKinds = [
   'alert',
   'expiry',
   'drill',
+  'recheck',
   'unknown',
 ] as const;
 export const restoreResults = ['waiting', 'restored', 'skipped', 'failed'] as const;
@@ -83,6 +84,7 @@ export const adminSchemas = {
   plan: v.strictObject({
     default_size: v.number(),
     problems: v.array(v.strictObject({ name: v.string(), code: v.string(), detail: v.string() })),
+    ignores_size: v.optional(v.array(v.string())),
   }),
   usage: v.strictObject({
     items: v.array(dailyUsage),

@@ -41,6 +41,10 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
     return 0;
   }
   const { at, deployment, dryRun, withoutRegistry, replace, revive } = flags;
+  if (replace)
+    warn(
+      'A replaced tenant gets the API tokens of its backup. Newer tokens stop working, and you have to repeat later revocations.',
+    );
   const body = {
     at,
     deployment,
@@ -136,8 +140,16 @@ export async function warnOfRestore(connection: Connection): Promise<void> {
     );
 }
 
+/** Call it before a restore whose tenant may have applications. */
+export function warnOfTokens(): void {
+  warn(
+    "This restore brings back no API tokens, and the tenant's present ones stop working. Give its applications new ones from `quorate tokens create`.",
+  );
+}
+
 /** Prints any further notes about a restored tenant, and returns the exit code. */
-export function reportRestored({ wanted, replaced }: Json): number {
+export function reportRestored({ wanted, replaced, warning }: Json): number {
+  if (warning) warn(String(warning));
   const former = replaced as { readonly id: string; readonly was_empty: boolean } | undefined;
   if (former?.was_empty === false)
     console.error(`The previous data is now the deleted tenant with the ID ${former.id}.`);

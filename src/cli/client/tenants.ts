@@ -5,6 +5,7 @@ import { defaultTenant } from '../../api/member.ts';
 import type { RegionRisk } from '../../api/responses/tenant.ts';
 import type { Rule } from '../../api/settings.ts';
 import { mapSettings, settingList } from '../../api/tenant-settings.ts';
+import { ownerOf } from '../../backup/saved.ts';
 import { defineExport } from './apply/define.ts';
 import { backUp, keepRule } from './backup.ts';
 import { finishedClone } from './clone.ts';
@@ -29,6 +30,7 @@ import {
   reportRestored,
   restoreAll,
   warnOfBackups,
+  warnOfTokens,
 } from './restore-all.ts';
 import { defineAction } from './run.ts';
 import { waitUntilSettled } from './settled.ts';
@@ -295,7 +297,7 @@ export function defineTenants(program: Command): void {
       .option('--deployment <id>', 'which deployment to restore, if several have backups')
       .option(
         '--replace',
-        'replace tenants that have data; their data is kept like that of a deleted tenant',
+        'replace tenants that have data; their data is kept like that of a deleted tenant, and their API tokens stop working',
       )
       .option(
         '--revive <names>',
@@ -327,6 +329,7 @@ export function defineTenants(program: Command): void {
           '--at, --deployment, --dry-run, --without-registry and --dismiss require --all',
         );
       if (flags.revive) throw new Error('--revive requires --all');
+      if (flags.replace || ownerOf(backup)?.name === name) warnOfTokens();
       const { calls } = adminEndpoint(connection);
       const [path, body] = [
         `${tenantPath(name)}/restore`,

@@ -20,6 +20,7 @@ import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.t
 import { Unfinished } from '../jobs/job.ts';
 import { leaderStatus, Refused, submit } from '../membership.ts';
 import { type ControlContext, operatorName } from '../registry.ts';
+import { requireRecentDeletion } from '../rows/outdated.ts';
 import { envFor, type Placement, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { writeRecord } from '../rows/records.ts';
 
@@ -64,7 +65,7 @@ export async function applySettings(
 
 /**
  * Applies a stored record's settings, and returns the record. A recovered registry may lack changes that the group
- * has, so the record overtakes the group's revision if necessary, but never to reopen the group. If the record is
+ * has, so the record overtakes the group's revision if necessary, but never to undo a deletion or an undeletion. If the record is
  * merely outdated, that throws Conflict.
  */
 export async function applyRecord<Stored extends TenantRecord>(
@@ -79,6 +80,8 @@ export async function applyRecord<Stored extends TenantRecord>(
   const staysClosed =
     state === State.DELETED && !(value.state === state && revision > value.revision);
   if (staysClosed || equals(TenantSettingsSchema, value, kept)) return record;
+  if (tenant.state === 'deleted' && state !== State.DELETED)
+    await requireRecentDeletion(context, tenant);
   const ahead = { ...record, tenant: { ...tenant, revision: Number(revision) + 1 } };
   return applyRecord(context, { ...ahead, ...(await writeRecord(context, record, ahead)) });
 }

@@ -29,7 +29,7 @@ import { dropUnjoinedMembers } from '../members/roster.ts';
 import { rememberSize } from '../nodes/sizes.ts';
 import type { ControlContext } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
-import { hasMissedClosure } from '../rows/outdated.ts';
+import { compare } from '../rows/outdated.ts';
 import { hasServed } from '../rows/record.ts';
 import type { SizeSource } from '../rows/wanted-voters.ts';
 import { finishRecovery, prepareRecovery } from '../tenants/recovery.ts';
@@ -69,7 +69,7 @@ export async function rebuildGroup(
     throw new Unfinished(`member ${silent.place} does not respond, and may be the newest`);
   const { record } = source;
   const missed =
-    record && !record.replacement && hasMissedClosure(record, status, newest)
+    record && !record.replacement && compare(record, { status, newest }) === 'closure'
       ? unavailable(
           `the registry has lost its deletion; ${newest ? 'delete it again, and undelete it if you need it' : 'purge it again'}`,
         )

@@ -28,6 +28,7 @@ import { votersIn } from '../tenants/create.ts';
 import { unsupportedTenantReason } from '../tenants/errors.ts';
 import { firstIdOf } from '../tenants/names.ts';
 import type { TenantBackups } from './choice.ts';
+import type { WasPurged } from './purges.ts';
 import { envOfEntry, isDeletedEntry } from './records.ts';
 import { infoNote, joinNotes, lossNote } from './report.ts';
 import { contentOf, hasData } from './vacate.ts';
@@ -102,13 +103,18 @@ export async function eligibilityOf(
   return { kind: 'occupied', note: occupiedNotes[obstacle] };
 }
 
-/** Returns a note if the operator purged the tenant before a run had restored it, and has not asked for it back. */
+/**
+ * Returns a note if the operator purged the tenant before a run had restored it, in this deployment or in the lost
+ * one, and has not asked for it back. `wasPurged` is needed only until the tenant is imported.
+ */
 export async function purgedUnrestoredNote(
   context: ControlContext,
   { source, revives = [] }: { source: RestoreSource; revives?: readonly string[] | undefined },
-  { name, id }: BackupEntry,
+  entry: BackupEntry,
   row: Row | null,
+  wasPurged?: WasPurged,
 ): Promise<RestoreNote | undefined> {
+  const { name, id } = entry;
   const { state, origin } = row ? parseOrFailed(row) : {};
   const isPurged = async () => {
     if (state?.step === 'deleted')
@@ -116,6 +122,8 @@ export async function purgedUnrestoredNote(
     // `default` never passes to another customer, and `fateOf` judges a tenant that was restored.
     if (name === defaultTenant || (origin && origin.deployment === source.deployment)) return false;
     if (await readRow(context, purgedKey(name, origin?.id ?? id))) return true;
+    // A tenant that an earlier run has begun to restore was revived by that run.
+    if (!(state && 'entry' in state) && (await wasPurged?.(entry))) return true;
     if (!row || state?.step !== 'ended' || state.result !== 'skipped') return false;
     // The tenant that was in its way may have had another ID.
     const prefix = purgedKey(name, '');

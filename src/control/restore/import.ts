@@ -36,6 +36,7 @@ import { parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 import { firstIdOf } from '../tenants/names.ts';
 import { keptDays } from '../usage/daily.ts';
 import { purgedUnrestoredNote } from './eligibility.ts';
+import { purgesSince, type WasPurged } from './purges.ts';
 import { isDeletedEntry, isExpired, placeholderOf } from './records.ts';
 import { openFile, secretsIn } from './source.ts';
 
@@ -80,12 +81,15 @@ export async function importBatch(
   { entries = [], retired = [], used = [] }: RegistryBatch,
 ): Promise<void> {
   const context = () => withOwnDeadline(base);
+  const wasPurged = purgesSince(base.env, restore.source);
   // These go first, because their successors need the names.
   const [former, others] = [true, undefined].map((mark) =>
     entries.filter((item) => item.isSuperseded === mark),
   );
   for (const subset of [former, others])
-    await commitEach(context, subset ?? [], (item) => entryWrites(context(), restore, item));
+    await commitEach(context, subset ?? [], (item) =>
+      entryWrites(context(), restore, item, wasPurged),
+    );
   // Routers send a name's requests to the name's first id until a tombstone there redirects them.
   const moved = entries
     .filter((item) => item.name !== item.id || isDeletedEntry(item))
@@ -125,13 +129,14 @@ async function entryWrites(
   context: ControlContext,
   restore: Restore,
   entry: BackupEntry,
+  wasPurged: WasPurged,
 ): Promise<Writes> {
   const { name, id, record } = entry;
   const { run, revives } = restore;
   const { key, row, guard, known: existing } = await readEarlier(context, id);
   const isImported = existing?.run === run && existing.state.step !== 'retiring';
   if ((isImported && !entry.isSuperseded) || isExpired(entry)) return noWrites;
-  const note = await purgedUnrestoredNote(context, restore, entry, row);
+  const note = await purgedUnrestoredNote(context, restore, entry, row, wasPurged);
   const { origin, displaced, state } = existing ?? {};
   const transfer = state && 'transfer' in state ? state.transfer : undefined;
   const next: TenantRestore = {

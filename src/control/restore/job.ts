@@ -62,7 +62,7 @@ async function importStep(context: ControlContext, from: Restore): Promise<JobOu
       await importSecrets(withOwnDeadline(context), restore);
       restore = { ...restore, hasSecrets: true };
     }
-    const unlisted = new UnlistedTenants(context.env, source);
+    const unlisted = new UnlistedTenants(context.env, source, restore.revives);
     let count = 0;
     for await (const batch of batchesOf(context.env, source)) {
       unlisted.exclude(batch);

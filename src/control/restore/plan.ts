@@ -20,6 +20,7 @@ import {
   purgedUnrestoredNote,
   staleNote,
 } from './eligibility.ts';
+import { purgesSince, type WasPurged } from './purges.ts';
 import { isDeletedEntry, isExpired } from './records.ts';
 import { infoNote, joinNotes, lossNote } from './report.ts';
 import { batchesOf, chooseSource, type RestoreOptions, withSearchFailure } from './source.ts';
@@ -40,7 +41,7 @@ const plannedAtOnce = 32;
  */
 export async function planRestore(context: ControlContext, options: RestoreOptions, from: number) {
   let source = await chooseSource(context, options);
-  const unlisted = new UnlistedTenants(context.env, source);
+  const unlisted = new UnlistedTenants(context.env, source, options.revive);
   const byId = new Map<string, BackupEntry>();
   const add = (entries: readonly BackupEntry[] = []) => {
     for (const entry of entries) if (!isExpired(entry)) byId.set(entry.id, entry);
@@ -63,7 +64,10 @@ export async function planRestore(context: ControlContext, options: RestoreOptio
       source = withSearchFailure(source, error.message);
     }
   const page = [...byId.values()].slice(from, end);
-  const items = await Promise.all(page.map((entry) => planTenant(context, source, entry, options)));
+  const wasPurged = purgesSince(context.env, source);
+  const items = await Promise.all(
+    page.map((entry) => planTenant(context, source, entry, options, wasPurged)),
+  );
   return { source, total: byId.size, items, next: end < byId.size ? end : null };
 }
 
@@ -72,6 +76,7 @@ async function planTenant(
   source: RestoreSource,
   entry: BackupEntry,
   { replace: mayReplace = false, revive }: RestoreOptions,
+  wasPurged: WasPurged,
 ): Promise<ReportItem> {
   const { name, id } = entry;
   const itemWith = (result: RestoreResult, note?: RestoreNote): ReportItem => ({
@@ -84,7 +89,13 @@ async function planTenant(
   try {
     const row = await readRow(context, tenantRestoreKey(id));
     const earlier = row && parseOrFailed(row);
-    const purged = await purgedUnrestoredNote(context, { source, revives: revive }, entry, row);
+    const purged = await purgedUnrestoredNote(
+      context,
+      { source, revives: revive },
+      entry,
+      row,
+      wasPurged,
+    );
     if (purged) return itemWith('skipped', purged);
     const eligibility = await eligibilityOf(context, source, entry, earlier?.origin, revive);
     if (eligibility.kind === 'unsupported') return itemWith('failed', eligibility.note);

@@ -46,11 +46,13 @@ export async function pageOfBackups(files: Files, after: string) {
 export class UnlistedTenants {
   private readonly env: ControlEnv;
   private readonly source: RestoreSource;
+  private readonly revives: readonly string[];
   private readonly ids = new Set<string>();
   /** The tenant that has each name. */
   private readonly holders = new Map<string, BackupEntry>();
 
-  constructor(env: ControlEnv, source: RestoreSource) {
+  constructor(env: ControlEnv, source: RestoreSource, revives: readonly string[] = []) {
+    this.revives = revives;
     this.env = env;
     this.source = source;
   }
@@ -99,7 +101,7 @@ export class UnlistedTenants {
       const marked: BackupEntry =
         hasRegistry && entry.record ? { ...entry, isUnlisted: true } : entry;
       const fate = markers.fateAfter(backup);
-      if (fate !== 'unknown') {
+      if (fate === 'deleted' || (fate === 'purged' && !this.revives.includes(name))) {
         // A deleted `default` would have to name its successor, which is unknown.
         if (fate === 'deleted' && name !== defaultTenant) found.set(id, this.asDeleted(marked));
         continue;

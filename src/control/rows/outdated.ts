@@ -43,31 +43,54 @@ export async function copiesAfterRecovery(
   return { status, newest };
 }
 
-/** For a tenant that is listed as deleted or as being created: whether its group has been opened since. Throws Unfinished. */
-export async function hasLostOpening(
-  context: ControlContext,
-  { id, revision }: Tenant,
-): Promise<boolean> {
-  const { settingsRevision = 0, isDeleted } =
-    (await copiesAfterRecovery(context, id))?.newest ?? {};
-  return isDeleted ? settingsRevision > revision : settingsRevision >= revision;
+/**
+ * The change that the group has committed and the record lacks, if any.
+ *
+ * - `opening`: the record says that the tenant is deleted or is being created, but its group has been opened since.
+ * - `closure`: the record says that the tenant serves, but its group has been deleted, fenced or purged since.
+ */
+export function compare(
+  record: Pick<TenantRecord, 'tenant' | 'stateBefore'>,
+  { status, newest }: Copies,
+): 'opening' | 'closure' | null {
+  const { revision, deleted_at } = record.tenant;
+  const { settingsRevision = 0, isDeleted } = newest ?? {};
+  if (deleted_at || !hasServed(record))
+    return settingsRevision > revision || (settingsRevision === revision && !isDeleted)
+      ? 'opening'
+      : null;
+  const isClosed = newest
+    ? isDeleted && settingsRevision > revision
+    : status.members.some(hasDeletionTombstone);
+  return isClosed ? 'closure' : null;
+}
+
+/** Like `compare`, but queries the group if the registry was ever recovered. Throws Unfinished. */
+export async function lostChangeOf(context: ControlContext, record: TenantRecord) {
+  const copies = await copiesAfterRecovery(context, record.tenant.id);
+  return copies && compare(record, copies);
 }
 
 /** Throws Unfinished if a deleted tenant may have served since. */
-export async function requireStillDeleted(context: ControlContext, tenant: Tenant): Promise<void> {
-  if (await hasLostOpening(context, tenant))
-    throw new Unfinished(
-      `the recovered registry lists ${tenant.name} (ID ${tenant.id}) as deleted, but it was opened later; undelete or purge it`,
-    );
+export async function requireStillDeleted(context: ControlContext, record: TenantRecord) {
+  if ((await lostChangeOf(context, record)) === 'opening') throw lostOpening(record.tenant);
 }
 
-/** Whether the group was closed or purged by a change that the recovered registry lacks. */
-export function hasMissedClosure(
-  record: TenantRecord,
-  { members }: GroupStatus,
-  newest?: MemberStatus,
-) {
-  if (record.tenant.deleted_at || !hasServed(record)) return false;
-  if (!newest) return members.some(hasDeletionTombstone);
-  return newest.isDeleted && (newest.settingsRevision ?? 0) > record.tenant.revision;
+/**
+ * For a deleted tenant whose group has ignored the deletion because it has newer settings. A deletion that followed
+ * the registry's recovery still applies. One that preceded it was undone. Throws Unfinished in that case.
+ */
+export async function requireRecentDeletion(
+  context: ControlContext,
+  tenant: Tenant,
+): Promise<void> {
+  const { rows, revision } = await readPage(context, deletedKey(tenant.id), '', 1);
+  // Only a deletion creates this key, and a recovery skips revisions.
+  if (rows.some(({ createRevision }) => revision - Number(createRevision) >= skippedRevisions))
+    throw lostOpening(tenant);
 }
+
+const lostOpening = ({ name, id }: Tenant) =>
+  new Unfinished(
+    `the recovered registry lists ${name} (ID ${id}) as deleted, but it was opened later; undelete or purge it`,
+  );

@@ -30,7 +30,7 @@ import {
   noSuchTenant,
   TenantError,
 } from './errors.ts';
-import { hasLostDeletion } from './missed.ts';
+import { hasLostDeletion, lostDeletionReason } from './missed.ts';
 import { finishChange, type OperationResult, tryStep } from './steps.ts';
 
 /** A merge patch (RFC 7396), so null removes a label or a limit. */
@@ -45,18 +45,23 @@ export interface TenantPatch extends Omit<SettingsPatch, 'labels'> {
 /** Receives the tenant that is about to change, and throws to prevent the change. */
 export type Precondition = (tenant: Tenant) => void;
 
+/** Whether the nodes of a cluster give `default` more members than this. A tenant file may still state such a size. */
+export function isOutgrownSize({ env }: ControlContext, name: string, size: unknown): boolean {
+  const nodes = nodeList(env)?.nodes.length ?? 0;
+  return name === defaultTenant && typeof size === 'number' && size < nodes;
+}
+
 /**
  * Scripts written for 0.5.0 may give a cluster's `default` the size of a new tenant.
  * Returns the patch without that size.
  */
 export function withoutFormerSize(
-  { env }: ControlContext,
+  context: ControlContext,
   name: string,
   patch: TenantPatch,
 ): TenantPatch {
   const { size, ...others } = patch;
-  const nodes = nodeList(env)?.nodes.length ?? 0;
-  return name === defaultTenant && size === groupSize(env) && size < nodes ? others : patch;
+  return isOutgrownSize(context, name, size) && size === groupSize(context.env) ? others : patch;
 }
 
 /** Throws TenantError. */
@@ -84,11 +89,7 @@ export async function changeTenant(
         put: [],
         drop: [],
       });
-      const advice = 'delete it again, and undelete it if you need it';
-      throw new TenantError(
-        'not-ready',
-        `the registry has lost the deletion of ${name}; ${advice}`,
-      );
+      throw new TenantError('not-ready', lostDeletionReason(name));
     }
     return save(context, before, tenant, patch);
   });

@@ -2,12 +2,7 @@
 
 import { replacedBy } from '../../group/status.ts';
 import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
-import {
-  type Copies,
-  copiesAfterRecovery,
-  hasLostOpening,
-  hasMissedClosure,
-} from '../rows/outdated.ts';
+import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
 import { deletedKey, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
@@ -17,7 +12,7 @@ import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
 /** The old group may not have learned that the pending replacement was completed. */
 async function openedSuccessor(context: ControlContext, { replacement }: TenantRecord) {
   const successor = replacement && (await readRecord(context, deletedKey(replacement.successor)));
-  return successor && (await hasLostOpening(context, successor.tenant)) && successor.tenant.id;
+  return successor && (await lostChangeOf(context, successor)) === 'opening' && successor.tenant.id;
 }
 
 /** Records a replacement that only the groups know of, and returns whether there was one. */
@@ -27,7 +22,7 @@ export async function recordMissedReplacement(
   { status, newest }: Copies,
 ) {
   const { tenant } = record;
-  if (!hasMissedClosure(record, status, newest)) return false;
+  if (compare(record, { status, newest }) !== 'closure') return false;
   const id = replacedBy(status) || (await openedSuccessor(context, record));
   if (!id) return false;
   // A successor that has just got the name must not be reserved again.
@@ -37,10 +32,12 @@ export async function recordMissedReplacement(
     (await reserveSuccessor(context, { ...successorOf(tenant), id }, reservedMs, { unchanged }));
   if (successor.tenant.state !== 'deleted') return false;
   const replaced = { id: tenant.id, revision: newest?.revision ?? 0, was_empty: !newest };
-  // With the group's revision, a successor that leads back to it is not followed again.
+  // The fence took one revision, and naming the successor another. The swap needs the revision before both: a higher
+  // one would reopen a successor that has been closed since.
+  const beforeFence = (newest?.settingsRevision ?? 0) - (newest?.replacedBy ? 2 : 1);
   const closed = {
     ...record,
-    tenant: { ...tenant, revision: newest?.settingsRevision ?? tenant.revision },
+    tenant: { ...tenant, revision: Math.max(tenant.revision, beforeFence) },
   };
   try {
     await swap(context, closed, successor, { reason: 'replace' }, replaced);
@@ -56,5 +53,8 @@ export async function hasLostDeletion(context: ControlContext, record: TenantRec
   const copies = await copiesAfterRecovery(context, record.tenant.id);
   if (copies === null) return false;
   if (await recordMissedReplacement(context, record, copies)) throw new Conflict();
-  return hasMissedClosure(record, copies.status, copies.newest);
+  return compare(record, copies) === 'closure';
 }
+
+export const lostDeletionReason = (name: string) =>
+  `the registry has lost the deletion of ${name}; delete it again, and undelete it if you need it`;

@@ -9,9 +9,10 @@ import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, newestOf, witnessesOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
-import { RegistryError, retryOnConflict, tenantKey } from '../registry.ts';
+import { type ControlContext, RegistryError, retryOnConflict, tenantKey } from '../registry.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
+import { requestRecheck } from './recheck.ts';
 
 interface Recovery {
   readonly id: TenantId;
@@ -52,19 +53,18 @@ export async function prepareRecovery(
 
 /**
  * The survivor may have missed settings, such as those that reopen its group, so the tenant's job sends
- * them again. Returns a warning if the registry is unavailable.
+ * them again. After a recovery of the registry, a job checks all records. Returns a warning if the registry is unavailable.
  */
 export async function finishRecovery(
   env: ControlEnv,
   { id, name, isConfirmed }: Recovery,
 ): Promise<string | undefined> {
-  if (id === systemTenant)
-    return 'the registry may have lost recent changes, so repeat any recent revocations and changes to tenants';
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  if (id === systemTenant) return finishRegistryRecovery(context);
   const advice =
     'the recovered member may have outdated settings; when the registry is back, change any setting to send them all again';
   if (!isConfirmed)
     return `the registry is unavailable, so make sure that ${name} was not deleted or replaced. Also, ${advice}`;
-  const context = { env, deadline: startDeadline(null, steadyMs()) };
   try {
     await retryOnConflict(async () => {
       const holder = await readRecord(context, tenantKey(name));
@@ -75,5 +75,17 @@ export async function finishRecovery(
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
     return `the registry is unavailable, so ${advice}`;
+  }
+}
+
+async function finishRegistryRecovery(context: ControlContext): Promise<string> {
+  const warning =
+    'the registry may have lost recent changes, so repeat any recent revocations and changes to tenants';
+  try {
+    await requestRecheck(context);
+    return `${warning}. \`quorate jobs --failing\` will report lost deletions and undeletions`;
+  } catch (error) {
+    if (!(error instanceof RegistryError)) throw error;
+    return `${warning}. The job that looks for such changes may not have started`;
   }
 }

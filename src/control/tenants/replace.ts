@@ -143,8 +143,7 @@ export function finishReplacement(
     } catch (error) {
       const isPastDeadline = error instanceof Unfinished && dateMs() > replacement.untilMs;
       if (!(error instanceof TenantError || isPastDeadline)) throw error;
-      if (successor?.tenant.state === 'deleted')
-        await requireStillDeleted(context, successor.tenant);
+      if (successor?.tenant.state === 'deleted') await requireStillDeleted(context, successor);
       await cancel(context, record);
       if (!isPastDeadline) throw error;
       throw new TenantError('not-ready', `${name} was not replaced: ${error.message}`);

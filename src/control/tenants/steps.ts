@@ -180,7 +180,7 @@ export async function beginPurge(
   record: TenantRecord,
   isRequested = false,
 ): Promise<TenantRecord> {
-  if (!isRequested) await requireStillDeleted(context, record.tenant);
+  if (!isRequested) await requireStillDeleted(context, record);
   const updated_at = new Date().toISOString();
   const tenant: Tenant = { ...record.tenant, state: 'purging', updated_at };
   const purging = {
@@ -208,8 +208,8 @@ export async function finishPurge(context: ControlContext, initial: TenantRecord
     ...(placement?.slots ?? []),
     ...(isClosed(record) ? [] : furtherSlots(context.env)),
   ];
-  await wipeAllCopies(context, tenant, slots);
-  await markPurged(context, tenant);
+  // The deployment may be lost before the last copy can be wiped.
+  await wipeAllCopies(context, tenant, slots).finally(() => markPurged(context, tenant));
   const writes = await closeUsageWrites(context, tenant.id);
   await dropRecord(context, record, { ...writes, drop: [finalBackupKey(tenant.id)] });
   return tenant;

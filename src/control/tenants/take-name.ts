@@ -75,7 +75,7 @@ export async function closePredecessors(
       if (tenant.name !== name || tenant.id === id) continue;
       if (!isClosed(record)) await retryOnConflict(() => closePredecessor(context, tenant));
       else if (tenant.state === 'deleted')
-        await requireStillDeleted(context, tenant).catch(asNotReady);
+        await requireStillDeleted(context, record).catch(asNotReady);
       // This saves the first request through this router a refusal.
       learnClosed(tenant.id);
     }

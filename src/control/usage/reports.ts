@@ -31,7 +31,7 @@ import { type ControlContext, commit, readRow, retryOnConflict, tenantKey } from
 import { alertsOf } from '../rows/alerts.ts';
 import { attentionReasonsOf, outageReasonsOf, reportedRegionRisk } from '../rows/attention.ts';
 import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
-import { copiesAfterRecovery, hasMissedClosure } from '../rows/outdated.ts';
+import { lostChangeOf } from '../rows/outdated.ts';
 import {
   placementOf,
   retiredKey,
@@ -92,10 +92,8 @@ export async function saveReport(
   )
     return;
   // A higher revision would hide a deletion that the registry has lost, and reopen the group.
-  const copies =
-    next.tenant.revision > record.tenant.revision &&
-    (await copiesAfterRecovery(context, record.tenant.id));
-  if (copies && hasMissedClosure(record, copies.status, copies.newest)) return;
+  const isRaised = next.tenant.revision > record.tenant.revision;
+  if (isRaised && (await lostChangeOf(context, record)) === 'closure') return;
   const { modRevision } = record;
   const nowMs = dateMs();
   const former = registered ?? implicitRecordOf(previous ?? usage);

@@ -208,7 +208,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   waiting: 'The number of waiting clients',
   wanted: 'The IDs of the members that should vote once they are reachable',
   warning:
-    'A warning about missing members, lost tokens or the chosen regions or history, or the reason why local reads are not on yet',
+    'A warning about missing members or the chosen regions or history, or the reason why local reads are not on yet',
   who: 'The caller: `operator`, `user:…`, `person:…` or `token:…`. Empty for an anonymous caller',
   write: 'The keys that you can write',
 
@@ -281,6 +281,8 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'plan.create': 'The body of a `PUT /admin/tenants/{name}` request',
   'plan.default_size': 'The number of members that a new tenant gets if it has no `size`',
   'plan.detail': 'The error message that the request would return',
+  'plan.ignores_size':
+    'The tenants whose `size` should be left out of the update, because the nodes give them more members. Absent if there are none',
   'plan.items': 'The changes, each to a different tenant',
   'plan.problems': 'One entry for each change that would fail',
   'plan.update': 'The body of a `PATCH /admin/tenants/{name}` request',

@@ -88,19 +88,11 @@ export const mutants: readonly Mutant[] = [
   },
   {
     rule: 2,
-    bug: 'the record of an unfinished clone has founders, which are started empty',
-    within: 'cloneTenant',
-    find: '{ copy, placement: founding?.placement }',
-    replace: '{ copy, ...founding }',
-    foundBy: 'a rollback to 0.6.0 finishes it or changes nothing',
-  },
-  {
-    rule: 2,
     bug: 'a restore during an outage leaves its name open to an implicit tenant',
     within: 'RestoredName.beforeBirth',
     find: 'outage && retired === null',
     replace: 'false',
-    foundBy: 'a restored name gets no implicit tenant when the node returns',
+    foundBy: 'an implicit tenant that starts during the upload keeps its name',
   },
   {
     rule: 3,

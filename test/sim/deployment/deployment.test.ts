@@ -70,6 +70,8 @@ test.for([
   'restore of a lost deployment',
   'rebuild from a minority',
   'purge of a forgotten member',
+  'restore while a node is down',
+  'recovery of a registry that lags',
 ])('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
   expect(await check(Object.keys(losses).indexOf(title) + 1, 'nodes')).toContain(title);
 });

@@ -9,8 +9,10 @@ import { desiredVoters } from '../../../src/control/placement.ts';
 import { beginRebuild, finishRebuild } from '../../../src/control/rebuild/cluster.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
-import { access, keys, throughEveryRouter, withTraffic } from './clients.ts';
-import { during, faults, groupOf, members, startNode, stopNode } from './faults.ts';
+import { recoverLaggingRegistry, restoreWithoutNode } from './bad-days.ts';
+import { withTraffic } from './clients.ts';
+import { during, groupOf, members } from './faults.ts';
+import { disturb, endOutage, growTo, prepare, stop, write } from './loss-steps.ts';
 import { membersOf } from './members.ts';
 import { addNode, discardNode, retireNode } from './nodes.ts';
 import { act, pathOf } from './operations.ts';
@@ -38,6 +40,8 @@ export const losses = {
   },
   'rebuild from a minority': { weight: 3, run: rebuild },
   'purge of a forgotten member': { weight: 1, run: purgeForgottenMember },
+  'restore while a node is down': { weight: 3, run: restoreWithoutNode },
+  'recovery of a registry that lags': { weight: 2, run: recoverLaggingRegistry },
 } satisfies Record<string, Choice>;
 
 /** Consecutive seeds begin with each history in turn. */
@@ -54,46 +58,6 @@ export async function runLoss(run: Run, table: Readonly<Record<string, Choice>>)
   for (const name of run.names) await checkServes(run, name);
   const { json } = await run.insist('GET', '/v1/nodes');
   if (!json.redundant) throw new Violation(`the cluster is not redundant again: ${json.risk}`);
-}
-
-async function growTo(run: Run, count: number): Promise<void> {
-  while (run.fleet.sites.length < count) await addNode(run).then(() => run.fleet.sleep(minute));
-  await run.fleet.sleep(5 * minute);
-}
-
-/** Returns the ID of the name's tenant, once it has this size and some data. */
-async function prepare(run: Run, name: string, size: number): Promise<string> {
-  if (!run.ledger.current(name).record) await act(run, name, 'take', 'PUT', pathOf(name), { size });
-  const { json } = await run.insist('PATCH', pathOf(name), { size });
-  await write(run, name);
-  await run.fleet.sleep(5 * minute);
-  return json.id;
-}
-
-async function write(run: Run, name: string): Promise<void> {
-  for (const key of keys) await access(run, name, 'PUT', { key });
-}
-
-function stop(run: Run, nodes: readonly number[]): void {
-  run.log(`nodes ${nodes} stop, and stay down`);
-  for (const node of nodes) stopNode(run, node);
-}
-
-/** The nodes return much later, or the operator replaces them. */
-async function endOutage(run: Run, name: string, returns = run.chance(0.5)): Promise<void> {
-  const { fleet, random } = run;
-  const down = fleet.sites.filter((node) => fleet.down.has(node));
-  if (returns) await fleet.sleep(random.pick([minute, 3 * hour, (run.isLong ? 50 : 3) * hour]));
-  for (const node of down) await (returns ? startNode(run, node) : retireNode(run, node));
-  await throughEveryRouter(run, name);
-  await growTo(run, 3);
-}
-
-/** Starts a fault that ends by itself and destroys nothing, but not in a short seed. */
-function disturb(run: Run, name: string, withinMs: number): void {
-  const { 'unreadable table': _, ...passing } = faults;
-  const pause = run.fleet.sleep(run.random.integer(0, withinMs));
-  if (run.isLong && run.chance(0.6)) run.inBackground(pause.then(() => run.draw(passing, name)));
 }
 
 /** The node that the group would get next if all were up, which is the worst one to lose. */
@@ -330,11 +294,13 @@ export async function loseDeployment(): Promise<Deployment> {
   for (const [name, size] of [
     ['large', 5],
     ['former', 1],
+    ['erased', 1],
   ] as const) {
     await lost.must('PUT', pathOf(name), { size });
     await lost.must('PUT', `/t/${name}/v1/kv/k`, 1);
   }
   await lost.backUp();
+  await lost.must('DELETE', `${pathOf('erased')}?purge=1`);
   return lost;
 }
 
@@ -345,8 +311,8 @@ async function restoreAll(run: Run): Promise<void> {
   run.lostBackups = null;
   await addNode(run).then(() => fleet.sleep(minute));
   await retireNode(run, random.pick(fleet.sites));
-  const restore = async () => {
-    await run.insist('POST', '/admin/restore', {});
+  const restore = async (options = {}) => {
+    await run.insist('POST', '/admin/restore', options);
     await fleet.sleep(30 * minute);
     return (await run.insist('GET', '/admin/restore')).json;
   };
@@ -361,5 +327,14 @@ async function restoreAll(run: Run): Promise<void> {
   if (report.state !== 'done' || report.incomplete)
     throw new Violation(`a restore is incomplete: ${JSON.stringify(report.items)}`);
   checkOnRunningNodes(run, 'large', Math.min(5, fleet.sites.length));
-  for (const name of ['large', 'former']) await run.insist('DELETE', `${pathOf(name)}?purge=1`);
+  const erased = await run.send('GET', pathOf('erased'));
+  if (erased.status !== 404)
+    throw new Violation(
+      `a restore has revived a tenant that was purged after its backup: ${erased.text}`,
+    );
+  await restore({ revive: ['erased'] });
+  const revived = await run.insist('GET', '/t/erased/v1/kv/k');
+  if (revived.status !== 200) throw new Violation(`a tenant cannot be revived: ${revived.text}`);
+  for (const name of ['large', 'former', 'erased'])
+    await run.insist('DELETE', `${pathOf(name)}?purge=1`);
 }

@@ -13,7 +13,7 @@ import { integer, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
 import { inOneLine, print, table } from '../output.ts';
 import { type Json, requestJson } from '../requests.ts';
-import { reportRestored } from '../restore-all.ts';
+import { reportRestored, warnOfTokens } from '../restore-all.ts';
 import { defineAction } from '../run.ts';
 import { noTimeout, warnOfTimeout } from '../snapshot.ts';
 import { ProgressLine, sizeOf } from './progress.ts';
@@ -27,7 +27,7 @@ export function defineRestore(program: Command): void {
       .option('--at <time>', `restore, then roll the keys back to an earlier point: ${momentHelp}`)
       .option(
         '--replace',
-        'replace the tenant if it has data; its data is kept like that of a deleted tenant',
+        'replace the tenant if it has data; its data is kept like that of a deleted tenant, and its API tokens stop working',
       )
       .option(
         '--bump-revision <n>',
@@ -54,6 +54,7 @@ async function restore(connection: Connection, file: string, flags: Flags): Prom
       '--at needs the history, which --replace discards; restore under a new name instead',
     );
   warnOfTimeout(connection);
+  if (replace) warnOfTokens();
   limitYoungGeneration();
   const query = [bumpRevision > 0 && `bump_revision=${bumpRevision}`, replace && 'replace=1'];
   const path = ['/v1/restore', query.filter(Boolean).join('&')].filter(Boolean).join('?');

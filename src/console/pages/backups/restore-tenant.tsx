@@ -25,8 +25,10 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
   const { tenant, backup, taken_at: takenAt, revision } = item;
   const restore: Submit = async ({ name = '' }, closed) => {
     const url = `${adminBase}/tenants/${name}/restore`;
-    // `detail` is present if some members could not be added yet.
-    const { detail } = await call<Partial<V1['partlyRestored']>>(url, {
+    // `detail` or `warning` is present if some members could not be added yet.
+    const { warning, detail = warning } = await call<
+      Partial<V1['restored'] & V1['partlyRestored']>
+    >(url, {
       method: 'POST',
       body: { backup },
     });
@@ -37,7 +39,8 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
     <Dialog title={`Restore a backup of ${tenant}`} onClose={onClose}>
       <p class="lead">
         Creates a tenant with the data from {formatTimestamp(Date.parse(takenAt))}, at revision{' '}
-        {count(revision)}. The name must be unused or belong to an empty tenant.
+        {count(revision)}. The name must be unused or belong to an empty tenant. API tokens are not
+        restored.
       </p>
       <Form submitLabel="Restore" onSubmit={restore} onCancel={onClose}>
         <NameField value={`${tenant.slice(0, 54)}-restored`} />

@@ -312,6 +312,7 @@ const jobTitles: Readonly<Record<string, string>> = {
   replacement: 'Replacing a member of',
   restore: 'Restoring the deployment',
   rebalance: 'Rebalancing',
+  recheck: 'Check after a recovery',
   drill: 'Purge after a drill',
   backups: 'Scheduled backups',
   alert: 'Alert about',

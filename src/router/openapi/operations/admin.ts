@@ -155,7 +155,7 @@ export const adminOperations: Operations = {
     },
   },
   'POST /admin/tenants/{name}/restore': {
-    text: 'Restore a backup. Creates a new tenant from the backup, or replaces an empty one. With `replace`, it also replaces one that has data.',
+    text: 'Restore a backup. Creates a new tenant from the backup, or replaces an empty one. With `replace`, it also replaces one that has data, whose API tokens then stop working. No tokens are restored.',
     problems: ['backup-not-found', 'backup-storage-failed', 'bad-snapshot', 'tenant-exists'],
     path: '/admin/tenants/acme-restored/restore',
     body: { backup },

@@ -135,7 +135,7 @@ export const tenantOperations: Operations = {
     text: 'Download a snapshot. The file contains the whole tenant.',
   },
   'POST /v1/restore': {
-    text: 'Restore a snapshot. Creates a new tenant from the uploaded file. With `replace`, an operator can replace a tenant that has data.',
+    text: 'Restore a snapshot. Creates a new tenant from the uploaded file. With `replace`, an operator can replace a tenant that has data, whose API tokens then stop working.',
     problems: ['bad-snapshot', 'tenant-exists', 'precondition-failed'],
     path: '/t/copy/v1/restore',
     status: 201,
