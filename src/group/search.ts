@@ -8,8 +8,6 @@
  * SlotSelector (slot-selector.ts) picks the next slot, HedgeTimer (hedge-timer.ts) decides how long
  * to wait for an unresponsive member, and SentOnce (sent-once.ts) decides which member may get a
  * write.
- *
- * It is long because each kind of reply changes the same state: the open calls and the next slot.
  */
 import { steadyMs } from '../api/clock.ts';
 import { beingCreated, type EtcdErrorName } from '../api/errors.ts';

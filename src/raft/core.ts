@@ -5,8 +5,7 @@
  * The host calls one input, then take(), and carries out the effects in one turn (types.ts,
  * Effects). A thrown RaftInvariantError means that this instance must stop.
  *
- * It is long because it is the only interface of this folder. Most methods delegate to another
- * module.
+ * This class is the folder's only interface. Most of its methods delegate to another module.
  */
 
 import { takeCommitted } from './applying.ts';

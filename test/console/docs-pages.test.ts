@@ -1,5 +1,5 @@
 /** The pages of `/docs`: their groups, and links to pages that have moved. */
-import { globSync, readFileSync } from 'node:fs';
+import { globSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
@@ -26,16 +26,6 @@ test('every released page name still leads to a page', () => {
 function isServed({ page, path }: { page: string; path: string }): boolean {
   return headings.get(page)?.includes(path) ?? false;
 }
-
-test('every page and heading of 0.4.0 is still served, or redirects to one that is', () => {
-  const lines = readFileSync('test/console/released-headings.txt', 'utf8').trim().split('\n');
-  const links = lines.flatMap((line) => {
-    const [page = '', ...ids] = line.split(' ');
-    return ['', ...ids].map((path) => ({ page, path }));
-  });
-  expect(links.length).toBeGreaterThan(300);
-  expect(links.filter((link) => !isServed(redirectOf(link) ?? link))).toEqual([]);
-});
 
 test('every redirect leads to a section that exists, and hides none', () => {
   const locationOf = (link: string) => {

@@ -6,7 +6,7 @@
  * All its writes are one transaction, and everything visible is created after them, so the
  * platform's output gate holds it until they are durable. A turn that throws aborts this instance.
  *
- * It is long because the order of the steps within a turn matters, and should be read in one place.
+ * The order of the steps within a turn matters, and should be read in one place.
  */
 import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
 import { CacheAccount } from '../../api/memory/account.ts';

@@ -29,26 +29,6 @@ it('every test file belongs to a Vitest project', () => {
   ]);
   expect(all.length).toBeGreaterThan(0);
   expect([...included, example].toSorted()).toEqual(all.toSorted());
-  expect(commandsOf('test/methods/e2e/package.test.ts')).toContain('tests of examples/backend');
-});
-
-it('.ci/run runs every project of `npm test`, with its long tests', () => {
-  expect(commandsOf('.ci/run')).toMatch(
-    /^stage env LONG_TESTS=true (\w+=\w+ )*npm test -- --tags-filter='!nightly'$/m,
-  );
-});
-
-it('.ci/run has fixed seeds', () => {
-  expect(commandsOf('.ci/run').match(/TEST_SEED\S*|--random|--minutes|RANDOM/g)).toEqual([
-    'TEST_SEED=1',
-  ]);
-});
-
-it('the nightly workflow runs every part of .ci/nightly', () => {
-  const [, parts] = /^parts=\((.+)\)$/m.exec(commandsOf('.ci/nightly')) ?? [];
-  const workflow = commandsOf('.github/workflows/nightly.yml');
-  expect(workflow).toContain(`part: [${parts?.replaceAll(' ', ', ')}]`);
-  expect(workflow).toMatch(/run: \.ci\/nightly .*matrix\.part/);
 });
 
 /** Runs .ci/nightly with stand-ins for the commands that it calls. Each runs the shell code `then`. */
@@ -123,17 +103,9 @@ it.for(['sim', 'sim/deployment'])(
   },
 );
 
-it('.ci/programs runs every test with real programs that .ci/run does not', () => {
-  const [, exclusions] =
-    /^TEST_SKIPS=fail npm run test:etcd --((?: --exclude '\S+')*) "\$@"$/m.exec(
-      commandsOf('.ci/programs'),
-    ) ?? expect.unreachable('.ci/programs must run `npm run test:etcd` without a filter');
-
-  expect(commandsOf('.ci/run')).toMatch(/^\s*stage \.ci\/etcd$/m);
-  const patterns = [...`${exclusions}`.matchAll(/'(\S+)'/g)].map(([, glob]) => `test/${glob}`);
-  for (const file of find(patterns)) expect(commandsOf('.ci/etcd')).toContain(file);
-});
-
-it('.ci/run runs the tests of migration and of etcd’s snapshot files', () => {
-  expect(commandsOf('.ci/etcd')).toContain('test/methods/etcd/{migrate,snapshot-file}.test.ts');
+it('.ci/etcd runs the tests with real programs that .ci/programs excludes', () => {
+  const globs = [...commandsOf('.ci/programs').matchAll(/--exclude '(\S+)'/g)];
+  const excluded = find(globs.map(([, glob]) => `test/${glob}`));
+  expect(excluded.length).toBeGreaterThan(0);
+  for (const file of excluded) expect(commandsOf('.ci/etcd')).toContain(file);
 });

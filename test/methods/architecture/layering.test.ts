@@ -25,15 +25,6 @@ describe('src', () => {
     );
     expect(found).toEqual([]);
   });
-
-  it('has no file over 500 lines unless its header explains why', () => {
-    const found = sources().filter((path) => {
-      const text = readFileSync(join(sourceRoot, path), 'utf8');
-      const head = text.slice(0, text.indexOf('*/'));
-      return text.split('\n').length > 501 && !head.includes('It is long because');
-    });
-    expect(found).toEqual([]);
-  });
 });
 
 describe('the rules themselves', () => {

@@ -3,7 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { ChangeMembershipSchema } from '../../../src/api/gen/member_pb.js';
 import { thisCode } from '../../../src/node-do/platform.ts';
-import { compactOp, getOp, put, putOp, sendUntilServed, startCluster } from '../../sim/support.ts';
+import { getOp, machineAt, put, putOp, sendUntilServed, startCluster } from '../../sim/support.ts';
 import { SimWatcher } from '../../sim/watch/sim-socket.ts';
 
 describe('a watch at a member', () => {
@@ -19,14 +19,15 @@ describe('a watch at a member', () => {
   });
 
   it('receives nothing that is not durable yet', async () => {
-    const cluster = await startCluster({ commitMs: 50 });
+    // A single member applies a write in the turn that stores it, so only the output gate holds the event back.
+    const cluster = await startCluster({ size: 1, commitMs: 50 });
     const watcher = new SimWatcher(cluster, 1, 3);
     await cluster.world.pass(1_000);
-    const written = put(cluster, 1, 'b', '1');
-    await written;
-    const seenAtResponse = watcher.events.length;
+    void cluster.request(1, putOp('b', '1'));
+    await cluster.world.pass(40);
+    expect([machineAt(cluster, 1).revision, watcher.events]).toEqual([3, []]);
     await cluster.world.pass(1_000);
-    expect([seenAtResponse <= 1, watcher.events]).toEqual([true, ['+b=1@3']]);
+    expect(watcher.events).toEqual(['+b=1@3']);
   });
 
   it.each(Array.from({ length: 24 }, (_, n) => 4 * n + 1))(
@@ -101,20 +102,22 @@ describe('a watch at a member', () => {
     tags: 'long',
   }, async () => {
     const cluster = await startCluster();
-    const watcher = new SimWatcher(cluster, 3, 3);
+    // It skips the large values, because it acknowledges no events.
+    const watcher = new SimWatcher(cluster, 3, 27);
     await cluster.world.pass(1_000);
     cluster.drop = ({ from, to }) => from !== 0 && (from === 3 || to === 3);
-    // The log is compacted because of its size, and so is the history that it held.
+    // The log is truncated because of its size.
     const large = 'x'.repeat(1_000_000);
     for (let n = 0; n < 24; n += 1) await put(cluster, 1, 'k', large);
     await cluster.world.pass(12_000);
     for (let n = 0; n < 16; n += 1) await put(cluster, 1, 'l', 'x');
-    await cluster.world.settle(cluster.request(1, compactOp(40, false)));
     await cluster.world.pass(2_000);
     cluster.drop = () => false;
     await put(cluster, 1, 'a', '3');
     await cluster.world.pass(10_000);
     expect(watcher.sockets).toBe(2);
+    const revisions = watcher.events.map((event) => Number(event.split('@')[1]));
+    expect(revisions).toEqual(Array.from({ length: 16 + 1 }, (_, n) => 27 + n));
   });
 
   it('is notified that there is no leader only after its member has searched for one in vain', async () => {
