@@ -108,7 +108,9 @@ const rows = [
   ),
   callRow(
     '`list` of 10',
-    (db, n) => Array.fromAsync(db.list({ prefix: prefixOfTen(n) })),
+    async (db, n) => {
+      for await (const _ of db.list({ prefix: prefixOfTen(n) }));
+    },
     (n) => ['range', { key: btoa(prefixOfTen(n)), range_end: btoa(`${prefixOfTen(n)}:`) }],
   ),
   callRow(

@@ -133,7 +133,7 @@ async function startProcesses(
   const namesUsers = selectsTenants || bridgeFlags.includes('--client-cert-auth');
   const bridgeSecret = namesUsers && settings.apiToken === undefined ? randomUUID() : undefined;
   // Loaded here, because every other command imports this file too, and the libraries load slowly.
-  const grpc = clients.length === 0 ? null : await import('../bridge/bridge.ts');
+  const grpc = clients.length === 0 ? null : await import('../../bridge/bridge.ts');
   const bridgeHasTls = clients.some(({ isSecure }) => isSecure);
   const service = await startRenewingService(
     { ...settings, bridgeSecret, bridgeHasTls, watchesDisk: true },

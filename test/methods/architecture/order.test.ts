@@ -55,6 +55,7 @@ const orders: Readonly<Record<string, Order>> = {
   router: [
     ['entry.ts'],
     ['app.ts'],
+    ['handlers'],
     ['console.ts'],
     ['openapi'],
     ['admission.ts', 'successor.ts'],

@@ -1,0 +1,80 @@
+import { GrpcCode } from '../../api/errors.ts';
+import { recordMembership } from '../admin/record-membership.ts';
+import { restoreAsClient, restoreAsOperator } from '../admin/restore.ts';
+import { serveAdmin } from '../admin/table.ts';
+import { admit, type RequestContext, type Serve } from '../admission.ts';
+import { serveChaos } from '../chaos.ts';
+import { gatewayError } from '../etcd/errors.ts';
+import { isGatewayPath, serveGateway } from '../etcd/gateway.ts';
+import { skipBody } from '../http/upload.ts';
+import { serveMetrics } from '../metrics/metrics.ts';
+import { serveRest } from '../rest/serve.ts';
+import { adminCalls, etcdCalls, etcdSurface, restCalls } from '../surfaces.ts';
+
+import { type AddRoute, authenticated, type PlainHandler, runtimeOf } from './handler.ts';
+
+export type ServeUnrouted = (
+  incoming: RequestContext,
+  notFound: () => Response,
+) => Response | Promise<Response>;
+
+export function addEtcdRoutes(route: AddRoute, otherwise: ServeUnrouted): void {
+  const gateway = authenticated(etcdCalls, (incoming, tenant) => {
+    const { request, env, site, presented, ctx } = incoming;
+    const rpc = site.path.slice(
+      site.path.startsWith('/v3beta') ? '/v3beta/'.length : '/v3/'.length,
+    );
+    if (isGatewayPath(rpc))
+      return serveGateway(request, env, tenant, site, rpc, runtimeOf(ctx), presented);
+    return otherwise(incoming, () => gatewayError(GrpcCode.NotFound, 'Not Found'));
+  });
+  for (const path of ['/v3/*', '/v3beta/*']) route(path, gateway);
+  route(
+    '/metrics',
+    authenticated(etcdSurface, ({ request, env, ctx }, tenant) =>
+      serveMetrics(request, env, tenant, runtimeOf(ctx).keepGoing),
+    ),
+  );
+}
+
+export function addRestRoutes(route: AddRoute): void {
+  const serve: Serve = ({ request, env, site, ctx }, tenant) => {
+    const pending = serveRest(request, env, tenant, site, runtimeOf(ctx));
+    if (site.path !== '/v1/members' || request.method !== 'PUT') return pending;
+    return pending.then((response) => recordMembership(env, site.name, tenant, response));
+  };
+  const restoreAdmitted: Serve = async (incoming, tenant) => {
+    const { request, env, site, ctx } = incoming;
+    return (await restoreAsClient(request, env, site, runtimeOf(ctx))) ?? serve(incoming, tenant);
+  };
+  const restore = authenticated(adminCalls, async (incoming) => {
+    const { request, env, site, ctx } = incoming;
+    const restored = await restoreAsOperator(request, env, site, runtimeOf(ctx));
+    return restored ?? admit(restCalls, restoreAdmitted, incoming);
+  });
+  route(
+    '/v1/restore',
+    async (incoming) => skipBody(incoming.request, await restore(incoming)),
+    'POST',
+  );
+  route('/v1/*', authenticated(restCalls, serve));
+}
+
+/**
+ * Adds the deployment-wide routes, which exist only if neither the path nor the host names a
+ * tenant.
+ */
+export function addDeploymentRoutes(route: AddRoute, notFound: PlainHandler): void {
+  const withoutTenant =
+    (handler: PlainHandler): PlainHandler =>
+    (incoming) =>
+      (incoming.site.namedBy === null ? handler : notFound)(incoming);
+  route('/chaos/:fault', (incoming, param) => {
+    const fault = param('fault') ?? '';
+    const serve: Serve = ({ request, env }) => serveChaos(request, env, fault);
+    return withoutTenant(authenticated(etcdSurface, serve))(incoming);
+  });
+  const admin: Serve = ({ request, env, site, ctx }) =>
+    serveAdmin(request, env, site, runtimeOf(ctx));
+  route('/admin/*', withoutTenant(authenticated(adminCalls, admin)));
+}

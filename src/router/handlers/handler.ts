@@ -1,0 +1,101 @@
+import { GrpcCode } from '../../api/errors.ts';
+import { countRequest } from '../../group/counters.ts';
+import { admit, type RequestContext, type Serve } from '../admission.ts';
+import { hasCrossRequestPromises, type RequestRuntime } from '../env.ts';
+import { gatewayError } from '../etcd/errors.ts';
+import { preflight } from '../etcd/headers.ts';
+import type { NamedSite } from '../http/path.ts';
+import { isTracingEnabled } from '../request-trace.ts';
+import { problem } from '../routing/problems.ts';
+import { Attempt } from '../successor.ts';
+import type { Surface } from '../surfaces.ts';
+
+import { serveTraced } from './tracing.ts';
+
+/** `param` returns a parameter of the route's path. */
+export type Handler = (
+  incoming: RequestContext,
+  param: (name: string) => string | undefined,
+) => Response | Promise<Response>;
+
+/** A handler that needs no parameter. */
+export type PlainHandler = (incoming: RequestContext) => Response | Promise<Response>;
+
+/** Adds a route for all methods, or for one. */
+export type AddRoute = (path: string, handler: Handler, method?: 'POST') => void;
+
+/** Expected outcomes are returned, so only a bug gets here. */
+export function internalError(error: unknown, { path }: NamedSite): Response {
+  console.error(error);
+  return /^\/(v1|admin)\//.test(path)
+    ? problem('internal-error', 'an unexpected error occurred; see the service log', {
+        outcome: 'unknown',
+      })
+    : gatewayError(GrpcCode.Internal, 'quorate: internal error');
+}
+
+/**
+ * Without an ExecutionContext, background work is never canceled and a request cannot be aborted.
+ */
+export function runtimeOf(ctx: ExecutionContext | undefined): RequestRuntime {
+  const keepGoing = (work: Promise<unknown>) => ctx?.waitUntil(work);
+  return {
+    ctx: ctx as RequestRuntime['ctx'],
+    keepGoing,
+    keepBatch: hasCrossRequestPromises ? keepGoing : null,
+    // workerd treats a `retryable` error as a lost connection, and logs any other error.
+    abort: (reason) => ctx?.abort?.(Object.assign(new Error(reason), { retryable: true })),
+  };
+}
+
+/** Wraps a handler that requires no authentication. */
+export function unauthenticated(serve: PlainHandler): PlainHandler {
+  return async (incoming) => {
+    if (incoming.request.method === 'OPTIONS') return preflight();
+    const response = await serve(incoming);
+    countRequest('open', response.status);
+    return response;
+  };
+}
+
+/**
+ * Wraps a handler so that it serves only authorized callers and existing tenants. The caller is
+ * checked first.
+ */
+export function authenticated(surface: Surface, serve: Serve): PlainHandler {
+  const send = (
+    incoming: RequestContext,
+    finish: (response: Response) => Response,
+    isFirst: boolean,
+  ) => {
+    const { request, env, site } = incoming;
+    const attempt = new Attempt(request, site, isFirst);
+    const serveTenant: Serve = (admitted, tenant) => {
+      if (!surface.authorizesItself) attempt.setTenant(tenant);
+      return serve(admitted, tenant);
+    };
+    const fail = (error: unknown) => internalError(error, site);
+    const settle = (response: Response): Response | Promise<Response> => {
+      if (attempt.isFinal(response)) return finish(response);
+      const repeat = (copy: Request) => send({ ...incoming, request: copy }, (same) => same, false);
+      return attempt
+        .retryAtSuccessor(surface, env, response, repeat, incoming.ctx)
+        .then(finish, fail);
+    };
+    try {
+      const response = admit(surface, serveTenant, incoming);
+      return response instanceof Promise ? response.then(settle, fail) : settle(response);
+    } catch (error) {
+      return fail(error);
+    }
+  };
+  const handle: PlainHandler = (incoming) => {
+    const finish = (response: Response) => {
+      countRequest(surface.name, response.status);
+      return surface.finish(response, incoming.request, incoming.env);
+    };
+    return send(incoming, finish, true);
+  };
+  return (incoming) =>
+    isTracingEnabled(incoming.env) ? serveTraced(incoming, handle) : handle(incoming);
+}

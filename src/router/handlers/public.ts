@@ -1,0 +1,79 @@
+import { configOf } from '../../api/config.ts';
+import type { TenantId } from '../../api/member.ts';
+import { warnOfLostData } from '../../control/backups/round.ts';
+import { cachedIdOf, checkForDeletion } from '../../control/tenants/names.ts';
+import { anonymous, type Credentials } from '../../group/credentials.ts';
+import { isDeleted } from '../../group/group.ts';
+import { admit, type RequestContext, verifiedClaims } from '../admission.ts';
+import { certificateOf } from '../auth/certificates.ts';
+import { credentialsOf } from '../auth/credentials.ts';
+import { isAuthorized } from '../auth/gate.ts';
+import { tokenOf } from '../auth/token-format.ts';
+import { type Probe, serveHealth, serveLivez, serveReadyz, serveVersion } from '../health.ts';
+import { selectorOf } from '../http/path.ts';
+import { serveOpenApi, serveTenantSchema } from '../openapi/serve.ts';
+import { catchRegistryError, etcdCalls, etcdSurface, serveNamed } from '../surfaces.ts';
+
+import { type AddRoute, unauthenticated } from './handler.ts';
+
+export function addPublicRoutes(route: AddRoute): void {
+  const probing = (serve: (probe: Probe, check: string | null) => Promise<Response>) => {
+    const probe = (incoming: RequestContext, isFirst = true): Response | Promise<Response> => {
+      const { request, env, site, presented, ctx } = incoming;
+      const check = site.path.split('/')[2] ?? null;
+      const runProbe = async (tenant: TenantId | null, credentials: Credentials | null) => {
+        const response = await serve({ request, env, tenant, credentials }, check);
+        if (tenant === null || credentials === null || !isFirst) return response;
+        // Resolving the tenant again finds the group that has replaced a closed one.
+        if (isDeleted(tenant)) return probe(incoming, false);
+        const checking = checkForDeletion({ env, tenant }, selectorOf(site), response.status);
+        ctx?.waitUntil(checking);
+        return response;
+      };
+      // This check is about the node, so it must not wait for the registry to find the caller's tenant.
+      if (site.path === '/readyz/serving') return runProbe(null, null);
+      if (presented.certificate !== null) {
+        const hasNoOu = certificateOf(request, env, presented.certificate)?.selector === null;
+        if (!hasNoOu)
+          return admit(
+            etcdCalls,
+            (_, tenant) => runProbe(tenant, credentialsOf(request, env)),
+            incoming,
+          );
+        if (configOf(env).openDefault) return runProbe(null, null);
+      }
+      if (isAuthorized(request, env))
+        return serveNamed(etcdSurface, env, site.name, (tenant) => runProbe(tenant, anonymous));
+      const token = tokenOf(presented);
+      // An unauthenticated probe must not wake any member, including the registry's.
+      const probeAnonymously = () => runProbe(cachedIdOf(env, site.name), null);
+      if (token === null) return probeAnonymously();
+      const probeWithToken = async () => {
+        const claims = await verifiedClaims(env, site, token);
+        if (claims === null) return probeAnonymously();
+        return runProbe(claims.tenant, credentialsOf(request, env));
+      };
+      return catchRegistryError(etcdSurface, probeWithToken());
+    };
+    return unauthenticated((incoming) => probe(incoming));
+  };
+  route(
+    '/version',
+    unauthenticated(({ request, env, ctx }) => {
+      // `quorate serve` requests this path at startup, before any member has started.
+      if (env.NOTES && !configOf(env).nodes) ctx?.waitUntil(warnOfLostData(env));
+      return serveVersion(request);
+    }),
+  );
+  route(
+    '/openapi.json',
+    unauthenticated(({ request }) => serveOpenApi(request)),
+  );
+  route(
+    '/tenants.schema.json',
+    unauthenticated(({ request }) => serveTenantSchema(request)),
+  );
+  route('/health', probing(serveHealth));
+  for (const path of ['/livez', '/livez/:check']) route(path, probing(serveLivez));
+  for (const path of ['/readyz', '/readyz/:check']) route(path, probing(serveReadyz));
+}
