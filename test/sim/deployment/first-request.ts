@@ -32,7 +32,7 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
   // On Cloudflare, no object stays down. A cluster has a member of `default` on every node.
   if (!run.hasNodes || name === defaultTenant) return;
   const former = ledger.idsOf(name).filter((id) => id !== holder);
-  const down = former.filter(() => run.chance(0.6));
+  const down = former.filter((id) => run.chance(id === name ? 0.9 : 0.5));
   run.log(`blocking the former groups [${down}]`);
   await during(
     run,

@@ -10,6 +10,7 @@ import {
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../../src/api/gen/rpc_pb.js';
+import { defaultTenant } from '../../../src/api/member.ts';
 import { decodeResponses, encodeCalls } from '../../../src/api/wire/batch-messages.ts';
 import { frameHeadBytes, protobufType } from '../../../src/api/wire/frames.ts';
 import type { Access, Token } from './ledger.ts';
@@ -120,13 +121,15 @@ async function watch(run: Run, client: Client): Promise<Access> {
   return access;
 }
 
-async function logIn(run: Run, client: Client, { secret }: Token): Promise<Access> {
-  const body = JSON.stringify({ name: 'token', password: secret });
+async function logIn(run: Run, client: Client, token: Token): Promise<Access> {
+  const body = JSON.stringify({ name: 'token', password: token.secret });
   const init = { method: 'POST', headers: { authorization: '' }, body };
   const translate = async (response: Response) =>
     response.ok ? response : fromEtcdError(await response.text());
   const access = await send(run, client, ['login', '/v3/auth/authenticate'], init, translate);
-  run.ledger.admissions.push(access);
+  // A login at `default` names no tenant, so the token selects one.
+  const name = client.name === defaultTenant ? token.name : client.name;
+  run.ledger.admissions.push({ ...access, name });
   return access;
 }
 

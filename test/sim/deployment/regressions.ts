@@ -15,4 +15,5 @@ export const regressions: readonly { readonly seed: number; readonly bug: string
   { seed: 153616780, bug: 'the checker expected a clone of a damaged tenant to finish' },
   { seed: 256764817, bug: 'routers kept the ID of a deleted tenant whose only member was damaged' },
   { seed: 256764848, bug: 'a cached miss made a replaced implicit tenant look deleted' },
+  { seed: 880003, bug: "the checker refused a login at `default` with another tenant's token" },
 ];
