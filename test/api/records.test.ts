@@ -3,8 +3,9 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { WireType } from '@bufbuild/protobuf/wire';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { KeyListSchema } from '../../src/api/gen/browse_pb.js';
 import { type Event, EventSchema, KeyValueSchema } from '../../src/api/gen/mvcc_pb.js';
-import { eventBytes, readEvent, writeEvent } from '../../src/api/wire/records.ts';
+import { eventBytes, readEvent, readKeyList, writeEvent } from '../../src/api/wire/records.ts';
 
 const number = fc.oneof(fc.bigInt(0n, 200n), fc.bigInt(0n, 2n ** 53n - 1n));
 const unknownFields = fc.constantFrom<Pick<Event, '$unknown'>>(
@@ -52,6 +53,21 @@ test('an event is decoded as by fromBinary', () => {
     fc.property(fc.oneof(put, event), (message) => {
       const bytes = toBinary(EventSchema, message);
       expect(readEvent(bytes)).toEqual(fromBinary(EventSchema, bytes));
+    }),
+  );
+});
+
+test('a list is decoded as by fromBinary', () => {
+  const plain = fields.map((known) => create(KeyValueSchema, { ...known, lease: 0n }));
+  const header = fc.record({ revision: number });
+  const list = fc.record(
+    { header, kvs: fc.array(fc.oneof(plain, plain, record)), count: number, last: record },
+    { requiredKeys: [] },
+  );
+  fc.assert(
+    fc.property(list, (message) => {
+      const bytes = toBinary(KeyListSchema, create(KeyListSchema, message));
+      expect(readKeyList(bytes)).toEqual(fromBinary(KeyListSchema, bytes));
     }),
   );
 });

@@ -3,7 +3,8 @@
  * have 100,000 of them, and protobuf-es would allocate several buffers for each one
  * (docs/decisions/protobuf.md). The results are the same as protobuf-es's.
  */
-import { fromBinary, type Message } from '@bufbuild/protobuf';
+import { fromBinary, type Message, mergeFromBinary } from '@bufbuild/protobuf';
+import { type KeyList, KeyListSchema } from '../gen/browse_pb.js';
 import {
   type Event,
   Event_EventType,
@@ -32,6 +33,8 @@ const modifiedTag = numberTagOf(KeyValueSchema.field.modRevision);
 const versionTag = numberTagOf(KeyValueSchema.field.version);
 const valueTag = tagOf(KeyValueSchema.field.value);
 const leaseTag = numberTagOf(KeyValueSchema.field.lease);
+const headerTag = tagOf(KeyListSchema.field.header);
+const recordsTag = tagOf(KeyListSchema.field.kvs);
 const typeTag = numberTagOf(EventSchema.field.type);
 const kvTag = tagOf(EventSchema.field.kv);
 const previousTag = tagOf(EventSchema.field.prevKv);
@@ -100,6 +103,19 @@ export function readEvent(bytes: Uint8Array): Event {
   const kv = field?.end === bytes.length && readPlainRecord(bytes, field);
   if (!kv) return fromBinary(EventSchema, bytes);
   return { $typeName: 'mvccpb.Event', type: Event_EventType.PUT, kv };
+}
+
+/** A RangeResponse is a KeyList too. The library decodes everything after the first record that is not plain. */
+export function readKeyList(bytes: Uint8Array): KeyList {
+  let at = fieldAt(bytes, 0, headerTag)?.end ?? 0;
+  const list = fromBinary(KeyListSchema, bytes.subarray(0, at));
+  for (;;) {
+    const field = fieldAt(bytes, at, recordsTag);
+    const kv = field && readPlainRecord(bytes, field);
+    if (!kv) return mergeFromBinary(KeyListSchema, list, bytes.subarray(at));
+    list.kvs.push(kv);
+    at = field.end;
+  }
 }
 
 function recordBytes(kv: KeyValue): number {

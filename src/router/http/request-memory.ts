@@ -9,6 +9,7 @@ import { Reservation, Share } from '../../api/memory/share.ts';
 import { keepShape } from '../../api/util/keep-shape.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
 import { copiesOfReply } from '../../group/post.ts';
+import { textResponse } from './in-memory.ts';
 import { endOf } from './stream-ends.ts';
 
 /** A smaller share is not worth a listener. It expires at the deadline if the client disconnects. */
@@ -54,11 +55,13 @@ export class RequestMemory {
   }
 
   /** Creates the response. A large body is not copied into it, only to be read again by `finish`. */
-  respond(body: BodyInit, init: ResponseInit): Response {
-    if (this.reply === null || !(body instanceof Uint8Array)) return new Response(body, init);
+  respond(body: string | Uint8Array<ArrayBuffer>, init: ResponseInit): Response {
+    if (this.reply === null || this.request.method === 'HEAD')
+      return typeof body === 'string' ? textResponse(body, init) : new Response(body, init);
     this.reply.release();
     this.reply = null;
-    return new Response(sendCounted(body, 'responses', this.request.signal), init);
+    const bytes = typeof body === 'string' ? new TextEncoder().encode(body) : body;
+    return new Response(sendCounted(bytes, 'responses', this.request.signal), init);
   }
 
   /** Releases everything. A large response is then counted until the client has read it. */
