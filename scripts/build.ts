@@ -28,7 +28,12 @@ import { basename, join, posix, relative, sep } from 'node:path';
 import { build, type Plugin } from 'esbuild';
 import { tenantFileSchema } from '../src/router/openapi/tenant-file.ts';
 import { buildConsole } from './build-console.ts';
-import { buildWorkerModules, readCompatibility, workerBuild } from './build-worker.ts';
+import {
+  buildWorkerModules,
+  readCompatibility,
+  removeDocComments,
+  workerBuild,
+} from './build-worker.ts';
 
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
@@ -133,6 +138,7 @@ async function buildClient(): Promise<void> {
     entryPoints: { index: 'src/client/internal.ts' },
     outdir: join(scratch, 'client'),
   });
+  await removeDocComments(join(scratch, 'client', 'index.js'));
   const entryPoints = globSync('src/client/entries/*.ts', { cwd: root }).sort();
   await build({
     ...libraryBuild,

@@ -1,18 +1,20 @@
 /**
  * Writes the manual's reference tables from the tables in the source. A line such as
  * `<!-- npm run gen: errors -->` names a generator and its arguments, and the generator owns the
- * text from there to the next empty line.
+ * text from there to the next empty line. Text with empty lines ends at `<!-- end -->` instead.
  */
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorTable, rpcTable, tenantFieldTable } from './tables/api.ts';
 import { commandTable, flagTable, serveFlagList } from './tables/cli.ts';
+import { clientReference } from './tables/client.ts';
 import { metricTable } from './tables/metrics.ts';
 import { variableTable } from './tables/variables.ts';
 
 const root = join(import.meta.dirname, '..');
 
 const generators: Readonly<Record<string, (...args: string[]) => string | Promise<string>>> = {
+  client: clientReference,
   commands: commandTable,
   errors: errorTable,
   flags: flagTable,
@@ -23,7 +25,7 @@ const generators: Readonly<Record<string, (...args: string[]) => string | Promis
   variables: variableTable,
 };
 
-const block = /^(<!-- npm run gen: (.+) -->\n)(?:.+\n)*/gm;
+const block = /^(<!-- npm run gen: (.+) -->\n)(?:(?:(?!<!--).*\n)*(?=<!-- end -->)|(?:.+\n)*)/gm;
 
 export async function withFreshTables(text: string): Promise<string> {
   const tables: string[] = [];

@@ -39,7 +39,14 @@ export interface CachedConfigOptions<T> extends CallOptions {
 
 /** One version of a configuration. Call `config` again to get a newer one. */
 export interface CachedConfig<T> {
+  /**
+   * Returns one value, by its key without the prefix. JSON is parsed.
+   *
+   * @example
+   * const isBeta = (await db.config<{ beta: boolean }>('flags/', { maxAge: '10s' })).get('beta');
+   */
   get<Name extends keyof T>(name: Name): T[Name];
+  /** All values, by their key without the prefix. */
   readonly values: Readonly<T>;
   /** The stored items, by their key without the prefix. @internal */
   readonly items: Items;

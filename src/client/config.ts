@@ -26,6 +26,7 @@ export interface Keep {
 export interface ConfigOptions<T> {
   /** Validates the configuration: an object with one field per key, named without the prefix. */
   readonly schema?: Schema<T> | undefined;
+  /** Loads and saves the last known version, so that a program can start during an outage. */
   readonly keep?: Keep | undefined;
   /**
    * Time limit for the first read. Default: the client's `timeout`, or `3s` if `keep` has a copy.
@@ -39,9 +40,10 @@ export interface ConfigOptions<T> {
 export type Items = ReadonlyMap<string, Item>;
 type Listener<T> = (now: T, before: T) => void;
 
+/** A live configuration: the keys under a prefix, which a watch keeps up to date. */
 export class Config<T extends object> {
   /** The revision up to which all changes have been received. */
-  revision = 0;
+  revision: number = 0;
   /** The latest keys with their revisions, even if they do not match the schema. */
   items: Items = new Map();
   private current = {} as T;
@@ -92,6 +94,14 @@ export class Config<T extends object> {
     return config;
   }
 
+  /**
+   * Returns one value, by its key without the prefix. JSON is parsed. It sends no request.
+   *
+   * @example
+   * const flags = await db.config<{ beta: boolean }>('flags/');
+   * const isBeta = flags.get('beta');
+   * flags.close();
+   */
   get<Name extends keyof T>(name: Name): T[Name] {
     return settingOf(this.current, name);
   }
@@ -111,13 +121,27 @@ export class Config<T extends object> {
     return Math.round(nowMs() - this.seenMs);
   }
 
-  /** Calls `listener` once for each new version. Returns a function that unsubscribes. */
+  /**
+   * Calls `listener` once for each new version. Returns a function that unsubscribes.
+   *
+   * @example
+   * const flags = await db.config('flags/');
+   * flags.on('change', (now, before) => console.log(before.beta, now.beta));
+   * await db.put('flags/beta', true);
+   * flags.close();
+   */
   on(_event: 'change', listener: Listener<T>): () => void {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
 
-  /** Stops updating. The current values remain readable. */
+  /**
+   * Stops updating. The current values remain readable.
+   *
+   * @example
+   * const flags = await db.config('flags/');
+   * flags.close();
+   */
   close(): void {
     this.closed.abort();
   }

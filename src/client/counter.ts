@@ -20,10 +20,13 @@ export interface Increment {
 export interface Counter {
   /** The new value, or the unchanged value if `exceeded` is true. */
   readonly value: number;
+  /** Whether the increment was refused, because it would have passed `min` or `max`. */
   readonly exceeded: boolean;
+  /** Whether this increment created the key. */
   readonly created: boolean;
   /** The leader's estimate of the milliseconds until the key expires, or null if it has no TTL. */
   readonly resetsInMs: number | null;
+  /** The tenant's revision after the increment. */
   readonly revision: number;
 }
 

@@ -7,9 +7,11 @@ import { dateOf } from './time.ts';
 
 /** A client that holds a lock or is waiting for it. */
 export interface LockPlace {
+  /** The fencing token. */
   readonly token: number;
   /** Null if the owner is not valid UTF-8, or if the lock is blocked. */
   readonly owner: string | null;
+  /** The ID of the client's lease, or null if there is none or the lock is blocked. */
   readonly lease: string | null;
   /** When the client requested the lock, or null if that is unknown. */
   readonly since: Date | null;
@@ -30,9 +32,11 @@ export interface HeldLock extends LockPlace {
 }
 
 export interface LeaseState {
+  /** The ID of the lease. */
   readonly id: string;
   /** Seconds until the lease expires. A renewal resets this to `grantedTtl`. */
   readonly ttl: number;
+  /** The TTL that the lease was granted with, in seconds. */
   readonly grantedTtl: number;
   /** The first 100 keys attached to the lease. Present only with `keys: true`. */
   readonly keys?: readonly Key[];

@@ -4,19 +4,21 @@
 export type ClientCode =
   /** The connection failed. */
   | 'unreachable'
-  /** No response arrived within `attemptTimeout`. */
+  /** No response arrived within `attemptTimeout`, or the call reached its `timeout`. */
   | 'no-answer'
-  /** The response did not come from Quorate, but from a proxy or a login page, for example. */
+  /** The response was a redirect, or came from something else, such as a proxy or a login page. */
   | 'not-quorate'
   /** The caller's `signal` was aborted. */
   | 'aborted'
-  /** The call was not sent, because too many recent calls failed. */
+  /** The call or its retry was not sent, because too many recent calls failed. */
   | 'circuit-open'
-  /** The call was not sent, because too many calls are queued. */
+  /** The call or its retry was not sent, because too many calls are queued. */
   | 'queue-full'
-  /** A key, value or option is invalid, or a stored value cannot be parsed. */
+  /**
+   * A key, value or option is invalid, or a stored value is not JSON or does not match the schema.
+   */
   | 'invalid-value'
-  /** `remember` lost its claim on the key before it could store the result. */
+  /** The claim of `remember` expired or was deleted before the result was stored. */
   | 'claim-lost'
   /** A transaction kept conflicting with other writers until its time was up. */
   | 'txn-conflict'
@@ -28,7 +30,10 @@ export type ClientCode =
   | 'claim-held'
   /** The work of `remember` took longer than `timeout`. It may still be running. */
   | 'work-timeout'
-  /** The tenant holds older data than this client has seen, for example after a restore. */
+  /**
+   * The tenant was restored to an older state than a watch or session has seen. Read the keys
+   * again.
+   */
   | 'history-replaced';
 
 export interface Failure {
@@ -45,12 +50,18 @@ export interface Failure {
   readonly cause?: unknown;
 }
 
+/** Every error of the client has this class. */
 export class QuorateError extends Error {
   override readonly name: string = 'QuorateError';
-  readonly code: Failure['code'];
+  /** Identifies the error: a code of the REST API, or one that the client adds. */
+  readonly code: ClientCode | (string & {});
+  /** The HTTP status, or 0 if there was no response. */
   readonly status: number;
+  /** Whether it is safe and useful to retry the call later. */
   readonly retryable: boolean;
+  /** `not-applied`: nothing was written. `unknown`: the write may have taken effect. */
   readonly outcome: 'not-applied' | 'unknown';
+  /** Additional fields of the error response, such as `compact_revision`. */
   readonly details: Readonly<Record<string, unknown>>;
 
   constructor(failure: Failure) {

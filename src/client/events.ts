@@ -1,38 +1,59 @@
 /** Events that the client reports to `onEvent`, for logs and metrics. */
 import type { QuorateError } from './errors.ts';
 
+/** What `onEvent` receives. `type` identifies the event. */
 export type ClientEvent =
-  /** A call failed, or a transaction had a conflict, and will be retried after `waitMs`. */
+  /** A request failed, or a transaction had a conflict, and the client will try again. */
   | {
       readonly type: 'retry';
+      /** The HTTP method and path, such as `PUT /v1/kv/greeting`. */
       readonly request: string;
+      /** How many attempts of this call have failed so far. */
       readonly failures: number;
+      /** The pause before the next attempt, in milliseconds. */
       readonly waitMs: number;
+      /** Why the last attempt failed. */
       readonly error: QuorateError;
     }
-  /** The concurrency limit is reached, and `waiting` calls are queued. */
-  | { readonly type: 'queued'; readonly waiting: number }
-  | { readonly type: 'circuit'; readonly state: 'open' | 'closed'; readonly openMs: number }
-  /** A watch connected or lost its connection. It reconnects and resumes after `revision`. */
-  | { readonly type: 'watch'; readonly state: 'open' | 'lost'; readonly revision: number }
-  /**
-   * The lease of a lock, an election or `leases.grant` was renewed, is overdue, or may have
-   * expired.
-   */
+  /** A call has to wait, because `concurrency` calls are in flight. */
+  | {
+      readonly type: 'queued';
+      /** The number of waiting calls, including this one. */
+      readonly waiting: number;
+    }
+  /** The circuit breaker has opened or closed. */
+  | {
+      readonly type: 'circuit';
+      /** While it is `open`, calls throw `circuit-open`. */
+      readonly state: 'open' | 'closed';
+      /** The milliseconds until the next probe, or 0 if it has closed. */
+      readonly openMs: number;
+    }
+  /** A watch has connected, or has lost its connection and will reconnect. */
+  | {
+      readonly type: 'watch';
+      readonly state: 'open' | 'lost';
+      /** The watch has delivered all changes up to this revision, and resumes after it. */
+      readonly revision: number;
+    }
+  /** The client has tried to renew a lease, a lock, an election or a claim of `remember`. */
   | {
       readonly type: 'lease';
+      /** `late`: a renewal failed, and will be retried. `lost`: the lease may have expired. */
       readonly state: 'renewed' | 'late' | 'lost';
+      /** What is being renewed, such as `lock locks/report` or `lease 7`. */
       readonly name: string;
+      /** Why it is `late` or `lost`. */
       readonly error?: QuorateError;
     }
-  /**
-   * `stale`: the service is unreachable. `invalid`: the latest version does not match the schema.
-   * In both cases the last good configuration stays in use.
-   */
+  /** The state of a configuration has changed. The last good values stay in use. */
   | {
       readonly type: 'config';
+      /** `stale`: the service is unreachable. `invalid`: the latest version does not match the schema. */
       readonly state: 'live' | 'stale' | 'invalid';
+      /** The prefix that was passed to `config`. */
       readonly prefix: string;
+      /** Why it is `stale` or `invalid`. */
       readonly error?: QuorateError;
     };
 

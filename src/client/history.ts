@@ -97,9 +97,11 @@ export interface RevertOptions extends CallOptions {
 export interface Reverted {
   /** The number of keys that were restored to their earlier value. */
   readonly restored: number;
+  /** The number of keys that were deleted, because they did not exist at that time. */
   readonly deleted: number;
   /** The number of keys that differ but were left unchanged because of their leases. */
   readonly leased: number;
+  /** The tenant's revision after the revert, or at the time of the dry run. */
   readonly revision: number;
   /** How a move from Workers KV affects the revert. */
   readonly warning?: string | undefined;

@@ -1,6 +1,7 @@
 /**
  * Quorate's client, for Node 20 and later, Workers, browsers, Deno and Bun. It needs only `fetch`.
- * docs/develop/client.md describes each method and how it handles failures.
+ * docs/develop/client.md is its guide. `npm run gen` copies the comments of the public declarations
+ * into docs/reference/client-reference.md, and a test checks their examples.
  *
  *   const db = connect('https://kv.example.com/t/acme', { token });
  *   await db.put('greeting', 'hello');
@@ -38,7 +39,9 @@ import { type RememberOptions, remember, type Work } from './remember.ts';
 import type { InputOf, Schema } from './schema.ts';
 import { type Change, watch } from './watch.ts';
 
+/** A connection to one tenant. `connect` creates it. */
 export class Client extends Keys {
+  /** Grants and lists leases. */
   readonly leases: Leases;
 
   constructor(calls: Calls, consistency?: ReadOptions['consistency']) {
@@ -57,7 +60,15 @@ export class Client extends Keys {
     return String(this.calls.session);
   }
 
-  /** Yields changes as they happen: each revision once and in order, even across reconnects. */
+  /**
+   * Yields changes as they happen: each revision once and in order, even across reconnects. While
+   * the service is unreachable, the watch keeps reconnecting. Options can share the object of the
+   * range.
+   *
+   * @example
+   * for await (const { revision, events } of db.watch({ prefix: 'flags/' }))
+   *   for (const event of events) console.log(revision, event.type, event.key);
+   */
   watch(
     range: Range & WatchOptions,
     options?: WatchOptions,
@@ -69,6 +80,10 @@ export class Client extends Keys {
   /**
    * Yields past changes with their time and author, newest first. If part of the range has been
    * compacted, the generator returns the oldest revision that is still available.
+   *
+   * @example
+   * for await (const { time, who, events } of db.changes({ prefix: 'flags/', from: '2h' }))
+   *   console.log(time, who, events);
    */
   changes(
     range: Range & HistoryOptions,
@@ -81,19 +96,35 @@ export class Client extends Keys {
   /**
    * Atomically restores keys to their earlier values, and deletes keys created since then. A revert
    * can itself be reverted.
+   *
+   * @example
+   * const { revision } = await db.put('flags/beta', false);
+   * await db.put('flags/beta', true);
+   * const { restored } = await db.revert({ prefix: 'flags/', at: revision });
    */
   revert(range: Range & RevertOptions, options?: Partial<RevertOptions>): Promise<Reverted> {
     const names = `at dryRun unchangedSince force ${callNames}`;
     return revert(this.calls, merged(this.calls, 'revert', range, options, names));
   }
 
-  /** Returns this client's identity and permissions. */
+  /**
+   * Returns this client's identity and permissions.
+   *
+   * @example
+   * const { tenant, scope, expiresAt } = await db.me();
+   */
   me(options: CallOptions = {}): Promise<Me> {
     this.calls.settings.checkOptions('me', options, callNames);
     return me(this.calls, options);
   }
 
-  /** Acquires the lock, runs `work`, and releases the lock. Returns the result of `work`. */
+  /**
+   * Waits for the lock, runs `work`, and releases the lock. Returns the result of `work`. The
+   * client renews the lock meanwhile, and aborts `lock.signal` if that fails.
+   *
+   * @example
+   * await db.withLock('locks/report', (lock) => lock.put('report', 'done'), { wait: '10s' });
+   */
   async withLock<T>(
     name: string,
     work: (lock: Lock) => T | Promise<T>,
@@ -108,26 +139,47 @@ export class Client extends Keys {
     }
   }
 
-  /** Acquires a lock that outlives this request. Nothing renews it, so it expires after `ttl`. */
+  /**
+   * Acquires a lock that outlives this request. Nothing renews it, so it expires after `ttl`. Pass
+   * the handle to `heldLock` to write under the lock, renew it or release it.
+   *
+   * @example
+   * const handle = await db.acquireLock('locks/import', { ttl: '5m' });
+   * await db.put('jobs/import', { handle });
+   */
   acquireLock(name: string, options: LockOptions = {}): Promise<LockHandle> {
     this.calls.settings.checkOptions('acquireLock', options, 'ttl wait owner signal');
     return acquireHandle(this.calls, name, options);
   }
 
-  /** Returns the lock for a handle from `acquireLock`, without sending a request. */
+  /**
+   * Returns the lock for a handle from `acquireLock`, without sending a request.
+   *
+   * @example
+   * const held = db.heldLock(await db.acquireLock('locks/import'));
+   * await held.put('imported', true);
+   * await held.release();
+   */
   heldLock(handle: LockHandle): ManualLock {
     return heldLock(this.calls, handle);
   }
 
-  /** Validates the result. Every caller receives the schema's output, which can have dates and bytes. */
+  /**
+   * With `schema`, the result is validated, and every caller receives the output of the schema,
+   * which can contain dates and bytes.
+   */
   remember<T, S>(
     key: Key,
     work: Work<InputOf<S>>,
     options: RememberOptions<T> & { readonly schema: S & Schema<T> },
   ): Promise<T>;
   /**
-   * Returns the JSON result that the key remembers. If there is none, one caller runs `work` while the
-   * others wait. The work runs again if it throws, or if its caller dies or loses its claim.
+   * Returns the JSON result that the key remembers. If there is none, one caller runs `work` while
+   * the others wait. The work runs again if it throws, or if its caller dies or loses its claim.
+   *
+   * @example
+   * const createCode = async () => crypto.randomUUID();
+   * const code = await db.remember('invites/ann', createCode, { ttl: '7d', wait: '10s' });
    */
   remember<T>(key: Key, work: Work<T>, options?: RememberOptions<T>): Promise<T>;
   remember(key: Key, work: Work<unknown>, options: RememberOptions = {}): Promise<unknown> {
@@ -136,27 +188,53 @@ export class Client extends Keys {
     return remember(this.calls, key, work, options);
   }
 
-  /** Lists the current locks and elections, with their holders and waiters. */
+  /**
+   * Lists the current locks and elections, with their holders and waiters.
+   *
+   * @example
+   * for (const { name, owner, waiting } of await db.locks({ prefix: 'locks/' }))
+   *   console.log(name, owner, waiting);
+   */
   locks(options: CallOptions & { readonly prefix?: Key } = {}): Promise<readonly HeldLock[]> {
     this.calls.settings.checkOptions('locks', options, `prefix ${callNames}`);
     return locks(this.calls, options);
   }
 
-  /** Creates a candidate; iterate over it to campaign. Other clients see `value` while it leads. */
+  /**
+   * Creates a candidate; iterate over it to campaign. Other clients see `value` while it leads.
+   *
+   * @example
+   * for await (const term of db.elect('locks/scheduler', 'node-7')) {
+   *   await term.put('schedule', 'by node-7'); // this client is the leader
+   *   break; // resigns
+   * }
+   */
   elect(name: string, value: string, options: ElectOptions = {}): Election {
     this.calls.settings.checkOptions('elect', options, 'ttl signal');
     return new Election(this.calls, name, value, options);
   }
 
   /**
-   * Returns all keys under a prefix from a cache that the clients in this isolate share. It needs no
-   * connection of its own, so it works in an ordinary Worker. Call it in each request.
+   * With `maxAge`, returns all keys under a prefix from a cache that the clients in this isolate
+   * share. It needs no connection of its own, so it works in an ordinary Worker. Call it in each
+   * request.
+   *
+   * @example
+   * const flags = await db.config('flags/', { maxAge: '10s' });
+   * console.log(flags.get('beta'));
    */
   config<T extends object = Record<string, unknown>>(
     prefix: string,
     options: CachedConfigOptions<T>,
   ): Promise<CachedConfig<T>>;
-  /** Loads all keys under a prefix into an object that stays up to date. */
+  /**
+   * Loads all keys under a prefix into an object that a watch keeps up to date, until you close it.
+   *
+   * @example
+   * const flags = await db.config('flags/');
+   * console.log(flags.get('beta'));
+   * flags.close();
+   */
   config<T extends object = Record<string, unknown>>(
     prefix: string,
     options?: ConfigOptions<T>,
@@ -191,8 +269,17 @@ function merged<T extends Range>(
 }
 
 /**
- * Creates a client without sending a request. `service` is a URL, the URLs of several nodes, or a
- * Worker's service binding.
+ * Creates a client without sending a request, so you can create one for each request. `service` is
+ * a URL, the URLs of several nodes, a service binding or the result of `openStore`. In a browser,
+ * it can also be a path such as `/kv`.
+ *
+ * @example
+ * const db = connect('https://kv.example.com/t/acme', {
+ *   token: process.env.QUORATE_TOKEN,
+ *   onEvent: (event) => {
+ *     if (event.type === 'retry') console.warn(event.request, event.error.code);
+ *   },
+ * });
  */
 export function connect(service: Service, options: ConnectOptions = {}): Client {
   return new Client(callsTo(service, options), options.consistency);

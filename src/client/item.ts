@@ -3,6 +3,7 @@ import { invalid } from './errors.ts';
 import { dateOf } from './time.ts';
 import { warnOnce } from './warn.ts';
 
+/** A key is a string or bytes. */
 export type Key = string | Uint8Array;
 /** Strings and bytes are stored unchanged. Any other value is stored as JSON. */
 export type Value = string | Uint8Array | ArrayBuffer | number | boolean | object | null;
@@ -39,6 +40,7 @@ export class Item<T = string | Uint8Array | undefined> {
   readonly key: string;
   /** The revision of the key's last change. */
   readonly revision: number;
+  /** The revision that created the key. */
   readonly createRevision: number;
   /** How many times the key has been written since it was created. */
   readonly version: number;
@@ -75,10 +77,12 @@ export class Item<T = string | Uint8Array | undefined> {
     Object.defineProperty(this, 'value', field);
   }
 
+  /** The key as bytes. */
   get keyBytes(): Uint8Array {
     return decodeField(this.wire.key, this.wire.key_encoding);
   }
 
+  /** The value as bytes. */
   get bytes(): Uint8Array {
     return decodeField(this.wire.value ?? '', this.wire.encoding);
   }
@@ -91,7 +95,12 @@ export class Item<T = string | Uint8Array | undefined> {
     return this.wire.size ?? (this.wire.value === undefined ? undefined : this.bytes.length);
   }
 
-  /** Returns the item in the format of the REST API. */
+  /**
+   * Returns the item in the format of the REST API.
+   *
+   * @example
+   * const body = JSON.stringify(await db.get('users/ann')); // calls toJSON
+   */
   toJSON(): WireItem {
     return this.wire;
   }
@@ -102,10 +111,23 @@ export class Item<T = string | Uint8Array | undefined> {
     return { key, value, revision, createRevision, version, lease };
   }
 
+  /**
+   * Returns the value as a string.
+   *
+   * @example
+   * const greeting = (await db.get('greeting'))?.text();
+   */
   text(): string {
     return this.wire.encoding === 'base64' ? decoder.decode(this.bytes) : (this.wire.value ?? '');
   }
 
+  /**
+   * Parses the value as JSON, which rounds very large numbers. Throws `invalid-value` if it is not
+   * JSON.
+   *
+   * @example
+   * const user = (await db.get('users/ann'))?.json<{ name: string }>();
+   */
   json<Json = unknown>(): Json {
     try {
       return JSON.parse(documentOf(this));

@@ -94,8 +94,11 @@ const readNames = `revision at minRevision consistency maxStaleness via ${callNa
 const writeNames = `ifRevision once ${callNames}`;
 
 export interface PutResult {
+  /** The revision of this write. */
   readonly revision: number;
+  /** Whether the key did not exist before. */
   readonly created: boolean;
+  /** The ID of the lease that `ttl` has created. */
   readonly lease?: string;
   /** The deadline that `ttl` has set. */
   readonly expiresAt?: Date;
@@ -131,9 +134,18 @@ export class Keys {
     this.fence = fence;
   }
 
-  /** Parses and validates the value. The item's `value` is the schema's output. */
+  /**
+   * With `schema`, the value is parsed and validated, and the item's `value` is the schema's
+   * output.
+   */
   get<T>(key: Key, options: ReadOptions & { readonly schema: Schema<T> }): Promise<Item<T> | null>;
-  /** Returns the key's item, or null if the key does not exist. */
+  /**
+   * Returns the key's item, or null if the key does not exist.
+   *
+   * @example
+   * const item = await db.get('users/ann');
+   * if (item) console.log(item.json(), item.revision);
+   */
   get(key: Key, options?: ReadOptions): Promise<Item | null>;
   async get(key: Key, options: ReadOptions & MaybeTyped = {}): Promise<Item<unknown> | null> {
     this.calls.settings.checkOptions('get', options, `schema ${readNames}`);
@@ -146,12 +158,21 @@ export class Keys {
     return options.schema ? within(chosen, itemOf(wire, options.schema)) : new Item(wire);
   }
 
-  /** Parses and validates the values. Each item's `value` is the schema's output. */
+  /**
+   * With `schema`, the values are parsed and validated, and each item's `value` is the schema's
+   * output.
+   */
   getMany<T>(
     keys: readonly Key[],
     options: GetManyOptions & { readonly schema: Schema<T> },
   ): Promise<(Item<T> | null)[]>;
-  /** Reads the keys at one revision. Returns their items in order, with null for a missing key. */
+  /**
+   * Reads any number of keys at one revision. Returns their items in order, with null for a missing
+   * key. The read is always linearizable.
+   *
+   * @example
+   * const [ann, bob] = await db.getMany(['users/ann', 'users/bob']);
+   */
   getMany(keys: readonly Key[], options?: GetManyOptions): Promise<(Item | null)[]>;
   async getMany(
     keys: readonly Key[],
@@ -190,12 +211,19 @@ export class Keys {
     return within(limits, Promise.all(items.map((item) => item && itemOf(item.toJSON(), schema))));
   }
 
-  /** Writes the value only if it matches the schema. */
+  /** With `schema`, the value is written only if it matches. */
   put<S extends Schema<unknown>>(
     key: Key,
     value: InputOf<S>,
     options: PutOptions & { readonly schema: S },
   ): Promise<PutResult>;
+  /**
+   * Creates or overwrites a key. A put without `ttl` or `lease` removes the TTL that the key had.
+   *
+   * @example
+   * const { revision } = await db.put('sessions/1', { user: 'ann' }, { ttl: '30m' });
+   * await db.put('sessions/1', { user: 'bob' }, { ifRevision: revision }); // or throws Conflict
+   */
   put(key: Key, value: Value, options?: PutOptions): Promise<PutResult>;
   async put(key: Key, given: unknown, options: PutOptions & MaybeTyped = {}): Promise<PutResult> {
     this.calls.settings.checkOptions('put', options, `ttl lease schema ${writeNames}`);
@@ -213,7 +241,13 @@ export class Keys {
     return this.writeKey<WirePutResult>(key, limits, request).then(putResultOf);
   }
 
-  /** Gives a key a new TTL and revision, and keeps its value. Returns null if the key does not exist. */
+  /**
+   * Gives a key a new TTL and revision, and keeps its value. Returns null if the key does not
+   * exist.
+   *
+   * @example
+   * const isAlive = (await db.touch('sessions/1', { ttl: '30m' })) !== null;
+   */
   async touch(
     key: Key,
     options: WriteOptions & { readonly ttl: Duration },
@@ -230,8 +264,11 @@ export class Keys {
   }
 
   /**
-   * Atomically adds to the integer in a key, with one request. A key that does not exist counts as 0.
-   * Without `once`, an increment whose outcome is unknown is not retried.
+   * Atomically adds to the integer in a key, with one request. A key that does not exist counts as
+   * 0. Without `once`, an increment whose outcome is unknown is not retried.
+   *
+   * @example
+   * const { value, exceeded } = await db.increment('rate/ann', { ttl: '1m', max: 100 });
    */
   async increment(key: Key, options: IncrementOptions = {}): Promise<Counter> {
     this.calls.settings.checkOptions('increment', options, `by ttl min max once ${callNames}`);
@@ -246,7 +283,13 @@ export class Keys {
     return counterOf(await this.write<WireCounter>({ ...options, ifRevision: undefined }, request));
   }
 
-  /** Deletes a key or a range. `deleted` is the number of deleted keys, which may be 0. */
+  /**
+   * Deletes a key or a range. `deleted` is the number of deleted keys, which may be 0.
+   *
+   * @example
+   * await db.delete('users/ann');
+   * const { deleted } = await db.delete({ prefix: 'sessions/' });
+   */
   async delete(
     what: Key | Exclude<Range, { key: Key }>,
     options: WriteOptions = {},
@@ -265,14 +308,22 @@ export class Keys {
     return this.write(options, { method: 'DELETE', path, shape: deletedShape });
   }
 
-  /** Parses and validates the values. Each item's `value` is the schema's output. */
+  /**
+   * With `schema`, the values are parsed and validated, and each item's `value` is the schema's
+   * output.
+   */
   list<T>(
     range: Exclude<Range, { key: Key }>,
     options: Omit<ListOptions, 'keysOnly' | 'valueBytes'> & { readonly schema: Schema<T> },
   ): Promise<List<T>> & AsyncIterable<Item<T>>;
   /**
-   * Reads keys at one revision. Await the result to get all of them, or iterate over it with
-   * `for await` to hold only one page in memory at a time.
+   * Reads keys at one revision. Await the result to get all of them, or iterate over it with `for
+   * await` to hold only one page in memory at a time. Throws `compacted` if that revision is
+   * compacted meanwhile.
+   *
+   * @example
+   * const { items, cursor } = await db.list({ prefix: 'users/' }, { limit: 50 });
+   * for await (const item of db.list({ prefix: 'users/' })) console.log(item.key);
    */
   list(
     range: Exclude<Range, { key: Key }>,
@@ -292,7 +343,10 @@ export class Keys {
     return startList(this.calls, range, { ...options, consistency });
   }
 
-  /** `change` receives the schema's output, and its result is validated and stored as by `put`. */
+  /**
+   * With `schema`, `change` receives the schema's output, and its result is validated and stored as
+   * by `put`.
+   */
   update<T, S>(
     key: Key,
     change: (value: T | undefined) => InputOf<S> | undefined | Promise<InputOf<S> | undefined>,
@@ -302,6 +356,10 @@ export class Keys {
    * Atomically replaces a value with the result of `change`. If another client writes the key
    * first, `change` is called again. It receives undefined if the key does not exist, and can
    * return undefined to leave the key unchanged. The key keeps its lease unless `ttl` is given.
+   * Returns the value that is now stored.
+   *
+   * @example
+   * const cart = await db.update<string[]>('carts/ann', (items = []) => [...items, 'tea']);
    */
   update<T>(
     key: Key,
@@ -355,9 +413,20 @@ export class Keys {
     }
   }
 
-  /** Atomically runs `then` if all conditions in `compare` are true, and `else` otherwise. */
+  /**
+   * Atomically runs the operations in `then` if all conditions in `compare` are true, and those in
+   * `else` otherwise. It takes one request. `succeeded` reports which branch ran, and `results` has
+   * one entry for each of its operations.
+   *
+   * @example
+   * const { succeeded, results } = await db.txn({
+   *   compare: [{ key: 'usernames/sam', target: 'version', value: 0 }], // the key does not exist
+   *   then: [{ type: 'put', key: 'usernames/sam', value: 'u1' }],
+   *   else: [{ type: 'get', key: 'usernames/sam' }],
+   * });
+   */
   txn(txn: Txn, options?: TxnOptions): Promise<TxnResponse<TxnResult>>;
-  /** A transaction that contains increments, touches or comparisons of ranges. */
+  /** A transaction can also contain increments, touches and comparisons of ranges. */
   txn(txn: AnyTxn, options?: TxnOptions): Promise<TxnResponse<TxnResult | IncrementResult>>;
   async txn(
     txn: AnyTxn,
@@ -373,6 +442,14 @@ export class Keys {
   /**
    * Runs `work` as if no other client were active, and returns its result. Its writes take effect
    * together when it returns, and not at all if it throws. After a conflict, `work` runs again.
+   * `timeout` and `signal` cover all runs.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   if (await tx.get('payments/17')) return;
+   *   tx.increment('credits/ann', { by: -30, min: 0 });
+   *   tx.put('payments/17', { amount: 30 });
+   * });
    */
   transaction<T>(work: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
     const target = {

@@ -173,6 +173,7 @@ export async function revokeLease(
 
 /** A lease. Keys attached to it are deleted when it expires or is revoked. */
 export class Lease {
+  /** The ID of the lease. */
   readonly id: string;
   /** Aborted shortly before the lease can expire, if renewing it has failed. */
   readonly signal: AbortSignal;
@@ -188,16 +189,21 @@ export class Lease {
 
   /**
    * Revokes the lease and deletes its keys. Makes only one attempt if the lease is already lost.
+   *
+   * @example
+   * const lease = await db.leases.grant('10s');
+   * await lease.end();
    */
-  end(given: CallOptions = {}): Promise<void> {
-    this.calls.settings.checkOptions('end', given, 'timeout signal');
-    const { timeout, signal } = given;
+  end(options: CallOptions = {}): Promise<void> {
+    this.calls.settings.checkOptions('end', options, 'timeout signal');
+    const { timeout, signal } = options;
     const limits = stopRenewing(this.renewal, this.calls.settings.timeoutMs);
-    const options = { timeout: timeout ?? limits.options.timeout, signal };
-    return revokeLease(this.calls, this.id, { single: limits.single && !timeout, options });
+    const chosen = { timeout: timeout ?? limits.options.timeout, signal };
+    return revokeLease(this.calls, this.id, { single: limits.single && !timeout, options: chosen });
   }
 }
 
+/** The type of `db.leases`. */
 export class Leases {
   private readonly calls: Calls;
 
@@ -205,7 +211,12 @@ export class Leases {
     this.calls = calls;
   }
 
-  /** Lists the tenant's leases. With `keys: true`, each lease includes its first 100 keys. */
+  /**
+   * Lists the tenant's leases. With `keys: true`, each lease includes its first 100 keys.
+   *
+   * @example
+   * for (const { id, ttl, keys } of await db.leases.list({ keys: true })) console.log(id, ttl, keys);
+   */
   list(options: CallOptions & { readonly keys?: boolean } = {}): Promise<readonly LeaseState[]> {
     this.calls.settings.checkOptions('leases.list', options, 'keys timeout signal');
     return leases(this.calls, options);
@@ -214,6 +225,11 @@ export class Leases {
   /**
    * Creates a lease and renews it until `end()` is called. If the program dies, it expires after
    * `ttl`.
+   *
+   * @example
+   * const lease = await db.leases.grant('10s');
+   * await db.put('instances/a', 'http://10.0.0.7:8080', { lease });
+   * await lease.end(); // deletes instances/a
    */
   async grant(ttl: Duration, options: CallOptions = {}): Promise<Lease> {
     this.calls.settings.checkOptions('leases.grant', options, 'timeout signal');

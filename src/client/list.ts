@@ -15,12 +15,14 @@ export interface ListOptions extends ReadOptions {
   readonly cursor?: string | undefined;
   /** `desc` lists the keys in reverse order. Pass it again with `cursor`. Default: `asc`. */
   readonly order?: 'asc' | 'desc' | undefined;
+  /** Omits the values. */
   readonly keysOnly?: boolean | undefined;
   /** Truncates values to this many bytes. Each item's `size` is still the full size. */
   readonly valueBytes?: number | undefined;
 }
 
 export interface List<T = Item['value']> {
+  /** The keys with their values, in order. */
   readonly items: readonly Item<T>[];
   /** The revision at which all items were read. */
   readonly revision: number;

@@ -17,7 +17,7 @@ import { warnOnce } from './warn.ts';
 export interface LockOptions {
   /** Time until the lock expires if its holder crashes. Default: `30s`. */
   readonly ttl?: Duration | undefined;
-  /** How long to wait for the lock. Default: no limit. */
+  /** How long to wait for the lock before throwing `lock-held`. Default: no limit. */
   readonly wait?: Duration | undefined;
   /** A description of the holder that other clients can see. */
   readonly owner?: string | undefined;
@@ -27,8 +27,11 @@ export interface LockOptions {
 
 /** Identifies a held lock. It is plain data, so it can be stored or sent as JSON. */
 export interface LockHandle {
+  /** The name of the lock. */
   readonly name: string;
+  /** The fencing token. */
   readonly token: number;
+  /** The ID of the lease that holds the lock. */
   readonly lease: string;
 }
 
@@ -36,6 +39,7 @@ export interface LockHandle {
 const handleAgeMaxMs = 1_000;
 
 class FencedKeys extends Keys {
+  /** The name of the lock or election. */
   readonly name: string;
   /**
    * The fencing token, which increases with each holder. Another system can use it to reject an
@@ -89,7 +93,10 @@ class FencedKeys extends Keys {
   }
 }
 
-/** A held lock. Its writes fail with `fenced-out` once it is lost. */
+/**
+ * A held lock, or a term as the leader of an election. It has the client's methods for keys, from
+ * `get` to `transaction`, and its writes fail with `fenced-out` once it is lost.
+ */
 export class Lock extends FencedKeys {
   private readonly renewal: Renewal;
   private readonly onReleased = stayAlive(this.calls);
@@ -109,22 +116,47 @@ export class Lock extends FencedKeys {
     return !this.signal.aborted && this.renewal.leftMs() > 0;
   }
 
-  /** Releases the lock. If the service is unreachable, the lock expires after its `ttl` instead. */
+  /**
+   * Releases the lock before the work has ended. If the service is unreachable, the lock expires
+   * after its `ttl` instead.
+   *
+   * @example
+   * await db.withLock('locks/report', async (lock) => {
+   *   await lock.put('report', 'done');
+   *   await lock.release();
+   *   console.log('the next client can start');
+   * });
+   */
   async release(): Promise<void> {
     await this.free(stopRenewing(this.renewal, releaseMaxMs)).catch(() => {});
     this.onReleased();
   }
 }
 
-/** A lock that its holder renews and releases itself. Its writes fail with `fenced-out` once it is lost. */
+/**
+ * A lock from `heldLock`, which its holder renews and releases itself. It has the client's methods
+ * for keys, from `get` to `transaction`, and its writes fail with `fenced-out` once it is lost.
+ */
 export class ManualLock extends FencedKeys {
-  /** Restarts the lock's `ttl`. Throws `lock-lost` if the lock has expired or was released. */
+  /**
+   * Restarts the lock's `ttl`. Throws `lock-lost` if the lock has expired or was released.
+   *
+   * @example
+   * const held = db.heldLock(await db.acquireLock('locks/import', { ttl: '5m' }));
+   * await held.renew();
+   */
   async renew(options: CallOptions = {}): Promise<void> {
     this.calls.settings.checkOptions('renew', options, 'timeout signal');
     await lockRenewal(this.calls, this.path, this.token)({ options });
   }
 
-  /** Releases the lock, unless it is already gone. Throws if the service is unreachable. */
+  /**
+   * Releases the lock, unless it is already gone. Throws if the service is unreachable.
+   *
+   * @example
+   * const handle = await db.acquireLock('locks/import');
+   * await db.heldLock(handle).release();
+   */
   release(options: CallOptions = {}): Promise<void> {
     this.calls.settings.checkOptions('release', options, 'timeout signal');
     return this.free({ options });
@@ -196,6 +228,7 @@ async function contend<T>(
 }
 
 export interface ElectOptions {
+  /** Time until the leadership ends if the leader crashes. Default: `30s`. */
   readonly ttl?: Duration | undefined;
   /** Stops campaigning, ends the loop without an error, and aborts the current term's signal. */
   readonly signal?: AbortSignal | undefined;
@@ -243,7 +276,12 @@ export class Election implements AsyncIterable<Lock> {
     }
   }
 
-  /** Returns the current leader, or null if there is none. */
+  /**
+   * Returns the current leader, or null if there is none.
+   *
+   * @example
+   * const leader = await db.elect('locks/scheduler', '').leader();
+   */
   async leader(options: CallOptions = {}): Promise<{ value: string; token: number } | null> {
     this.calls.settings.checkOptions('leader', options, 'timeout signal');
     const { held, value, token, blocked_by } = await this.calls.read<{

@@ -5,6 +5,7 @@ import type { Range } from './query.ts';
 import { dateOf } from './time.ts';
 
 export interface Me {
+  /** The tenant's name. */
   readonly tenant: string;
   /** `operator`, `user:NAME`, `token:NAME`, or empty for a client without a token. */
   readonly who: string;
@@ -12,6 +13,7 @@ export interface Me {
   readonly scope: 'read' | 'write' | 'admin' | 'operator' | null;
   /** The keys that the client may read. `{ prefix: '' }` means all keys. */
   readonly read: readonly Range[];
+  /** The keys that the client may write. */
   readonly write: readonly Range[];
   /** When the token expires, or null if it never does. */
   readonly expiresAt: Date | null;

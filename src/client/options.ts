@@ -9,9 +9,15 @@ import { noStore } from './send.ts';
 import { type Duration, msOf } from './time.ts';
 
 export interface ConnectOptions {
-  /** An API token or the deployment's `API_TOKEN`. A function is called before each request. */
+  /**
+   * An API token, a JWT or the deployment's `API_TOKEN`. A function is called before each request.
+   * A store from `openStore` does not check the token.
+   */
   readonly token?: string | undefined | (() => string | undefined | Promise<string | undefined>);
-  /** The tenant's name, as an alternative to `/t/{tenant}` in the URL. */
+  /**
+   * The tenant's name, as an alternative to `/t/{tenant}` in the URL. Default: the tenant of the
+   * URL or the token.
+   */
   readonly tenant?: string | undefined;
   /** Time limit for a call, including retries. Default: `30s`, for each page of a list. */
   readonly timeout?: Duration | undefined;
@@ -36,11 +42,15 @@ export interface ConnectOptions {
   /** A Worker's `request.cf`, from which the service behind a binding chooses the nearest replica. */
   readonly cf?: unknown;
   /**
-   * Lets work under a lock or in `remember` finish after a Worker's client has disconnected. Pass
-   * `(work) => ctx.waitUntil(work)`. A store from `openStore` does not need it.
+   * In a Worker, pass `(work) => ctx.waitUntil(work)`. Work under a lock or in `remember` can then
+   * continue for up to 30 s after the response, or after the visitor has disconnected. A store from
+   * `openStore` does not need it.
    */
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
-  /** Receives events about retries, queueing, watches and leases, for logs and metrics. */
+  /**
+   * Receives events about retries, queueing, the circuit breaker, watches, leases and
+   * configurations, for logs and metrics.
+   */
   readonly onEvent?: EventHandler | undefined;
 }
 

@@ -25,6 +25,7 @@ export interface WatchOptions {
   readonly from?: number | undefined;
   /** Includes the key's previous item in each event, as `previous`. */
   readonly previous?: boolean | undefined;
+  /** Selects one type of event. Default: both. */
   readonly only?: 'put' | 'delete' | undefined;
   /** Stops the watch without an error. */
   readonly signal?: AbortSignal | undefined;

@@ -18,15 +18,25 @@ import { warnOnce } from './warn.ts';
 import { watch } from './watch.ts';
 
 export interface RememberOptions<T = unknown> {
-  /** How long the result is kept, or a function of the result. Default: until the key is deleted. */
+  /**
+   * How long the result is kept, or a function of the result that returns this. If the function
+   * fails, the client logs a warning and uses `claimTtl`. Default: until the key is deleted.
+   */
   readonly ttl?: Duration | ((result: T) => Duration | undefined) | undefined;
   /** Time until another caller takes over if the one that works crashes. Default: `30s`. */
   readonly claimTtl?: Duration | undefined;
-  /** Receives the result that is stored when the call begins. If it returns true, that result is replaced. */
+  /**
+   * Receives the result that is stored when the call begins. If it returns true, the work runs
+   * again. Concurrent callers that reject the same result replace it only once.
+   */
   readonly reject?: ((result: T) => boolean) | undefined;
   /** How long to wait for other callers' work before throwing `claim-held`. Default: no limit. */
   readonly wait?: Duration | undefined;
-  /** How long this caller's work may take before the call throws `work-timeout`. Default: no limit. */
+  /**
+   * How long this caller's work may take. The call then aborts the work's `signal`, frees the key
+   * and throws `work-timeout`. The work may still be running, but its result is not stored.
+   * Default: no limit.
+   */
   readonly timeout?: Duration | undefined;
   /** Cancels the wait, but not work that has begun. */
   readonly signal?: AbortSignal | undefined;

@@ -22,10 +22,12 @@ import { warnOnce } from './warn.ts';
 /** The most comparisons, and the most operations in a branch. */
 export const txnOperationsMax = 128;
 
+/** How the target is compared with `value`. Default: `=`. Values compare as text, so 9 > 10. */
 type Op = '=' | '!=' | '<' | '>';
 
+/** A condition on one key. */
 export type Compare = { readonly key: Key } & Condition;
-/** Must be true for every key in the range. Not part of `Compare`, which always has a key. */
+/** A condition that must be true for every key in the range. */
 export type RangeCompare = Exclude<Range, { key: Key }> & Condition;
 
 type Condition = { readonly op?: Op } & (
@@ -38,6 +40,7 @@ type Condition = { readonly op?: Op } & (
     }
 );
 
+/** One step of a branch of `txn`. */
 export type Operation =
   | { readonly type: 'get'; readonly key: Key }
   | {
@@ -68,15 +71,18 @@ export type Operation =
       readonly end?: Key | undefined;
     };
 
-/** Not part of `Operation` and `TxnResult`, so that code which handles all their cases still compiles. */
+// Increments are not part of `Operation` and `TxnResult`, so that code which handles all their cases still compiles.
 export type IncrementOperation = { readonly type: 'increment'; readonly key: Key } & Increment;
 export type IncrementResult = { readonly type: 'increment' } & Counter;
 /** A put that keeps the value. If the key does not exist, the transaction fails. */
 export type TouchOperation = { readonly type: 'touch'; readonly key: Key; readonly ttl: Duration };
 
 export interface Txn<Step = Operation, Comparison = Compare> {
+  /** The conditions, which must all be true. Without any, `then` runs. */
   readonly compare?: readonly Comparison[] | undefined;
+  /** The operations that run if the conditions are true. */
   readonly then?: readonly Step[] | undefined;
+  /** The operations that run otherwise. */
   readonly else?: readonly Step[] | undefined;
   /** If an increment would pass its `min` or `max`, no operation runs, and the response has `exceeded`. */
   readonly all_or_nothing?: boolean | undefined;
@@ -84,6 +90,7 @@ export interface Txn<Step = Operation, Comparison = Compare> {
 
 export type AnyTxn = Txn<Operation | IncrementOperation | TouchOperation, Compare | RangeCompare>;
 
+/** The result of one operation. */
 export type TxnResult =
   | { readonly type: 'get'; readonly item: Item | null }
   | {
@@ -96,10 +103,13 @@ export type TxnResult =
   | { readonly type: 'delete'; readonly deleted: number };
 
 export interface TxnResponse<Result> {
+  /** One result for each operation of the branch that ran. */
   results: Result[];
+  /** True if `then` ran, and false if `else` ran. */
   succeeded: boolean;
   /** Set with `all_or_nothing`. If true, `succeeded` is false and `results` has only the increments. */
   exceeded?: boolean;
+  /** The tenant's revision after the transaction. */
   revision: number;
 }
 

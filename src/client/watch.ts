@@ -26,7 +26,9 @@ export type WatchEvent =
 
 /** All changes made in one revision. */
 export interface Change {
+  /** The revision that made these changes. */
   readonly revision: number;
+  /** One event for each changed key. */
   readonly events: readonly WatchEvent[];
 }
 

@@ -21,43 +21,96 @@ export interface TransactionListOptions {
  * writes that this attempt has made so far. Writes are sent together when the callback returns.
  */
 export interface Transaction {
-  /** Parses and validates the value. The item's `value` is the schema's output. */
+  /**
+   * With `schema`, the value is parsed and validated, and the item's `value` is the schema's
+   * output.
+   */
   get<T>(key: Key, options: { readonly schema: Schema<T> }): Promise<Item<T> | null>;
-  /** Returns the key's item, or null if the key does not exist. */
+  /**
+   * Returns the key's item, or null if the key does not exist.
+   *
+   * @example
+   * const user = await db.transaction(async (tx) => (await tx.get('users/ann'))?.json());
+   */
   get(key: Key): Promise<Item | null>;
 
-  /** Parses and validates the values. Each item's `value` is the schema's output. */
+  /**
+   * With `schema`, the values are parsed and validated, and each item's `value` is the schema's
+   * output.
+   */
   getMany<T>(
     keys: readonly Key[],
     options: { readonly schema: Schema<T> },
   ): Promise<(Item<T> | null)[]>;
-  /** Returns the keys' items in order, with null for a missing key. */
+  /**
+   * Returns the keys' items in order, with null for a missing key.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   const [ann, bob] = await tx.getMany(['users/ann', 'users/bob']);
+   *   if (ann && bob) tx.put('friends/ann/bob', true);
+   * });
+   */
   getMany(keys: readonly Key[]): Promise<(Item | null)[]>;
 
-  /** Parses and validates the values. Each item's `value` is the schema's output. */
+  /**
+   * With `schema`, the values are parsed and validated, and each item's `value` is the schema's
+   * output.
+   */
   list<T>(
     range: Exclude<Range, { key: Key }>,
     options: TransactionListOptions & { readonly schema: Schema<T> },
   ): Promise<{ readonly items: Item<T>[] }>;
-  /** Returns the keys of a range in order. Throws `txn-too-large` if there are more than 1,000. */
+  /**
+   * Returns the keys of a range in order. Throws `txn-too-large` if there are more than 1,000.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   const { items } = await tx.list({ prefix: 'seats/' });
+   *   if (items.length < 10) tx.put('seats/ann', 'booked');
+   * });
+   */
   list(
     range: Exclude<Range, { key: Key }>,
     options?: TransactionListOptions,
   ): Promise<{ readonly items: Item[] }>;
 
-  /** The transaction commits only if the value matches the schema. */
+  /** With `schema`, the transaction commits only if the value matches. */
   put<S extends Schema<unknown>>(
     key: Key,
     value: InputOf<S>,
     options: TransactionPutOptions & { readonly schema: S },
   ): void;
+  /**
+   * Creates or overwrites a key when the transaction commits.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   tx.put('users/u1', { name: 'sam' });
+   *   tx.put('usernames/sam', 'u1');
+   * });
+   */
   put(key: Key, value: Value, options?: TransactionPutOptions): void;
 
+  /**
+   * Deletes a key when the transaction commits.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   if (await tx.get('codes/4711')) tx.delete('codes/4711');
+   * });
+   */
   delete(key: Key): void;
 
   /**
    * Adds to a counter without reading it, so it causes no conflict. If the counter would pass `min`
    * or `max`, the transaction throws `counter-limit` and writes nothing.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   tx.increment('credits/ann', { by: -10, min: 0 });
+   *   tx.increment('credits/bob', { by: 10 });
+   * });
    */
   increment(key: Key, options?: Increment): void;
 }

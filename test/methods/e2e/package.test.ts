@@ -338,7 +338,7 @@ describe('the package quorate', () => {
   it('contains the manual that its README links to', () => {
     const installed = join(serverDir, 'node_modules', 'quorate');
     const links =
-      readFileSync(join(installed, 'README.md'), 'utf8').match(/(?<=\]\()docs\/[^#)]+/g) ?? [];
+      readFileSync(join(installed, 'README.md'), 'utf8').match(/(?<=\]\()(?!https:)[^#)]+/g) ?? [];
     expect(links.length).toBeGreaterThan(30);
     expect(links.filter((link) => !existsSync(join(installed, link)))).toEqual([]);
   });

@@ -80,6 +80,28 @@ async function checkReadmeWorker(source: string, cacheControl: string | null): P
 it('the Worker of the README is small, keeps a session, and limits each visitor', () =>
   checkReadmeWorker(workerInReadme(readFileSync('README.md', 'utf8')), 'no-store'));
 
+it('the transaction of the README charges each customer once, and never overdraws', async () => {
+  const [, example] = /```ts\n(.*?)```/s.exec(readFileSync('README.md', 'utf8')) ?? [];
+  const worker = start(
+    await bundle(`import { connect } from 'quorate/client';
+      import { openStore } from 'quorate/worker';
+      export { RaftNode } from 'quorate/worker';
+      async function pay(env, customerId, id, amount) { ${example} }
+      export default {
+        async fetch(request, env) {
+          const stores = ['acme', 'globex'].map((name) => connect(openStore(env, name)));
+          for (const db of stores) await db.put('credits', 50);
+          await Promise.all(['acme', 'acme', 'globex'].map((name) => pay(env, name, 1, 30)));
+          const refusal = await pay(env, 'acme', 2, 30).catch((error) => error.code);
+          const credits = await Promise.all(stores.map((db) => db.get('credits')));
+          return Response.json([refusal, ...credits.map((item) => item.json())]);
+        },
+      };`),
+  );
+  onTestFinished(() => worker.dispose());
+  expect(await (await fetch(await worker.ready)).json()).toEqual(['counter-limit', 20, 20]);
+});
+
 it.for([
   ['0.4.0', null],
   ['0.5.0', null],
