@@ -6,6 +6,7 @@ import { dateMs, steadyMs } from '../api/clock.ts';
 import { maxBatchBytes, maxTxnOps } from '../api/limits.ts';
 import { metadataKeyOf } from '../client/adapters/metadata.ts';
 import { serviceTime } from '../client/adapters/service-clock.ts';
+import { isCode } from '../client/errors.ts';
 import { type Client, QuorateError } from '../client/index.ts';
 import { type Entry, quoted, textOf } from './entry.ts';
 import type { KeyFile } from './read-file.ts';
@@ -116,15 +117,26 @@ export class Import {
       ];
       if (then.length === 0) return;
       const compare = created.map(({ entry }) => hasRevision(entry, 0));
-      const { succeeded, revision } = await this.db.txn({ compare, then }, { once: true });
-      if (succeeded) {
+      const result = await this.db.txn({ compare, then }, { once: true }).catch((error) => {
+        if (isCode(error, 'value-too-large') && batch.length > 1) return null;
+        throw error;
+      });
+      if (result === null) return this.writeHalves(batch);
+      if (result.succeeded) {
         const entries = [...created, ...overwritten].map(({ entry }) => entry);
         this.written += entries.length;
-        return this.correctDeadlines({ entries, revision, sentMs });
+        return this.correctDeadlines({ entries, revision: result.revision, sentMs });
       }
       await this.compare(created);
     }
     throw conflictError('other clients keep creating the same keys');
+  }
+
+  /** The operator may have lowered the size limit of a request. */
+  private async writeHalves(batch: readonly Step[]): Promise<void> {
+    const half = Math.ceil(batch.length / 2);
+    await this.writeBatch(batch.slice(0, half));
+    await this.writeBatch(batch.slice(half));
   }
 
   /**

@@ -21,13 +21,15 @@ type Send = () => Promise<Response>;
 let db: Client;
 let calls: Connection['calls'];
 let output: string[];
+let env: object;
 /** Replaces the first request whose URL or body contains `text`. */
 let interception: { text: string; run: (send: Send) => Promise<Response> } | null;
 
 beforeEach(() => {
   const { fake } = new ManualFleet({ MEMBERS: '1' }, { isRealTime: true });
+  env = fake.env;
   const fetch = (url: string, init: RequestInit = {}) => {
-    const send = async () => app.request(url, init, fake.env);
+    const send = async () => app.request(url, init, env);
     if (!interception || !`${url}${init.body}`.includes(interception.text)) return send();
     const { run } = interception;
     interception = null;
@@ -121,6 +123,14 @@ it.each([{ metadata: {} }, { expiration_ttl: 600 }])('treats %j as a difference'
   await load(numbered(1), { overwrite: true });
   expect((await db.list({ prefix: '' })).items).toMatchObject([{ lease: null }]);
   expect((await load(numbered(1, more)))[0]).toBe(1);
+});
+
+it('splits a transaction that exceeds a lowered size limit', async () => {
+  env = { ...env, MAX_REQUEST_BYTES: '32768' };
+  expect(await load(numbered(128, { value: 'x'.repeat(300) }))).toEqual([0, '128 created']);
+  expect(await save({ format: 'workers-kv' })).toHaveLength(128);
+  const large = load({ a: '', b: 'x'.repeat(40_000) });
+  await expect(large).rejects.toMatchObject({ code: 'value-too-large' });
 });
 
 it('does not overwrite a key that is created during the import', async () => {
