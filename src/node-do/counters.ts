@@ -5,6 +5,7 @@
 import type { TxnResponse } from '../api/gen/rpc_pb.js';
 import type { MemberCounters, MemberTotals } from '../api/member.ts';
 import type { CommandResult } from '../kv/state-machine.ts';
+import type { Platform } from './platform.ts';
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
@@ -135,4 +136,17 @@ function countOperations(totals: Totals, { responses }: TxnResponse): number {
     count += 1;
   }
   return count;
+}
+
+/** Returns a platform that counts each write that succeeds. */
+export function countingCommits(platform: Platform, counters: Counters): Platform {
+  const counted = (write: Platform['write']) => (work: () => void) => {
+    write(work);
+    counters.commits += 1;
+  };
+  return {
+    ...platform,
+    transaction: counted((work) => platform.transaction(work)),
+    write: counted((work) => platform.write(work)),
+  };
 }

@@ -1,7 +1,6 @@
 /** Snapshots that clients take: their contents, and when a member abandons one. */
 import { describe, expect, it } from 'vitest';
 import type { SnapshotSource } from '../../src/kv/snapshot/source.ts';
-import { newCounters } from '../../src/node-do/counters.ts';
 import type { Platform } from '../../src/node-do/platform.ts';
 import { Backups, backupIdleMs } from '../../src/node-do/upkeep/backups.ts';
 import { Machine, set } from '../kv/support.ts';
@@ -191,6 +190,6 @@ describe('a snapshot that is read too slowly', () => {
     };
     const limits = { chunkBytesMax: 1_000, logGrowthMax: 100 };
     const { backups } = machine;
-    return new Backups(platform as unknown as Platform, newCounters(), backups, limits, logBytes);
+    return new Backups(platform as unknown as Platform, backups, limits, logBytes);
   }
 });

@@ -144,7 +144,7 @@ export class Replica implements LocalMember {
     this.storage = new MemberStorage(platform, counters, code, this.boot, tuning.storage, applied);
     this.storage.isBootSaved = predecessor?.isBootSaved ?? false;
     this.machine = this.storage.machine;
-    this.backups = newBackups(platform, counters, this.storage);
+    this.backups = newBackups(platform, this.storage);
     this.roster = new Roster(this.machine, birth.groupId);
     this.core = newCore(this, {
       platform,

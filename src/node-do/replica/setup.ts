@@ -4,7 +4,6 @@ import { allMembers } from '../../raft/configuration.ts';
 import { RaftCore } from '../../raft/core.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { fromWireConfiguration } from '../codec.ts';
-import type { Counters } from '../counters.ts';
 import { isReplica, slotOf } from '../ids.ts';
 import type { Peers } from '../peers/peers.ts';
 import type { Slowness } from '../peers/slowness.ts';
@@ -80,15 +79,11 @@ export function preferredMembers(platform: Platform, { configuration }: RaftCore
   );
 }
 
-export function newBackups(
-  platform: Platform,
-  counters: Counters,
-  storage: MemberStorage,
-): Backups {
+export function newBackups(platform: Platform, storage: MemberStorage): Backups {
   const { machine } = storage;
   const { chunkBytesMax, logAfterSnapshotMax: logGrowthMax } = storage.limits;
   const limits = { chunkBytesMax, logGrowthMax };
-  return new Backups(platform, counters, machine.backups, limits, () => storage.log.rows.bytesEver);
+  return new Backups(platform, machine.backups, limits, () => storage.log.rows.bytesEver);
 }
 
 export function newVersions(code: CodeVersion, { founding, rulesVersion }: BirthRecord): Versions {

@@ -5,7 +5,6 @@
  */
 import { StateMachine } from '../../kv/state-machine.ts';
 import { deleteSomeVersions } from '../../kv/upkeep/garbage.ts';
-import type { Counters } from '../counters.ts';
 import type { Platform } from '../platform.ts';
 import { loadIdentity, rewriteIdentity } from '../storage/identity.ts';
 import { clearLog } from '../storage/log-store.ts';
@@ -29,17 +28,12 @@ export function eraseData(platform: Platform): void {
 }
 
 /** `isUnused` is checked in each turn, because the slot may get a new member meanwhile. */
-export async function discardData(
-  platform: Platform,
-  counters: Counters,
-  isUnused: () => boolean,
-): Promise<void> {
+export async function discardData(platform: Platform, isUnused: () => boolean): Promise<void> {
   for (let step = 1; ; step += 1) {
     await platform.yieldTurn();
     if (!isUnused() || !StateMachine.exists(platform.sql)) return;
     if (platform.disk) return eraseData(platform);
     const outcome = shrinkOrDrop(platform);
-    counters.commits += 1;
     if (outcome === 'dropped') {
       // Only an earlier step can have set the alarm.
       if (step > 1) platform.setAlarm(null);

@@ -175,17 +175,9 @@ async function recoverAlone(state: SlotState, replica: Replica): Promise<string>
     takeOver(sql, withReadLease(alone, replica.core.configuration.readLeaseMs), commands, now);
   });
   replica.stop();
-  state.damaged?.close();
-  state.damaged = null;
-  state.counters.commits += 1;
-  state.identity = {
-    ...state.ensureIdentity(),
-    incarnation,
-    birth,
-    boot: replica.boot,
-    plan: noPlan,
-  };
-  const alone = state.startReplica(state.identity, birth);
+  state.clearDamage();
+  const identity = state.updateIdentity({ incarnation, birth, boot: replica.boot, plan: noPlan });
+  const alone = state.startReplica(identity, birth);
   alone.trackRemovedSlots(birth.givenUpSlots);
   await alone.findLeader(0, state.platform.now() + birthTimeoutMs);
   // The remaining members of the old group may know only the founding slots, and learn of the new

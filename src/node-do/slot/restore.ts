@@ -280,7 +280,6 @@ export class Restore {
       this.machine = null;
       throw error;
     }
-    this.state.counters.commits += 1;
   }
 }
 
@@ -327,9 +326,7 @@ function clearSlot(state: SlotState): void {
     }
     saveVacancy(sql, incarnation);
   });
-  state.counters.commits += 1;
-  const vacant = { incarnation, birth: null, tombstone: null, plan: noPlan };
-  state.identity = { ...state.ensureIdentity(), ...vacant };
+  state.updateIdentity({ incarnation, birth: null, tombstone: null, plan: noPlan });
 }
 
 /**
@@ -361,7 +358,7 @@ function recordRestored(
 
 /** Resolves when the member leads, or has tried to. */
 async function startRestored(state: SlotState, birth: BirthRecord): Promise<void> {
-  state.identity = { ...state.ensureIdentity(), birth, tombstone: null, plan: noPlan };
+  const identity = state.updateIdentity({ birth, tombstone: null, plan: noPlan });
   const deadline = state.platform.now() + birthTimeoutMs;
-  await state.startReplica(state.identity, birth).findLeader(0, deadline);
+  await state.startReplica(identity, birth).findLeader(0, deadline);
 }

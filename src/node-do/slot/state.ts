@@ -16,7 +16,7 @@ import {
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import { fromWireConfiguration, toWireConfiguration, toWireMember } from '../codec.ts';
-import type { Counters } from '../counters.ts';
+import { type Counters, countingCommits } from '../counters.ts';
 import { DamagedSlot } from '../damage/damaged-slot.ts';
 import { type Finding, orElse, withDetection } from '../damage/detection.ts';
 import { loadMark } from '../damage/mark.ts';
@@ -53,29 +53,81 @@ const tombstoneKinds: Readonly<Record<RemovalReason, Tombstone_Kind>> = {
   deleted: Tombstone_Kind.DELETED,
 };
 
+/** What a slot holds. Its identity's tombstone tells why a vacant or lost slot has no member. */
+type Contents =
+  /** `identity` is null if the slot has never been used. */
+  | { readonly kind: 'vacant'; readonly identity: Identity | null }
+  | {
+      readonly kind: 'member';
+      readonly identity: Identity;
+      readonly replica: Replica;
+      readonly service: ClientService;
+    }
+  /** The database has lost data, so `identity` is not stored in it (loss.ts). */
+  | { readonly kind: 'lost'; readonly identity: Identity }
+  /** No member takes part in a group. The database may have lost data too. */
+  | {
+      readonly kind: 'damaged';
+      readonly identity: Identity | null;
+      readonly damaged: DamagedSlot;
+      readonly isLost: boolean;
+    };
+
 export class SlotState {
   /** The host's platform, with damage detection. */
   readonly platform: Platform;
   readonly counters: Counters;
   readonly code: CodeVersion;
-  identity: Identity | null = null;
-  replica: Replica | null = null;
-  service: ClientService | null = null;
-  /** While this is set, the slot has no member that takes part in a group. */
-  damaged: DamagedSlot | null = null;
-  /** Whether the database has lost data, so that `identity` is not stored in it (loss.ts). */
-  isLost = false;
+  private contents: Contents = { kind: 'vacant', identity: null };
   private readonly context: SlotContext;
   private readonly tuning: Tuning;
   private readonly suspectedDamage: SuspectedDamage;
 
   constructor(host: Platform, counters: Counters, code: CodeVersion, tuning: Tuning) {
-    this.platform = withDetection(host, (finding, isFatal) => this.onFinding(finding, isFatal));
+    this.platform = withDetection(countingCommits(host, counters), (finding, isFatal) =>
+      this.onFinding(finding, isFatal),
+    );
     this.context = { platform: host, counters, code, tuning };
     this.counters = counters;
     this.code = code;
     this.tuning = tuning;
     this.suspectedDamage = new SuspectedDamage(this.platform);
+  }
+
+  get identity(): Identity | null {
+    return this.contents.identity;
+  }
+
+  get replica(): Replica | null {
+    return this.contents.kind === 'member' ? this.contents.replica : null;
+  }
+
+  get service(): ClientService | null {
+    return this.contents.kind === 'member' ? this.contents.service : null;
+  }
+
+  get damaged(): DamagedSlot | null {
+    return this.contents.kind === 'damaged' ? this.contents.damaged : null;
+  }
+
+  get isLost(): boolean {
+    const { contents } = this;
+    return contents.kind === 'lost' || (contents.kind === 'damaged' && contents.isLost);
+  }
+
+  /** Changes the identity in memory, after its rows have been written. */
+  updateIdentity(change: Partial<Identity>): Identity {
+    const identity = { ...this.ensureIdentity(), ...change };
+    this.contents = { ...this.contents, identity };
+    return identity;
+  }
+
+  /** Called when a recovery has made a stopped member the only one of a new group. */
+  clearDamage(): void {
+    const { damaged, identity, isLost } = this;
+    if (!damaged) return;
+    damaged.close();
+    this.contents = isLost && identity ? { kind: 'lost', identity } : { kind: 'vacant', identity };
   }
 
   /** Loads the identity, and starts the replica if the slot has a member. */
@@ -98,8 +150,9 @@ export class SlotState {
     const { sql, markHolder } = this.platform;
     const mark = markHolder.mark ?? loadMark(sql);
     if (mark) this.stopAsDamaged(mark);
-    this.identity = loadIdentity(sql);
-    const afterLoss = identityAfterLoss(this.platform, this.identity);
+    const stored = loadIdentity(sql);
+    if (stored) this.contents = { ...this.contents, identity: stored };
+    const afterLoss = identityAfterLoss(this.platform, stored);
     if (afterLoss) this.noteLoss(afterLoss);
     if (this.identity?.birth && !mark) this.startReplica(this.identity, this.identity.birth);
   }
@@ -135,9 +188,7 @@ export class SlotState {
     if (this.damaged) return;
     const { replica } = this;
     const damaged = new DamagedSlot(this.context, mark);
-    this.damaged = damaged;
-    this.replica = null;
-    this.service = null;
+    this.contents = { kind: 'damaged', identity: this.identity, damaged, isLost: this.isLost };
     Promise.resolve()
       .then(() => {
         replica?.stop();
@@ -158,8 +209,6 @@ export class SlotState {
     const boot = Math.max(this.identity?.boot ?? 0, platform.disk?.note?.boot ?? 0) + 1;
     platform.eraseDamaged();
     this.damaged?.close();
-    this.damaged = null;
-    this.isLost = false;
     const identity = {
       incarnation,
       boot,
@@ -168,7 +217,7 @@ export class SlotState {
       plan: noPlan,
       leaderInstance: null,
     };
-    this.identity = identity;
+    this.contents = { kind: 'vacant', identity };
     platform.transaction(() => {
       rewriteIdentity(platform.sql, identity);
       if (region !== null) saveCreationHint(platform.sql, region);
@@ -176,11 +225,12 @@ export class SlotState {
   }
 
   private noteLoss(identity: Identity): void {
-    const { platform } = this;
+    const { platform, damaged } = this;
     const { tombstone } = identity;
-    this.identity = identity;
-    this.damaged?.distrustData();
-    this.isLost = true;
+    damaged?.distrustData();
+    this.contents = damaged
+      ? { kind: 'damaged', identity, damaged, isLost: true }
+      : { kind: 'lost', identity };
     if (tombstone?.kind !== Tombstone_Kind.LOST) return;
     if (platform.disk) platform.log(platform.disk.lossAdvice);
     if ((tombstone.members?.voters.length ?? 0) > 1) platform.reportUnresponsiveVoter('');
@@ -199,17 +249,19 @@ export class SlotState {
   }
 
   ensureIdentity(): Identity {
-    const { identity } = this;
+    const { identity, damaged } = this;
     if (identity && this.isLost) {
       this.platform.transaction(() => rewriteIdentity(this.platform.sql, identity));
-      this.isLost = false;
+      this.contents = damaged
+        ? { kind: 'damaged', identity, damaged, isLost: false }
+        : { kind: 'vacant', identity };
     }
     if (identity) return identity;
     const incarnation = this.platform.randomId();
     this.platform.transaction(() => {
-      this.identity = createIdentity(this.platform.sql, incarnation);
+      const created = createIdentity(this.platform.sql, incarnation);
+      this.contents = { ...this.contents, identity: created };
     });
-    this.counters.commits += 1;
     if (!this.identity) throw new Error("the new member's identity is missing");
     return this.identity;
   }
@@ -233,8 +285,7 @@ export class SlotState {
     this.platform.transaction(() =>
       saveTombstone(this.platform.sql, tombstone, identity.incarnation),
     );
-    this.counters.commits += 1;
-    this.identity = { ...identity, tombstone };
+    this.updateIdentity({ tombstone });
   }
 
   adoptAsFounder(birth: BirthRecord): void {
@@ -256,7 +307,7 @@ export class SlotState {
   }
 
   /** Makes this slot a member of a group in one transaction, and then starts its replica. */
-  becomeMember(identity: Identity, birth: BirthRecord): Replica {
+  becomeMember(_identity: Identity, birth: BirthRecord): Replica {
     const { founding } = birth;
     if (!founding) throw new Error('the birth record is missing its initial configuration');
     const { sql } = this.platform;
@@ -270,11 +321,10 @@ export class SlotState {
       initialize(sql, fromWireConfiguration(founding));
       StateMachine.create(sql);
     });
-    this.counters.commits += 1;
-    this.identity = { ...identity, birth, tombstone: null, plan: noPlan };
+    const joined = this.updateIdentity({ birth, tombstone: null, plan: noPlan });
     // A member that is newer than its node's start has missed no recovery while the node was down.
     this.platform.returnCheck.complete();
-    return this.startReplica(this.identity, birth);
+    return this.startReplica(joined, birth);
   }
 
   startReplica(identity: Identity, birth: BirthRecord, previous?: Predecessor): Replica {
@@ -292,14 +342,17 @@ export class SlotState {
         if (this.damaged) return;
         // The identity is reloaded from disk, but keeps this instance's boot number.
         const saved = loadIdentity(platform.sql) ?? identity;
-        this.identity = { ...saved, boot: identity.boot };
-        this.startReplica(this.identity, birth, predecessor);
+        const reloaded = this.updateIdentity({ ...saved, boot: identity.boot });
+        this.startReplica(reloaded, birth, predecessor);
       },
     };
-    this.replica = new Replica(host, identity, birth, previous);
-    this.service = new ClientService(platform, this.replica);
-    platform.onMemberStart(this.replica.core.configuration);
-    return this.replica;
+    const replica = new Replica(host, identity, birth, previous);
+    const service = new ClientService(platform, replica);
+    // Loading the member may have found damage.
+    if (this.damaged) replica.stop();
+    else this.contents = { kind: 'member', identity: this.identity ?? identity, replica, service };
+    platform.onMemberStart(replica.core.configuration);
+    return replica;
   }
 
   /**
@@ -322,12 +375,11 @@ export class SlotState {
     if (reason === 'deleted') tombstone.replacedBy = member.machine.settings.replacedBy;
     const incarnation = this.platform.randomId();
     saveTombstone(this.platform.sql, tombstone, incarnation);
-    this.identity = { ...this.identity, incarnation, birth: null, tombstone, plan: noPlan };
+    this.updateIdentity({ incarnation, birth: null, tombstone, plan: noPlan });
   }
 
   private onMemberRemoved(): void {
-    this.replica = null;
-    this.service = null;
+    if (this.replica) this.contents = { kind: 'vacant', identity: this.identity };
     void this.discard();
   }
 
@@ -359,8 +411,7 @@ export class SlotState {
       const kind = Tombstone_Kind.DELETED;
       const deleted = { ...(tombstone ?? create(TombstoneSchema)), kind, replacedBy };
       this.platform.transaction(() => saveTombstone(this.platform.sql, deleted, incarnation));
-      this.counters.commits += 1;
-      this.identity = { ...this.ensureIdentity(), birth: null, tombstone: deleted, plan: noPlan };
+      this.updateIdentity({ birth: null, tombstone: deleted, plan: noPlan });
     }
     if (hasBeenUsed) eraseData(this.platform);
     await this.discard();
@@ -377,7 +428,7 @@ export class SlotState {
     if (this.identity?.tombstone?.kind !== Tombstone_Kind.REMOVED && !this.isDeleted) return;
     // A slot that was vacated meanwhile may hold the first chunks of a restore.
     const isUnused = () => !this.replica && Boolean(this.identity?.tombstone);
-    await discardData(this.platform, this.counters, isUnused).catch((error) => {
+    await discardData(this.platform, isUnused).catch((error) => {
       // The slot is erased instead.
       if (!this.platform.noteError(error)) throw error;
     });

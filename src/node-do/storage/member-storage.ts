@@ -260,7 +260,6 @@ export class MemberStorage {
     if (savesBoot) this.isBootSaved = true;
     if (effects.append.length > 0) this.notedCommit = noted;
     this.updateTailVersion(effects);
-    this.counters.commits += 1;
     return applied;
   }
 
@@ -346,7 +345,6 @@ export class MemberStorage {
   /** Writes all applied changes into the tables. */
   saveForIdle(): void {
     this.platform.transaction(() => this.machine.saveForIdle());
-    this.counters.commits += 1;
   }
 
   /** Whether the member would lack applied changes after a restart, until a leader confirms them. */
@@ -357,7 +355,6 @@ export class MemberStorage {
   saveCommitNote(): void {
     this.platform.transaction(() => this.log.rows.noteCommitted(this.machine.appliedIndex));
     this.notedCommit = this.machine.appliedIndex;
-    this.counters.commits += 1;
   }
 
   private updateTailVersion({ append, truncateFrom, chunks }: Effects): void {
@@ -390,7 +387,6 @@ export class MemberStorage {
       this.machine.openSnapshot(id);
       this.log.saveSnapshot(meta);
     });
-    this.counters.commits += 1;
     return meta;
   }
 
@@ -483,6 +479,5 @@ export class MemberStorage {
       this.log.compact(start);
       this.machine.saveProgress();
     });
-    this.counters.commits += 1;
   }
 }

@@ -77,7 +77,6 @@ export class Compactor implements Component {
         return;
       }
       this.isInConversionStep = false;
-      this.member.counters.commits += 1;
     }
   }
 

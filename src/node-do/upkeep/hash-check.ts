@@ -154,7 +154,6 @@ export class HashCheck implements Component {
     const { platform, member } = this;
     if (member.isStopped || member.refusal) return;
     platform.transaction(() => recordAgreement(platform.sql, member.self, revision));
-    member.counters.commits += 1;
   }
 
   private async check(revision: number, deadline: number, isRequested: boolean): Promise<void> {

@@ -211,7 +211,6 @@ export class Meter {
         ...[day, life, requests, rowsWritten, awakeMs, told],
       );
     });
-    this.member.counters.commits += 1;
     this.days?.set(day, today);
     this.saved = totals;
     this.savedAt = this.platform.now();
@@ -224,7 +223,6 @@ export class Meter {
     this.platform.transaction(() => {
       this.platform.sql.run('DELETE FROM used_day WHERE day < ?', before);
     });
-    this.member.counters.commits += 1;
     for (const day of known) this.days?.delete(day);
   }
 }

@@ -153,7 +153,6 @@ export class RemovedMembers {
 
   private write(work: (sql: Sql) => void): void {
     this.platform.transaction(() => work(this.platform.sql));
-    this.member.counters.commits += 1;
   }
 }
 
