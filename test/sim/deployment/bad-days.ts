@@ -13,7 +13,7 @@ import { checkOnRunningNodes } from './placement.ts';
 import { checkServes } from './recovery.ts';
 import { type Run, Violation } from './run.ts';
 
-/** Each of these gives the name to a new group. They must succeed at the first attempt. */
+/** Each of these gives the name to a new group. They must succeed at the first attempt. The last two delete the tenant first. */
 function waysToRenew(run: Run, name: string, backup: string): (() => Promise<Action>)[] {
   const take = (path: string, body: Record<string, unknown>) =>
     act(run, name, 'take', 'POST', path, body);
@@ -45,6 +45,8 @@ export async function restoreWithoutNode(run: Run, name: string): Promise<void> 
     if (outcome !== 'ok' || holder === null || ids.includes(holder))
       throw new Violation(`a tenant gets no new group while one node is down: ${text}`);
     ids.push(holder);
+    // A router that found the name free may return 404 for 2 more seconds (docs/operate/tenants.md).
+    if (ways.indexOf(renew) >= 2) await fleet.sleep(2_000);
     await checkServes(run, name);
   }
   disturb(run, name, minute);
