@@ -153,6 +153,27 @@ describe.each(Object.entries(operations))('%s', { tags: 'long' }, (_, operation)
     expect(outcomes).toEqual(new Set([unchanged, operation.value]));
   }
 
+  it('can be repeated after a crash, during the outage', { tags: 'nightly' }, async () => {
+    for (let calls = 0, isComplete = false; !isComplete; calls += operation.stride) {
+      const nodes = await clusterFor(operation, listOf(3), open);
+      nodes.setDown(1 + (calls % 3));
+      nodes.crashRouterAfter(calls);
+      void operation.run(nodes).then((response) => (isComplete = response !== null));
+      await nodes.world.pass(calls % 2 === 0 ? 70_000 : 700_000);
+      if (isComplete) return;
+      if (valueIn(await nodes.call('GET', key)) !== operation.value) {
+        const response = await nodes.world.settle(operation.run(nodes));
+        expect(response?.status, `${calls}: ${JSON.stringify(response)}`).toBeLessThan(300);
+      }
+      expect(valueIn(await nodes.call('GET', key)), `${calls}`).toBe(operation.value);
+      expect((await nodes.call('PUT', key, 'new'))?.status).toBeLessThan(300);
+      nodes.setDown();
+      await nodes.world.pass(70_000);
+      await nodes.expectValue('new');
+      nodes.expectMembersOn((await nodes.record())?.tenant.id as string, [1, 2, 3]);
+    }
+  });
+
   it('a rollback to 0.6.0 finishes it or changes nothing', () =>
     rollBackAnywhere(operation.stride));
   it('so does a rollback after every call', { tags: 'nightly' }, () => rollBackAnywhere(1));
