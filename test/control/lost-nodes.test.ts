@@ -66,6 +66,20 @@ scenario('a lost member is replaced on a node that runs', 5, async (run) => {
   expect(run.voterNodes('a2')).toEqual([1, 3, 5]);
 });
 
+scenario("a deleted tenant's damaged voter does not block a node's removal", 3, async (run) => {
+  await run.create('acme', {});
+  // The job recognizes a deleted tenant only if its ID is not its name.
+  const { id } = await run.ok('POST', '/admin/tenants/acme/replace', {});
+  await run.ok('DELETE', '/admin/tenants/acme');
+  const group = run.fleet.group(id);
+  makeUnreadable(group, 2, 'raft_hard_state');
+  expect(group.status(2).damage).toBeDefined();
+  await run.fleet.sleep(minute);
+  expect(await run.remove(run.fleet.siteOf(id, 3))).toBe('removed');
+  await run.ok('DELETE', `/admin/tenants/acme?purge=1&id=${id}`);
+  expect(copiesOf(run, id)).toEqual([]);
+});
+
 scenario('a tenant grows onto nodes that run', 5, async (run) => {
   await run.create('a4', { size: 1 });
   run.stop(3);

@@ -117,8 +117,7 @@ export const replacementReconciler: Reconciler = {
     const done: JobOutcome = { status: 'done', writes: { put: [], drop: [monitorKey(id)] } };
     const named = await readRecord(context, tenantKey(monitor.name || id));
     const record = named?.tenant.id === id ? named : null;
-    const isDeleted = monitor.name !== '' && record === null;
-    if (isDeleted) return done;
+    if (await isLeftAlone(context.env, id, monitor, record)) return done;
     if (replacing) {
       const { status, leader } = await leaderStatus(context, id);
       if (replacing.lost.some((slot) => leader.voters.includes(slot)))
@@ -194,6 +193,18 @@ export const replacementReconciler: Reconciler = {
     return awaitChange(busyMs);
   },
 };
+
+/** A deleted tenant needs only its damaged members replaced, and only on a cluster, where they block a node's removal. */
+async function isLeftAlone(
+  env: ControlEnv,
+  id: TenantId,
+  { name }: MissingMemberWatch,
+  record: TenantRecord | null,
+): Promise<boolean> {
+  const isDeleted = name !== '' && record === null;
+  if (!isDeleted) return false;
+  return nodeList(env) === null || damagedMembers(await groupStatus(env, id)).length === 0;
+}
 
 /** Returns why the change that a replacement waits for does not advance, or null if it does. */
 async function obstacleToChange(

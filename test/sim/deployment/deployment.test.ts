@@ -82,6 +82,6 @@ test('a seed always has the same trace', async () => {
   expect(second).toEqual(first);
 });
 
-test.for(regressions)('seed $seed: $bug', { tags: 'nightly' }, async ({ seed }) => {
-  await check(seed);
+test.for(regressions)('seed $seed: $bug', { tags: 'nightly' }, async ({ seed, focus }) => {
+  await check(seed, focus);
 });

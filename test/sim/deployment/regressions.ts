@@ -1,8 +1,12 @@
+import type { Focus } from './simulate.ts';
+
+type Regression = { readonly seed: number; readonly focus?: Focus; readonly bug: string };
+
 /**
  * Seeds that once exposed a bug. Any change to the product or the simulation can alter what a seed does, so each
  * bug also needs a test of its own.
  */
-export const regressions: readonly { readonly seed: number; readonly bug: string }[] = [
+export const regressions: readonly Regression[] = [
   { seed: 620234136, bug: 'concurrent runs of the same jobs multiplied, and flooded the registry' },
   { seed: 17, bug: 'a leader spun on the heartbeat of a sleeping replica that had replied' },
   { seed: 1956884904, bug: 'the checker expected `default` on every node despite MEMBERS=1' },
@@ -16,4 +20,6 @@ export const regressions: readonly { readonly seed: number; readonly bug: string
   { seed: 256764817, bug: 'routers kept the ID of a deleted tenant whose only member was damaged' },
   { seed: 256764848, bug: 'a cached miss made a replaced implicit tenant look deleted' },
   { seed: 880003, bug: "the checker refused a login at `default` with another tenant's token" },
+  { seed: 1000, focus: 'nodes', bug: "a deleted tenant's damaged voter blocked a node's removal" },
+  { seed: 910003, focus: 'nodes', bug: 'the checker did not wait for a cached miss to expire' },
 ];
