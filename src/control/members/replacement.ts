@@ -203,7 +203,11 @@ async function isLeftAlone(
 ): Promise<boolean> {
   const isDeleted = name !== '' && record === null;
   if (!isDeleted) return false;
-  return nodeList(env) === null || damagedMembers(await groupStatus(env, id)).length === 0;
+  if (nodeList(env) === null) return true;
+  const status = await groupStatus(env, id);
+  // A tenant is often replaced because it is beyond repair, and its job would then fail until the purge.
+  const isBeyondRepair = 2 * damagedMembers(status).length >= status.members.length;
+  return isBeyondRepair || damagedMembers(status).length === 0;
 }
 
 /** Returns why the change that a replacement waits for does not advance, or null if it does. */

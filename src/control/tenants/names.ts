@@ -23,7 +23,13 @@ import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupOf, hasAdmitted, isDeleted } from '../../group/group.ts';
 import { learnFromRecord } from '../../group/layout.ts';
 import { refused } from '../../group/result.ts';
-import { groupStatus, hasDeletionTombstone, isOpen, replacedBy } from '../../group/status.ts';
+import {
+  groupStatus,
+  hasDeletionTombstone,
+  isInitialized,
+  isOpen,
+  replacedBy,
+} from '../../group/status.ts';
 import { followSuccessors } from '../../group/successor.ts';
 import type { ControlEnv } from '../env.ts';
 import { hasNearbyRegistry, readNearbyRow } from '../nearby.ts';
@@ -126,7 +132,9 @@ export function beforeFirstUse(env: ControlEnv, name: string, id: TenantId | nul
 async function verify(env: ControlEnv, id: TenantId): Promise<void> {
   const status = await withTimeout(check.afterMs, () => groupStatus(env, id)).catch(() => null);
   const isComplete = status?.members.every((member) => !('error' in member));
-  if (!status || !(isComplete || status.leader !== null)) await askRegistry(env, id);
+  // A group without a running member serves nothing, so its caller can wait for the registry to elect a leader.
+  const timeoutMs = status?.members.some(isInitialized) === false ? null : check.timeoutMs;
+  if (!status || !(isComplete || status.leader !== null)) await askRegistry(env, id, id, timeoutMs);
   else if (isOpen(status) === false) learnClosed(id);
   if (!fates().has(id)) fates().set(id, { id, atMs: steadyMs() });
 }
@@ -216,8 +224,8 @@ async function follow(
 }
 
 /** A group that is damaged or down cannot report that it is closed. Another tenant of its name proves it (rule 19). */
-async function askRegistry(env: ControlEnv, id: TenantId, selected: string = id): Promise<void> {
-  const context = { env, deadline: startDeadline(check.timeoutMs, steadyMs()) };
+async function askRegistry(env: ControlEnv, id: TenantId, selected: string, ms: number | null) {
+  const context = { env, deadline: startDeadline(ms, steadyMs()) };
   const readHolder = async () => {
     const name = (await readRecord(context, deletedKey(id)))?.tenant.name ?? selected;
     return tenantPattern.test(name) ? readRecord(context, tenantKey(name)) : null;
@@ -236,7 +244,7 @@ export async function checkForDeletion({ env, tenant }: Caller, by: Selector, st
   if (last && last.id === undefined && steadyMs() - last.atMs < check.everyMs) return;
   fates().set(tenant, { atMs: steadyMs() });
   const name = typeof by === 'string' ? tenant : by.name;
-  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name);
+  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name, check.timeoutMs);
 }
 
 /** Decides about a request whose group is closed. `tenant` is where to repeat it. */

@@ -22,4 +22,9 @@ export const regressions: readonly Regression[] = [
   { seed: 880003, bug: "the checker refused a login at `default` with another tenant's token" },
   { seed: 1000, focus: 'nodes', bug: "a deleted tenant's damaged voter blocked a node's removal" },
   { seed: 910003, focus: 'nodes', bug: 'the checker did not wait for a cached miss to expire' },
+  {
+    seed: 920223,
+    focus: 'names',
+    bug: "a router used a damaged guess during the registry's election",
+  },
 ];
