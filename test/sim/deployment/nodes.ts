@@ -2,7 +2,7 @@
 import { type NodeList, nodeList } from '../../../src/api/cluster/node-list.ts';
 import { admitNode, joiningPath } from '../../../src/router/admin/admit-node.ts';
 import { stopNode } from './faults.ts';
-import { hasSoundMajority, recordHarm } from './members.ts';
+import { hasSoundMajority, needsOperator, recordHarm } from './members.ts';
 import { type Run, Violation } from './run.ts';
 import { peerUrlOf } from './sites.ts';
 
@@ -113,11 +113,12 @@ export async function requestRemoval(run: Run, node: number): Promise<void> {
 /** Follows the advice of a refusal, but only if faults have harmed that tenant. */
 async function purgeIfLost(run: Run, message: string): Promise<void> {
   const [, name = '', deletedId] =
-    /[:(] ?(?:the deleted )?tenant (\S+)(?: \(ID (\S+)\))?/.exec(message) ?? [];
+    /[:(] ?(?:the deleted )?tenant (\S+)(?: \(ID (\S+)\))?/.exec(message) ??
+    tenantWithAlarm(run, message);
   if (!run.names.includes(name)) return;
   const { record, holder } = run.ledger.current(name);
   const id = deletedId ?? record?.tenant.id ?? holder;
-  if (id && run.harmed.has(id)) {
+  if (id && (run.harmed.has(id) || needsOperator(run, id))) {
     const path = `/admin/tenants/${name}?purge=1${deletedId ? `&id=${id}` : ''}`;
     const exchange = await run.send('DELETE', path);
     if (!deletedId)
@@ -128,6 +129,13 @@ async function purgeIfLost(run: Run, message: string): Promise<void> {
         backup: undefined,
       });
   }
+}
+
+/** That refusal has only the tenant's ID. The result has the same form as a match of the other refusals. */
+function tenantWithAlarm({ names, ledger }: Run, message: string): (string | undefined)[] {
+  const [, id = ''] = /member \d+ of (\S+) may have the only correct data/.exec(message) ?? [];
+  const name = names.find((each) => ledger.idsOf(each).includes(id));
+  return name ? [message, name, ledger.current(name).holder === id ? undefined : id] : [];
 }
 
 async function memberIdAt(run: Run, url: string): Promise<string | undefined> {
