@@ -123,7 +123,9 @@ export async function purgedUnrestoredNote(
     if (name === defaultTenant || (origin && origin.deployment === source.deployment)) return false;
     if (await readRow(context, purgedKey(name, origin?.id ?? id))) return true;
     // A tenant that an earlier run has begun to restore was revived by that run.
-    if (!(state && 'entry' in state) && (await wasPurged?.(entry))) return true;
+    const isMarked = !(state && 'entry' in state) && (await wasPurged?.(entry));
+    // If a successor still runs here, only the tenant's former data was purged.
+    if (isMarked && [null, id].includes(await survivorOf(context, id))) return true;
     if (!row || state?.step !== 'ended' || state.result !== 'skipped') return false;
     // The tenant that was in its way may have had another ID.
     const prefix = purgedKey(name, '');
