@@ -42,7 +42,7 @@ interface Outcome {
 let env: GroupEnv;
 let pending: { tenant: string; kind: Kind; done(): void }[];
 let reached: number;
-/** What each iteration takes besides the requests. */
+/** The time that each iteration spends on other work. */
 let otherMs: () => number;
 
 beforeEach(() => {

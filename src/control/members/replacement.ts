@@ -205,9 +205,10 @@ async function isLeftAlone(
   if (!isDeleted) return false;
   if (nodeList(env) === null) return true;
   const status = await groupStatus(env, id);
+  const damaged = damagedMembers(status).length;
   // A tenant is often replaced because it is beyond repair, and its job would then fail until the purge.
-  const isBeyondRepair = 2 * damagedMembers(status).length >= status.members.length;
-  return isBeyondRepair || damagedMembers(status).length === 0;
+  const isBeyondRepair = 2 * damaged >= status.members.length;
+  return isBeyondRepair || damaged === 0;
 }
 
 /** Returns why the change that a replacement waits for does not advance, or null if it does. */

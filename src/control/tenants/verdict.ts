@@ -3,7 +3,7 @@
 /** How a request selects its tenant. An `id` leads to its successors, but a `fixed` ID does not. */
 export type Selector = { readonly name: string } | 'id' | 'fixed';
 
-/** What the selector leads to now. `same` is a group that is closed only for a replacement. */
+/** The group that the selector leads to now. `same` is a group that is closed only for a replacement. */
 export type Found = 'same' | 'successor' | 'unrelated' | 'none' | 'unknown';
 
 /** A repeated request must be authorized again. With `unavailable`, the client is told to retry. */

@@ -53,7 +53,7 @@ const tombstoneKinds: Readonly<Record<RemovalReason, Tombstone_Kind>> = {
   deleted: Tombstone_Kind.DELETED,
 };
 
-/** What a slot holds. Its identity's tombstone tells why a vacant or lost slot has no member. */
+/** The states of a slot. The identity's tombstone records why a vacant or lost slot has no member. */
 type Contents =
   /** `identity` is null if the slot has never been used. */
   | { readonly kind: 'vacant'; readonly identity: Identity | null }

@@ -92,7 +92,7 @@ export function percentEncoded(text: string): string {
   return /^[ -~]*$/.test(text) ? text : text.replace(/[^ -~]+/g, encodeURIComponent);
 }
 
-/** What the URL says about the tenant. Without a name, the caller's credentials have selected an ID. */
+/** Returns the selector of the request's tenant. Without a name, the caller's credentials have selected an ID. */
 export function selectorOf({ name, namedBy }: Pick<NamedSite, 'name' | 'namedBy'>): Selector {
   return namedBy === null ? 'id' : { name };
 }

@@ -54,7 +54,7 @@ export class RequestMemory {
     }
   }
 
-  /** Creates the response. A large body is not copied into it, only to be read again by `finish`. */
+  /** Creates the response. A large body is streamed at once, so `finish` does not have to read it back. */
   respond(body: string | Uint8Array<ArrayBuffer>, init: ResponseInit): Response {
     if (this.reply === null || this.request.method === 'HEAD')
       return typeof body === 'string' ? textResponse(body, init) : new Response(body, init);
