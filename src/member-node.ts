@@ -22,12 +22,12 @@ import { checkFounding } from './control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './control/runner.ts';
 import { reportUse } from './control/usage/daily.ts';
 import { reportUsage } from './control/usage/reports.ts';
-import { RaftNode as Node } from './node-do/raft-node.ts';
+import { RaftNodeBase } from './node-do/raft-node.ts';
 
 // Older runtimes lack `tracing`, so a named import of it would fail to load.
 platform.tracing = runtime.tracing;
 
-export class RaftNode extends Node {
+export class RaftNode extends RaftNodeBase {
   private readonly runningJobs: RunningJobs = new Map();
 
   /** A member may be the first to call the registry or another tenant, so its calls need hints too. */

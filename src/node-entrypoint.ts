@@ -10,11 +10,11 @@ import { ownEnv } from './api/config.ts';
 import type { TenantId } from './api/member.ts';
 import { copyVerdictOf } from './control/nodes/copies.ts';
 import { beginRebuild, finishRebuild, rebuildState } from './control/rebuild/cluster.ts';
-import { PeerDoor as Door } from './node-do/peers/peer-entrypoint.ts';
+import { PeerDoorBase } from './node-do/peers/peer-entrypoint.ts';
 import { admitNode } from './router/admin/admit-node.ts';
 import type { RouterEnv } from './router/env.ts';
 
-export class PeerDoor extends Door<RouterEnv> {
+export class PeerDoor extends PeerDoorBase<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {
     return admitNode(request, ownEnv(this.env));
   }

@@ -308,7 +308,7 @@ function ownRequest(url: string, init: RequestInit = {}): Request {
   return withInstantBody(request, init.body);
 }
 
-/** A request must not end in a tick in which its code may call an object (node-do/replica/timers.ts). */
+/** A request must not end in a tick in which its code may call an object (node-do/member/timers.ts). */
 const linger = () => (typeof scheduler === 'undefined' ? null : scheduler.wait(0));
 /** Older runtimes do not export `waitUntil`, so a named import of it would fail to load. */
 const keepGoing = (work: Promise<unknown>) => runtime.waitUntil?.(work.then(linger));

@@ -26,7 +26,7 @@ export class NoLeader extends Unfinished {}
 export class NoGroup extends NoLeader {}
 
 /** A change has failed with this error. It may still take effect. */
-export class Refused extends Unfinished {
+export class ChangeRefused extends Unfinished {
   readonly reason: string;
 
   constructor(message: string, reason: string) {
@@ -116,6 +116,6 @@ export async function submit(
 ): Promise<Uint8Array> {
   const credentials = { ...operator, client: caller?.client ?? '' };
   const reply = await sendPrepared({ env, tenant, credentials, deadline }, request);
-  if (!reply.ok) throw new Refused(`${tenant}: ${causeOf(reply)}`, reply.error);
+  if (!reply.ok) throw new ChangeRefused(`${tenant}: ${causeOf(reply)}`, reply.error);
   return reply.response;
 }

@@ -86,7 +86,7 @@ export class RegistryError extends Error {
 }
 
 /** Another writer has changed a key that the write depended on, so nothing was written. */
-export class Conflict extends RegistryError {
+export class RegistryConflict extends RegistryError {
   constructor() {
     super(refused('TooManyRequests', false, 'another request changed the same record; try again'));
   }
@@ -285,7 +285,7 @@ export async function retryOnConflict<T>(attempt: () => Promise<T>): Promise<T> 
     try {
       return await attempt();
     } catch (error) {
-      if (!(error instanceof Conflict) || attempts === attemptsMax) throw error;
+      if (!(error instanceof RegistryConflict) || attempts === attemptsMax) throw error;
     }
   }
 }
@@ -295,7 +295,7 @@ export async function retryOnConflict<T>(attempt: () => Promise<T>): Promise<T> 
  * `commit(…).catch(ignoreConflict)`.
  */
 export function ignoreConflict(error: unknown): void {
-  if (!(error instanceof Conflict)) throw error;
+  if (!(error instanceof RegistryConflict)) throw error;
 }
 
 /** Returns the revision of the change. Throws Conflict if a key in `unchanged` has changed. */
@@ -338,7 +338,7 @@ export async function commit(
   });
   const { succeeded, header } = fromBinary(TxnResponseSchema, written);
   cache().isKnownToExist = true;
-  if (!succeeded) throw new Conflict();
+  if (!succeeded) throw new RegistryConflict();
   return header?.revision ?? 0n;
 }
 

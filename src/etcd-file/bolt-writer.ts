@@ -24,22 +24,22 @@ const entriesMin = 2;
 
 export class BoltWriter {
   private readonly file: PageFile;
-  private readonly buckets = new Map<string, Tree>();
+  private readonly buckets = new Map<string, BoltTree>();
 
   constructor(fd: number, pageBytes = 4096) {
     this.file = new PageFile(fd, pageBytes);
   }
 
   /** Creates the bucket if it does not exist yet. Its entries must be added in key order. */
-  bucket(name: string): Pick<Tree, 'add'> {
-    const tree = this.buckets.get(name) ?? new Tree(this.file, pageKinds.leaf, 0);
+  bucket(name: string): Pick<BoltTree, 'add'> {
+    const tree = this.buckets.get(name) ?? new BoltTree(this.file, pageKinds.leaf, 0);
     this.buckets.set(name, tree);
     return tree;
   }
 
   /** Returns the size of the database. */
   finish(): number {
-    const top = new Tree(this.file, pageKinds.leaf, bucketFlag);
+    const top = new BoltTree(this.file, pageKinds.leaf, bucketFlag);
     for (const [name, tree] of [...this.buckets].sort(([a], [b]) => (a < b ? -1 : 1)))
       top.add([Buffer.from(name), pageReference(tree.finish(), bucketBytes)]);
     return this.file.finish(top.finish());
@@ -47,13 +47,13 @@ export class BoltWriter {
 }
 
 /** One level of a tree. The value of an entry in a branch is the ID of its child. */
-class Tree {
+class BoltTree {
   private readonly file: PageFile;
   private readonly kind: number;
   private readonly flags: number;
   private readonly pending: Entry[] = [];
   private pendingBytes = 0;
-  private parent: Tree | null = null;
+  private parent: BoltTree | null = null;
 
   constructor(file: PageFile, kind: number, flags: number) {
     this.file = file;
@@ -81,7 +81,7 @@ class Tree {
     const entries = this.pending.splice(0, count);
     for (const entry of entries) this.pendingBytes -= this.entrySize(entry);
     const [firstKey] = entries[0] as Entry;
-    this.parent ??= new Tree(this.file, pageKinds.branch, 0);
+    this.parent ??= new BoltTree(this.file, pageKinds.branch, 0);
     this.parent.add([firstKey, pageReference(this.writeNode(entries), 8)]);
   }
 

@@ -87,7 +87,7 @@ interface Batch extends Load {
 }
 
 /** The batches of one kind to one member. */
-export class Batches {
+export class MemberBatches {
   private readonly post: typeof postRequests;
   private open: Batch | null = null;
   private readonly inFlight = new InFlightCounter(lostMs);
@@ -265,15 +265,15 @@ async function pause(batch: Batch, ms: number): Promise<void> {
  * The batches by kind and slot. They are kept for as long as the router remembers the tenant's
  * group.
  */
-const batches = new WeakMap<Group, Map<string, Map<number, Batches>>>();
+const batches = new WeakMap<Group, Map<string, Map<number, MemberBatches>>>();
 
 /** Requests of different kinds never share a batch, so that no read waits for a write. */
-export function batchesOf({ tenant, slot }: Address, kind: string): Batches {
+export function batchesOf({ tenant, slot }: Address, kind: string): MemberBatches {
   const group = groupOf(tenant);
   const known = batches.get(group)?.get(kind)?.get(slot);
   if (known !== undefined) return known;
-  const created = new Batches();
-  const byKind = batches.get(group) ?? new Map<string, Map<number, Batches>>();
+  const created = new MemberBatches();
+  const byKind = batches.get(group) ?? new Map<string, Map<number, MemberBatches>>();
   batches.set(group, byKind.set(kind, (byKind.get(kind) ?? new Map()).set(slot, created)));
   return created;
 }

@@ -10,12 +10,8 @@ import {
 } from './commands/apply.ts';
 import { noteUnmigrated } from './commands/audit.ts';
 import { sweepResponses } from './commands/once.ts';
-import {
-  currentRulesVersion,
-  type DecodedBatch,
-  decodeBatch,
-  replayRulesVersion,
-} from './common/batch.ts';
+import { type DecodedBatch, decodeBatch } from './common/batch.ts';
+import { currentRulesVersion, replayRulesVersion } from './common/rules-versions.ts';
 import type { Sql } from './common/sql.ts';
 import { SetSql } from './common/table-sets.ts';
 import { Conversion } from './legacy/conversion.ts';
@@ -30,7 +26,7 @@ import { Attachments, detachIfStale } from './state/attachments.ts';
 import { Auth } from './state/auth/auth.ts';
 import { Counts } from './state/counts.ts';
 import { FixedLeases } from './state/fixed-leases.ts';
-import { type LeaseChanges, Leases, type UnsavedGrant } from './state/leases.ts';
+import { type LeaseChanges, StoredLeases, type UnsavedGrant } from './state/leases.ts';
 import { OpenSnapshots } from './state/open-snapshots.ts';
 import type { NewestVersion } from './state/recent-reads.ts';
 import { RecentVersions } from './state/recent-versions.ts';
@@ -140,7 +136,7 @@ export class StateMachine extends StateReader {
     const store = {
       sql: setSql,
       versions: new VersionStore(sql, allLimits.packed, tables, progress.revision),
-      leases: new Leases(setSql, snapshots, stamp),
+      leases: new StoredLeases(setSql, snapshots, stamp),
       fixed,
       attachments: new Attachments(setSql, fixed),
       records,

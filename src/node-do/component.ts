@@ -1,6 +1,6 @@
 /**
- * A component of the replica that has work of its own. The replica calls its components in a fixed
- * order (replica/replica.ts), and each one sees what the earlier ones have done.
+ * A component of the member that has work of its own. `RunningMember` calls its components in a fixed
+ * order (member/running-member.ts), and each one sees what the earlier ones have done.
  */
 export interface Component {
   /**

@@ -1,6 +1,6 @@
 /**
  * The running member in this object, as the services, the background work, the peer calls and the
- * slot see it. `Replica` implements this interface, and hides its internals behind it.
+ * slot see it. `RunningMember` implements this interface, and hides its internals behind it.
  */
 import type { EtcdErrorName } from '../api/errors.ts';
 import type { BirthRecord } from '../api/gen/peer_pb.js';
@@ -34,7 +34,7 @@ export interface LocalMember {
    * Becomes false once a committed entry needs newer code, because reads here would then be stale.
    */
   readonly canServe: boolean;
-  /** Whether this replica has stopped, and takes no more turns. */
+  /** Whether this member has stopped, and takes no more turns. */
   readonly isStopped: boolean;
   /** The reason why nothing can be written now, or null if writes are attempted. */
   readonly refusal: WriteRefusal | null;
@@ -86,7 +86,7 @@ export interface LocalMember {
   findLeader(suspectTerm: number, deadline: number): Promise<MemberId | null>;
   /** Whether any leader is confirmed by a quorum. */
   hasQuorum(deadline: number): Promise<boolean>;
-  /** Runs `input` on the core in a turn. Resolves to null if this replica has stopped. */
+  /** Runs `input` on the core in a turn. Resolves to null if this member has stopped. */
   withCore<T>(input: (core: RaftCore, now: number) => T): Promise<T | null>;
   /**
    * Resolves to true once `condition` holds, or to false at the deadline. The condition is checked

@@ -13,7 +13,7 @@ import type { LocationHint } from '../api/location-hints.ts';
 import type { FoundingVerdict } from '../api/member.ts';
 import type { Span } from '../api/tracing/spans.ts';
 import type { CountedUse, TenantUsage } from '../api/usage.ts';
-import { currentRulesVersion } from '../kv/common/batch.ts';
+import { currentRulesVersion } from '../kv/common/rules-versions.ts';
 import type { Sql } from '../kv/common/sql.ts';
 import type { Configuration } from '../raft/types.ts';
 import type { MemberSettings } from './settings.ts';
@@ -45,9 +45,9 @@ export interface Clock {
   readonly isClockWrong: ((isRecovered: boolean) => Promise<boolean>) | null;
   /** Monotonic milliseconds (SteadyClock), for waits within this instance. */
   now(): number;
-  /** Resolves when the clocks are up to date (replica/timers.ts). Null if nothing is holding them back. */
+  /** Resolves when the clocks are up to date (member/timers.ts). Null if nothing is holding them back. */
   refreshClock(): Promise<void> | null;
-  /** Whether a timer is overdue, in which case the clocks may be behind (replica/timers.ts). */
+  /** Whether a timer is overdue, in which case the clocks may be behind (member/timers.ts). */
   isTimerDue(): boolean;
   /** Calls `Slot.onTimer` when `now()` reaches `at`. Replaces the previous timer, and null cancels it. */
   setTimer(at: number | null): void;
@@ -115,7 +115,7 @@ export interface Network {
 
 /** A member's reports to the control plane and to the operator. */
 export interface Reports {
-  /** Called when a replica starts in this slot. */
+  /** Called when a member starts in this slot. */
   onMemberStart(members: Configuration): void;
   /** Runs the control plane's due jobs (upkeep/due-jobs.ts). */
   runJobs(): void;

@@ -17,7 +17,7 @@ import {
 } from '../api/gen/rpc_pb.js';
 import { maxMessageBytes } from '../api/limits.ts';
 import type { WatchHeader, WatchMessage } from './message.ts';
-import type { Session } from './session.ts';
+import type { ResumableWatches } from './session.ts';
 
 interface StreamWatch {
   readonly id: bigint;
@@ -47,7 +47,7 @@ const revisionTooLargeError =
   'quorate: one revision has more events than a stream can buffer; watch smaller ranges';
 
 export class EtcdWatchStream {
-  private readonly session: Session;
+  private readonly session: ResumableWatches;
   /** Open watches by the client's id. An id is free again when its watch is canceled. */
   private readonly ids = new Map<bigint, StreamWatch>();
   private readonly slots = new Map<number, StreamWatch>();
@@ -64,7 +64,7 @@ export class EtcdWatchStream {
   /** A progress request is pending on behalf of idle watches. */
   private isNotifying = false;
 
-  constructor(session: Session) {
+  constructor(session: ResumableWatches) {
     this.session = session;
   }
 

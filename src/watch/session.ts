@@ -72,7 +72,7 @@ const messageRevisionsMax = 1_000;
 const messageBytesMax = 256 * 1024;
 type Keys = Pick<WatchSpec, 'key' | 'rangeEnd'>;
 
-export class Session {
+export class ResumableWatches {
   private readonly options: SessionOptions;
   private readonly queueBytesMax: number;
   private readonly watches = new Map<number, Watch>();

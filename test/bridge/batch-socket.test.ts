@@ -12,7 +12,7 @@ import {
   BatchRequestSchema,
 } from '../../src/api/gen/batch_pb.js';
 import { outcomeUnknown } from '../../src/bridge/common/status.ts';
-import { BatchSocket } from '../../src/bridge/upstream/batch-socket.ts';
+import { UpstreamBatchSocket } from '../../src/bridge/upstream/batch-socket.ts';
 
 class FakeSocket extends EventEmitter {
   readonly OPEN = 1;
@@ -33,7 +33,7 @@ class FakeSocket extends EventEmitter {
 
 function setUp() {
   const fake = new FakeSocket();
-  const socket = new BatchSocket(fake as unknown as WebSocket);
+  const socket = new UpstreamBatchSocket(fake as unknown as WebSocket);
   const received: string[] = [];
   const callNamed = (name: string) => ({
     call: create(BatchedCallSchema, { rpc: name }),

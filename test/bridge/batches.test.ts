@@ -13,7 +13,7 @@ import {
 import { PutRequestSchema } from '../../src/api/gen/rpc_pb.js';
 import type { CallContext } from '../../src/bridge/common/call-context.ts';
 import { CallFailed, outcomeUnknown } from '../../src/bridge/common/status.ts';
-import { Batches } from '../../src/bridge/upstream/batches.ts';
+import { UpstreamBatches } from '../../src/bridge/upstream/batches.ts';
 import type { Upstream } from '../../src/bridge/upstream/upstream.ts';
 import { testCallContext } from '../support/call-context.ts';
 
@@ -83,7 +83,7 @@ function fakeService() {
       }
     },
   };
-  const batches = new Batches(upstream as unknown as Upstream);
+  const batches = new UpstreamBatches(upstream as unknown as Upstream);
   const send = (more: Partial<CallContext> = {}, rpc = 'kv/put', body = request) => {
     const outcome = { result: undefined as string | undefined };
     batches.call(rpc, body, testCallContext(more)).then(

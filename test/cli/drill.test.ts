@@ -8,7 +8,7 @@ import { driftOf, measureRoundTrips, redact } from '../../src/cli/client/drill/p
 import { ScratchTenant } from '../../src/cli/client/drill/scratch.ts';
 import { type Client, connect, QuorateError } from '../../src/client/index.ts';
 import { callsTo } from '../../src/client/options.ts';
-import { Drill } from '../../src/node-do/peers/drill.ts';
+import { MemberDrill } from '../../src/node-do/peers/drill.ts';
 import { probeBinding, probeSubrequests } from '../../src/router/admin/drill-probes.ts';
 import { InvocationMeter, tooManyCalls } from '../support/platform-limits.ts';
 
@@ -59,7 +59,7 @@ test.each([
 
 test('a cut-off ends by itself', async () => {
   let now = 1_000;
-  const drill = new Drill(
+  const drill = new MemberDrill(
     { now: () => now, isTimerDue: () => false, abort: vi.fn(), yieldTurn: vi.fn() },
     vi.fn(),
   );

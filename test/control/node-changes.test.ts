@@ -9,7 +9,7 @@ import { vacate } from '../../src/control/restore/vacate.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
-import { type Block, replicaOf } from '../sim/deployment/sites.ts';
+import { type Block, runningMemberOf } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { Nodes } from './cluster.ts';
@@ -131,7 +131,8 @@ scenario('a node is not removed while a tenant is shrinking to its member', 5, a
   const group = run.fleet.group('acme');
   const [leader = 0, follower = 0] = [1, 2].map((slot) => run.fleet.siteOf('acme', slot));
   stopNode(run, follower);
-  const isJoint = () => replicaOf(group.instance(1))?.core.configuration.outgoing.length !== 0;
+  const isJoint = () =>
+    runningMemberOf(group.instance(1))?.core.configuration.outgoing.length !== 0;
   // The group stays in its joint configuration, whose new half is the leader alone.
   run.fleet.blocks.add({
     how: 'dropResponse',

@@ -15,7 +15,7 @@ import { etcdFileOf, type Options } from '../../src/etcd-file/from-quorate.ts';
 import { EtcdSnapshot } from '../../src/etcd-file/read.ts';
 import { encodeRowKey } from '../../src/etcd-file/schema.ts';
 import { quorateFileOf } from '../../src/etcd-file/to-quorate.ts';
-import { currentRulesVersion } from '../../src/kv/common/batch.ts';
+import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { installable } from '../../src/kv/snapshot/format.ts';
 import { Machine } from '../kv/support.ts';
 import type { Random } from '../support/random.ts';

@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
-import { Batches } from '../../src/group/batches.ts';
+import { MemberBatches } from '../../src/group/batches.ts';
 import type { Address } from '../../src/group/post.ts';
 
 /** Each test starts at a later time, because the router's clock never goes back. */
@@ -27,7 +27,7 @@ function createQueue(takesMs = 10, onReply: (name: string) => void = () => {}) {
   const left: string[][] = [];
   const failed: string[] = [];
   const deadlines: unknown[] = [];
-  const batches = new Batches(async ({ memoryWait }, bodies) => {
+  const batches = new MemberBatches(async ({ memoryWait }, bodies) => {
     const names = bodies.map((body) => decoder.decode(body).trimEnd());
     left.push(names);
     deadlines.push(memoryWait?.untilMs);

@@ -3,13 +3,9 @@ import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
 import { type KeyChanges, ReadChangesSchema } from '../../src/api/gen/history_pb.js';
-import {
-  type BatchOrigin,
-  currentRulesVersion,
-  encodeBatch,
-  historyRulesVersion,
-} from '../../src/kv/common/batch.ts';
+import { type BatchOrigin, encodeBatch } from '../../src/kv/common/batch.ts';
 import { beginning } from '../../src/kv/common/position.ts';
+import { currentRulesVersion, historyRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { watchBounds } from '../../src/kv/reads/events.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { as, enabled, wrapped } from './auth/support.ts';

@@ -6,7 +6,8 @@
 import { beforeEach, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
 import { RangeRequest_SortOrder as Order } from '../../src/api/gen/rpc_pb.js';
-import { encodeBatch, sizeLimitRulesVersion } from '../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { sizeLimitRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import type { Row, SqlValue } from '../../src/kv/common/sql.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { defaultPageLimits } from '../../src/kv/storage/limits.ts';

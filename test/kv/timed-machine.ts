@@ -1,5 +1,6 @@
 /** A state machine whose entries have a time, and commands for keys with deadlines. */
-import { currentRulesVersion, encodeBatch } from '../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { bytes, type Machine, MemberMachine, put, zero } from './support.ts';
 

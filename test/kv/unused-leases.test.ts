@@ -1,6 +1,6 @@
 /** A fixed lease may end early once no readable revision has a key with it. */
 import { describe, expect, it } from 'vitest';
-import { deadlineRulesVersion } from '../../src/kv/common/batch.ts';
+import { deadlineRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { bytes, del, set, zero } from './support.ts';
 import { attach, leasesOf, revert, TimedMachine } from './timed-machine.ts';

@@ -12,7 +12,8 @@ import {
   TxnRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
 import { maxVersionsPerEntry } from '../../src/api/limits.ts';
-import { encodeBatch, sizeLimitRulesVersion } from '../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { sizeLimitRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, Machine, put, set, txn, zero } from './support.ts';
 

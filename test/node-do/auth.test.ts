@@ -25,7 +25,7 @@ import {
   AuthUserListResponseSchema,
   LeaseLeasesRequestSchema,
 } from '../../src/api/gen/rpc_pb.js';
-import { sizeLimitRulesVersion } from '../../src/kv/common/batch.ts';
+import { sizeLimitRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { claimsOf, signToken } from '../../src/kv/state/auth/tokens.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import {

@@ -170,7 +170,7 @@ describe('rule 18: with a healthy majority', () => {
 describe('rule 18: an error that is not damage', () => {
   const failReads = (cluster: Cluster, slot: number, error: Error) => {
     restartProcess(cluster, slot);
-    const { machine } = Reflect.get(cluster.instance(slot).member, 'state').replica;
+    const { machine } = Reflect.get(cluster.instance(slot).member, 'state').member;
     machine.range = machine.newest = () => {
       throw error;
     };
@@ -287,7 +287,7 @@ it('a salvaged replica counts as read-only, and waits for no alarm', async () =>
   const cluster = await startCluster();
   const { platform, counters, code } = cluster.instance(1).member as unknown as SlotContext;
   const deep = { ...platform, depth: () => 9 };
-  const replica = Salvage.open({ platform: deep, counters, code, tuning })?.replica;
-  expect(replica?.isWritable).toBe(false);
-  expect((replica as unknown as { platform: Platform }).platform.depth()).toBe(0);
+  const salvaged = Salvage.open({ platform: deep, counters, code, tuning })?.member;
+  expect(salvaged?.isWritable).toBe(false);
+  expect((salvaged as unknown as { platform: Platform }).platform.depth()).toBe(0);
 });

@@ -4,8 +4,8 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
 import { ChangeMembershipSchema, ClusterSchema } from '../../src/api/gen/member_pb.js';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { RunningMember } from '../../src/node-do/member/running-member.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
-import { Replica } from '../../src/node-do/replica/replica.ts';
 import { Roster } from '../../src/node-do/roster.ts';
 import { ClusterService } from '../../src/node-do/service/cluster.ts';
 import { addUser, enable, grantRole } from '../kv/auth/support.ts';
@@ -218,10 +218,10 @@ describe('a slot that is added as a voter', () => {
   it('is no longer awaited once the leader has stopped being a member', async () => {
     const cluster = await startCluster();
     cluster.drop = ({ to, path }) => path === 'peer' && to === 4;
-    const { withCore: ask } = Replica.prototype;
+    const { withCore: ask } = RunningMember.prototype;
     let pending = 0;
-    const spy = vi.spyOn(Replica.prototype, 'withCore').mockImplementation(function (
-      this: Replica,
+    const spy = vi.spyOn(RunningMember.prototype, 'withCore').mockImplementation(function (
+      this: RunningMember,
       input: Parameters<typeof ask>[0],
     ) {
       if (this.isStopped) pending += 1;
@@ -230,7 +230,7 @@ describe('a slot that is added as a voter', () => {
       return ask.call(this, input);
     });
     expect(errorIn(await add(cluster, urlOf(4), false, { timeoutMs: 1_000 }))).toBe('ok');
-    (spy.mock.contexts.at(-1) as Replica).stop();
+    (spy.mock.contexts.at(-1) as RunningMember).stop();
     await cluster.world.pass(60_000);
     spy.mockRestore();
     expect(pending).toBeLessThan(2);

@@ -6,7 +6,7 @@ import { ChangeMembershipSchema } from '../../src/api/gen/member_pb.js';
 import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
 import { skippedRevisions } from '../../src/api/limits.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import type { Replica } from '../../src/node-do/replica/replica.ts';
+import type { RunningMember } from '../../src/node-do/member/running-member.ts';
 import { Cluster } from '../sim/cluster.ts';
 import {
   get,
@@ -543,7 +543,7 @@ describe('recovery from a lost quorum', () => {
     await cluster.world.pass(10);
     const { member } = cluster.instance(1);
     // A recovery checks for a quorum several times, and one success is enough.
-    const { replica: group } = (member as unknown as { state: { replica: Replica } }).state;
+    const { member: group } = (member as unknown as { state: { member: RunningMember } }).state;
     const hasQuorum = group.hasQuorum(cluster.world.now + 1_000);
     expect(await cluster.world.settle(hasQuorum)).toBe(true);
     expect(await cluster.world.settle(member.recovery.recover(groupId ?? ''))).toBe(null);
@@ -865,8 +865,8 @@ describe('recovery from a lost quorum', () => {
 describe('a request to a removed member', () => {
   it('is settled without a timer, whether it was pending or arrives later', async () => {
     const cluster = await startCluster();
-    const { replica: group } = (
-      cluster.instance(3).member as unknown as { state: { replica: Replica } }
+    const { member: group } = (
+      cluster.instance(3).member as unknown as { state: { member: RunningMember } }
     ).state;
     const sendRequests = () => {
       const deadline = cluster.world.now + 3_600_000;

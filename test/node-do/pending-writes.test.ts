@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { needsOfRead } from '../../src/kv/access/needs.ts';
-import { currentRulesVersion, encodeBatch } from '../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { mayAffect } from '../../src/node-do/queues/pending-writes.ts';
 import type { Entry } from '../../src/raft/types.ts';

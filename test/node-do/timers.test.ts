@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Timers } from '../../src/node-do/replica/timers.ts';
+import { Timers } from '../../src/node-do/member/timers.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';
 
 function setUp(onTimer = () => {}, needsExactTimers = () => false) {

@@ -1,5 +1,5 @@
 /**
- * A member's turn (src/node-do/replica/replica.ts): its atomicity, and the outcomes that callers
+ * A member's turn (src/node-do/member/running-member.ts): its atomicity, and the outcomes that callers
  * receive.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';

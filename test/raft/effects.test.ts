@@ -1,4 +1,4 @@
-/** Merging the effects of two take() calls in one turn (src/node-do/replica/replica.ts). */
+/** Merging the effects of two take() calls in one turn (src/node-do/member/running-member.ts). */
 import { describe, expect, it } from 'vitest';
 import { joinEffects, noEffects } from '../../src/raft/effects.ts';
 import type { Effects, MemberId } from '../../src/raft/types.ts';

@@ -26,6 +26,7 @@ import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/api/member.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
+import type { Tuning } from '../../src/node-do/member/host.ts';
 import { Invocation } from '../../src/node-do/peers/invocation.ts';
 import {
   type CodeVersion,
@@ -35,7 +36,6 @@ import {
   type Platform,
   thisCode,
 } from '../../src/node-do/platform.ts';
-import type { Tuning } from '../../src/node-do/replica/host.ts';
 import { defaultSettings, type MemberSettings } from '../../src/node-do/settings.ts';
 import { progressAfterMs } from '../../src/node-do/slot/founder.ts';
 import { Slot } from '../../src/node-do/slot/slot.ts';

@@ -1,9 +1,9 @@
 /** Stops the instances of one tenant's members in the Workers Vitest plugin. */
 import { env, evictDurableObject, runInDurableObject } from 'cloudflare:test';
 import { memberName } from '../../src/api/member.ts';
-import type { RaftNode } from '../../src/node-do/raft-node.ts';
+import type { RaftNodeBase } from '../../src/node-do/raft-node.ts';
 
-const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNode> }).RAFT_NODE;
+const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNodeBase> }).RAFT_NODE;
 
 const stubsOf = (tenant: string, slots: readonly number[]) =>
   slots.map((slot) => namespace.get(namespace.idFromName(memberName(tenant, slot))));

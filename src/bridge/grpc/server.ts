@@ -20,7 +20,7 @@ import { Logins, loginPath } from '../handlers/logins.ts';
 import { keptBytesMax, Ranges, rangeBytesMax } from '../handlers/ranges.ts';
 import { ResponseLimiter, rangePath, responseLimits } from '../handlers/response-limiter.ts';
 import type { Metrics } from '../metrics.ts';
-import { Batches } from '../upstream/batches.ts';
+import { UpstreamBatches } from '../upstream/batches.ts';
 import type { Upstream } from '../upstream/upstream.ts';
 import { watchHandler } from '../watches/watches.ts';
 import type { AdmissionControl } from './admission.ts';
@@ -89,7 +89,7 @@ export function createServer(
 /** The calls that grpc-js does not serve, by `:path`. */
 export function unaryRpcs(upstream: Upstream, metrics: Metrics): ReadonlyMap<string, UnaryRpc> {
   const limiter = new ResponseLimiter(
-    upstream.targets.withFailover(new Batches(upstream)),
+    upstream.targets.withFailover(new UpstreamBatches(upstream)),
     responseLimits,
   );
   const special: ReadonlyMap<string, UnaryRpc['handler']> = new Map<string, UnaryRpc['handler']>([

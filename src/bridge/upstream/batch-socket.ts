@@ -22,7 +22,7 @@ interface InFlightCall {
   readonly batch: { left: number; readonly done: () => void };
 }
 
-export class BatchSocket {
+export class UpstreamBatchSocket {
   private readonly socket: WebSocket;
   private readonly inFlight = new Map<number, InFlightCall>();
   private nextCallId = 0;

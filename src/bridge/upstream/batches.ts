@@ -18,7 +18,7 @@ import {
   failureOf,
   outcomeUnknown,
 } from '../common/status.ts';
-import { type BatchedCall, BatchSocket } from './batch-socket.ts';
+import { type BatchedCall, UpstreamBatchSocket } from './batch-socket.ts';
 import type { Upstream } from './upstream.ts';
 
 type User = Pick<CallContext, 'userToken' | 'certifiedUser' | 'requiresLeader'>;
@@ -45,7 +45,7 @@ const blockingMsMax = 20;
 const idleMs = 5_000;
 
 /** Keeps one queue of calls per user. */
-export class Batches {
+export class UpstreamBatches {
   private readonly upstream: Upstream;
   private readonly byUser = new Map<string, Queue>();
 
@@ -88,7 +88,7 @@ class Queue {
   /** The number of in-flight requests that the next batch waits for. */
   private inFlight = 0;
   private isFlushScheduled = false;
-  private socket: BatchSocket | null = null;
+  private socket: UpstreamBatchSocket | null = null;
   private idle: NodeJS.Timeout | null = null;
 
   constructor(user: User, upstream: Upstream, onIdle: () => void) {
@@ -111,12 +111,12 @@ class Queue {
   }
 
   /** Returns null if no socket is open yet, or if this bridge uses none. */
-  private openSocket(): BatchSocket | null {
+  private openSocket(): UpstreamBatchSocket | null {
     this.idle?.refresh();
     if (this.socket === null || this.socket.isClosed) {
       const socket = this.upstream.openBatches(this.context);
       if (socket === null) return null;
-      this.socket = new BatchSocket(socket);
+      this.socket = new UpstreamBatchSocket(socket);
       this.idle ??= setTimeout(() => this.closeSocket(), idleMs).unref();
     }
     return this.socket.isOpen ? this.socket : null;

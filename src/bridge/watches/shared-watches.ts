@@ -40,7 +40,7 @@ const idleMs = 5_000;
 export class SharedWatches {
   private readonly upstream: Upstream;
   /** The sockets of each user, because a socket has one user. */
-  private readonly byUser = new Map<string, Set<SharedSocket>>();
+  private readonly byUser = new Map<string, Set<SharedUpstreamSocket>>();
 
   constructor(upstream: Upstream) {
     this.upstream = upstream;
@@ -51,7 +51,7 @@ export class SharedWatches {
     return new StreamChannel(this.socketFor(context), end);
   }
 
-  private socketFor(context: CallContext): SharedSocket {
+  private socketFor(context: CallContext): SharedUpstreamSocket {
     const { userToken, certifiedUser, requiresLeader, dialled } = context;
     // Neither string can contain a line break, because both come from headers.
     const name = `${userToken}\n${certifiedUser}\n${requiresLeader}`;
@@ -62,7 +62,7 @@ export class SharedWatches {
       requiresLeader,
       dialled,
     };
-    const socket = new SharedSocket(this.upstream, sharedContext, () => {
+    const socket = new SharedUpstreamSocket(this.upstream, sharedContext, () => {
       sockets.delete(socket);
       if (sockets.size === 0) this.byUser.delete(name);
     });
@@ -75,7 +75,7 @@ export class SharedWatches {
 /** The ID of the flow-control request, whose reply allows more requests to be sent. */
 const fence = 0;
 
-class SharedSocket {
+class SharedUpstreamSocket {
   /** Stays pending if the socket fails to open, which ends its streams. */
   readonly opened: Promise<void>;
   readonly channels = new Set<StreamChannel>();
@@ -193,9 +193,9 @@ class SharedSocket {
 export class StreamChannel extends MultiplexedConnection {
   readonly opened: Promise<void>;
   readonly end: EndStream;
-  private readonly shared: SharedSocket;
+  private readonly shared: SharedUpstreamSocket;
 
-  constructor(shared: SharedSocket, end: EndStream) {
+  constructor(shared: SharedUpstreamSocket, end: EndStream) {
     super(shared.multiplexer);
     this.shared = shared;
     this.end = end;

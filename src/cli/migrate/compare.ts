@@ -1,6 +1,6 @@
 /** Compares the keys of etcd and of the tenant at one revision, a page at a time. */
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import { firstKey, nextPage, quoted, type Replica } from './replica.ts';
+import { firstKey, type MigratedCopy, nextPage, quoted } from './migrated-copy.ts';
 import type { Source } from './source.ts';
 
 export interface Comparison {
@@ -25,7 +25,7 @@ const numbers = {
 /** Stops after `keysMax` keys of etcd. */
 export async function compareKeys(
   source: Source,
-  replica: Replica,
+  replica: MigratedCopy,
   revision: bigint,
   keysMax = Number.POSITIVE_INFINITY,
 ): Promise<Comparison> {

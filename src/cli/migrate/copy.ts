@@ -6,12 +6,12 @@ import { create } from '@bufbuild/protobuf';
 import { KeyValueSchema } from '../../api/gen/mvcc_pb.js';
 import { maxChangesPerEntry } from '../../api/limits.ts';
 import { binaryString } from '../../api/util/intervals.ts';
-import type { Replica, Write } from './replica.ts';
+import type { MigratedCopy, Write } from './migrated-copy.ts';
 import type { Snapshot } from './source.ts';
 
 /** `onProgress` gets a number from 0 to 1. The copy must have begun. */
 export async function copySnapshot(
-  replica: Replica,
+  replica: MigratedCopy,
   snapshot: Snapshot,
   onProgress: (share: number) => void,
 ): Promise<void> {
@@ -43,7 +43,7 @@ export async function copySnapshot(
 }
 
 /** Deletes everything that the migration has copied, and opens the tenant. The abort must have begun. */
-export async function emptyTenant(replica: Replica): Promise<void> {
+export async function emptyTenant(replica: MigratedCopy): Promise<void> {
   for await (const page of replica.keys(replica.revision, true))
     if (page.length > 0)
       await replica.apply([page.map(({ key }, sub) => deletion(key, replica.revision + 1n, sub))]);
@@ -65,7 +65,7 @@ export function leaseChanges(
 /**
  * Returns, in order, the tenant's keys that etcd has deleted and whose tombstones it has compacted.
  */
-async function keysDeletedSince(replica: Replica, snapshot: Snapshot): Promise<Uint8Array[]> {
+async function keysDeletedSince(replica: MigratedCopy, snapshot: Snapshot): Promise<Uint8Array[]> {
   if (snapshot.compactRevision <= replica.revision) return [];
   const keys = new Set<string>();
   for await (const page of replica.keys(replica.revision, true))

@@ -3,7 +3,7 @@ import { MigrationState_Ending, Migration_Phase as Phase } from '../../api/gen/m
 import { QuorateError } from '../../client/index.ts';
 import { emptyTenant } from './copy.ts';
 import { conflict, hasCode, isConflict, notMigrating, refusal } from './errors.ts';
-import { noAuth, Replica } from './replica.ts';
+import { MigratedCopy, noAuth } from './migrated-copy.ts';
 import type { Target } from './target.ts';
 
 export type Ending = 'finished' | 'aborted' | 'unknown';
@@ -41,7 +41,7 @@ export async function endingAfter(error: unknown, target: Target): Promise<Endin
 }
 
 /** Opens the tenant for writes. Returns false if it has changed since `replica.state`. Throws if it was aborted. */
-export async function finishMigration(replica: Replica): Promise<boolean> {
+export async function finishMigration(replica: MigratedCopy): Promise<boolean> {
   const { name } = replica.target;
   try {
     await replica.step({ case: 'finish', value: true });
@@ -122,5 +122,5 @@ async function attach(target: Target) {
   const state = await target.send({ case: 'query', value: {} });
   const { migration } = state;
   if (!migration) throw notMigrating(target.name);
-  return { replica: new Replica(target, state, migration.clusterId), migration };
+  return { replica: new MigratedCopy(target, state, migration.clusterId), migration };
 }

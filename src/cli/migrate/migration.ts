@@ -20,7 +20,7 @@ import {
   sourceUnavailable,
   unavailable,
 } from './errors.ts';
-import { noAuth, quoted, Replica, type Write } from './replica.ts';
+import { MigratedCopy, noAuth, quoted, type Write } from './migrated-copy.ts';
 import { type EventStream, type Source, SourceCompacted } from './source.ts';
 import type { MayRetry, Target } from './target.ts';
 import { lockedOut, warningsAbout } from './warnings.ts';
@@ -63,7 +63,7 @@ export const lostSourceAdvice =
 
 export class Migration {
   private readonly source: Source;
-  private readonly replica: Replica;
+  private readonly replica: MigratedCopy;
   private readonly options: Options;
   private stream: EventStream | null = null;
   /** The last revision that `stream` has delivered. */
@@ -78,7 +78,11 @@ export class Migration {
     mayStart = true,
   ): Promise<Migration> {
     const { clusterId, revision } = await source.head();
-    const replica = new Replica(target, await target.send({ case: 'query', value: {} }), clusterId);
+    const replica = new MigratedCopy(
+      target,
+      await target.send({ case: 'query', value: {} }),
+      clusterId,
+    );
     const { migration } = replica.state;
     if (!migration && !mayStart) throw conflict(target.name);
     if (migration?.phase === Phase.ABORTING)
@@ -106,7 +110,7 @@ export class Migration {
     return new Migration(source, replica, options);
   }
 
-  private constructor(source: Source, replica: Replica, options: Options) {
+  private constructor(source: Source, replica: MigratedCopy, options: Options) {
     this.source = source;
     this.replica = replica;
     this.options = options;

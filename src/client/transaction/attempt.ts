@@ -21,7 +21,7 @@ import { combined, incrementOf, itemAfter, putOf, type Write } from './writes.ts
 
 const listedMax = 1_000;
 
-export class Attempt {
+export class TransactionAttempt {
   readonly reads: Reads = { keys: new Map(), ranges: new Map() };
   readonly writes = new Map<KeyId, Write>();
   /** The errors that `tx` has thrown. The attempt fails even if the callback has caught them. */

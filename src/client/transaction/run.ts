@@ -8,7 +8,7 @@ import { invalid, isCode, QuorateError } from '../errors.ts';
 import type { Key } from '../item.ts';
 import { conflictPauseMs, nowMs, pause } from '../time.ts';
 import type { WireTxnResult } from '../txn.ts';
-import { Attempt, onlyKnown } from './attempt.ts';
+import { onlyKnown, TransactionAttempt } from './attempt.ts';
 import { commit } from './commit.ts';
 import { Snapshot } from './snapshot.ts';
 import type { Transaction } from './types.ts';
@@ -65,7 +65,7 @@ async function runOnce<T>(
     conflict = conflictOf(`${key} has expired or was deleted`, key);
     return conflict;
   });
-  const attempt = new Attempt(snapshot, target.mayWrite);
+  const attempt = new TransactionAttempt(snapshot, target.mayWrite);
   let result: T;
   try {
     result = await within(limits, attempt.run(work), 'the transaction');

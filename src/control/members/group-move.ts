@@ -16,10 +16,10 @@ import { NoGroup } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
 import {
   type AuditEvent,
-  Conflict,
   type ControlContext,
   commit,
   type RegistryChange,
+  RegistryConflict,
   readPage,
   readRow,
   retryOnConflict,
@@ -222,7 +222,7 @@ export const groupMoveReconciler: Reconciler = {
       if (result === 'done') return { status: 'done' };
     } catch (error) {
       // The move has a new target, or another caller has advanced it.
-      if (!(error instanceof Conflict)) throw error;
+      if (!(error instanceof RegistryConflict)) throw error;
     }
     return { status: 'continue', atMs: nextPollMs(stored.move) };
   },

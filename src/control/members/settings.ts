@@ -18,7 +18,7 @@ import { settingList } from '../../api/tenant-settings.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { leaderStatus, Refused, submit } from '../membership.ts';
+import { ChangeRefused, leaderStatus, submit } from '../membership.ts';
 import { type ControlContext, operatorName } from '../registry.ts';
 import { requireRecentDeletion } from '../rows/outdated.ts';
 import { envFor, type Placement, type Tenant, type TenantRecord } from '../rows/record.ts';
@@ -102,7 +102,7 @@ const obstacles: Readonly<Record<string, string>> = {
 export async function enableLocalReads(context: ControlContext, tenant: Tenant): Promise<void> {
   if (tenant.local_reads !== true) return;
   await setLocalReads(context, tenant, true).catch((error) => {
-    const obstacle = error instanceof Refused ? obstacles[error.reason] : undefined;
+    const obstacle = error instanceof ChangeRefused ? obstacles[error.reason] : undefined;
     if (obstacle === undefined) throw error;
     throw new LocalReadsBlocked(`${tenant.name} has no local reads yet, because ${obstacle}.`);
   });
@@ -115,7 +115,7 @@ export async function disableLocalReads(context: ControlContext, tenant: Tenant)
   if (tenant.local_reads !== false) return;
   await setLocalReads(context, tenant, false).catch(async (error) => {
     // Version 0.2.0 does not know the request. It cannot lead a group that has ever had local reads.
-    const isUnknown = error instanceof Refused && error.reason === 'NotCapable';
+    const isUnknown = error instanceof ChangeRefused && error.reason === 'NotCapable';
     if (!isUnknown || (await leaderStatus(context, tenant.id)).leader.localReads) throw error;
   });
 }

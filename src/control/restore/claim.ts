@@ -43,7 +43,7 @@ import {
 } from './records.ts';
 import { vacate } from './vacate.ts';
 
-export class Claim {
+export class TenantClaim {
   private readonly base: ControlContext;
   private readonly progress: RestoreProgress;
 
@@ -208,7 +208,7 @@ export class Claim {
       const modRevision = await commit(this.context, { unchanged, put: [[key, text]], drop: [] });
       stored = { key, text, modRevision };
     }
-    return new Claim(this.base, new RestoreProgress(this.base, stored)).vacate();
+    return new TenantClaim(this.base, new RestoreProgress(this.base, stored)).vacate();
   }
 
   /** Restores the group's size, because a client has written to it while it was being shrunk. */

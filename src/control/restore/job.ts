@@ -16,10 +16,10 @@ import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
 import { backoffMs, type JobOutcome, type Reconciler } from '../jobs/job.ts';
 import { continuePass, type PassItem, type TaskResult } from '../jobs/pass.ts';
 import {
-  Conflict,
   type ControlContext,
   keyAfter,
   prefixEnd,
+  RegistryConflict,
   type Row,
   readRow,
   scanRows,
@@ -134,7 +134,7 @@ async function restoreTenant(
       error instanceof TimeIsUp ? restorer.countFailure(error) : Promise.reject(error),
     )
     // A request has changed the tenant's record meanwhile, so the next step starts from the new one.
-    .catch((error) => (error instanceof Conflict ? 'paused' : Promise.reject(error)));
+    .catch((error) => (error instanceof RegistryConflict ? 'paused' : Promise.reject(error)));
   return result === 'paused' ? { paused: row } : result;
 }
 

@@ -47,7 +47,7 @@ import { TenantError } from '../tenants/errors.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
 import { TenantBackups, type UsableBackup } from './choice.ts';
-import { Claim } from './claim.ts';
+import { TenantClaim } from './claim.ts';
 import {
   changedSinceNote,
   eligibilityOf,
@@ -108,13 +108,13 @@ export class TenantRestorer {
   private readonly base: ControlContext;
   private readonly restore: Restore;
   private readonly progress: RestoreProgress;
-  private readonly claim: Claim;
+  private readonly claim: TenantClaim;
 
   constructor(context: ControlContext, restore: Restore, stored: Row) {
     this.base = context;
     this.restore = restore;
     this.progress = new RestoreProgress(context, stored);
-    this.claim = new Claim(context, this.progress);
+    this.claim = new TenantClaim(context, this.progress);
   }
 
   private get context(): ControlContext {

@@ -7,7 +7,7 @@
 
 import { configOf } from '../../api/config.ts';
 import { defaultTenant } from '../../api/member.ts';
-import { Conflict, type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
+import { type ControlContext, RegistryConflict, retryOnConflict, tenantKey } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, retiredKey, type TenantRecord, usageKey } from '../rows/record.ts';
 import { dropRecord, readRecord, writeRecord } from '../rows/records.ts';
@@ -50,7 +50,7 @@ export async function deleteTenant(
     check(record.tenant);
     if (!isPresent) return beginPurge(context, record, true);
     checkNotBeingReplaced(record);
-    if (name === defaultTenant) throw new Conflict();
+    if (name === defaultTenant) throw new RegistryConflict();
     // A restore can leave the record of a tenant whose jurisdiction does not exist here.
     if (isPlaceholder(record) && unsupportedTenantReason(context.env, record.tenant)) {
       const audit = ['tenant-purge', name, { id: record.tenant.id }] as const;

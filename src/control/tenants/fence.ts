@@ -8,7 +8,7 @@ import { causeOf } from '../../group/result.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applyRecord, settingsOf } from '../members/settings.ts';
-import { Conflict, type ControlContext } from '../registry.ts';
+import { type ControlContext, RegistryConflict } from '../registry.ts';
 import type { Tenant, TenantRecord } from '../rows/record.ts';
 import { TenantError } from './errors.ts';
 
@@ -34,7 +34,7 @@ export async function fence(
     const reason = 'it has leases, users or API tokens, or keys were written to it';
     throw new TenantError('exists', `${tenant.name} is not empty: ${reason}`, tenant);
   }
-  if ((await applyRecord(context, record)) !== record) throw new Conflict();
+  if ((await applyRecord(context, record)) !== record) throw new RegistryConflict();
   throw new Unfinished(`${tenant.name} has newer settings than its record`);
 }
 

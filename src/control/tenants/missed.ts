@@ -1,7 +1,7 @@
 /** Deletions and replacements that the groups have committed, but a recovered registry has lost. */
 
 import { replacedBy } from '../../group/status.ts';
-import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
+import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
 import { deletedKey, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
@@ -52,7 +52,7 @@ export async function recordMissedReplacement(
 export async function hasLostDeletion(context: ControlContext, record: TenantRecord) {
   const copies = await copiesAfterRecovery(context, record.tenant.id);
   if (copies === null) return false;
-  if (await recordMissedReplacement(context, record, copies)) throw new Conflict();
+  if (await recordMissedReplacement(context, record, copies)) throw new RegistryConflict();
   return compare(record, copies) === 'closure';
 }
 

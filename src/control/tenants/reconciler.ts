@@ -5,7 +5,7 @@ import { advanceRound } from '../backups/round.ts';
 import { scheduleOf } from '../backups/storage.ts';
 import { Paused, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { nextPollMs } from '../members/loop.ts';
-import { Conflict, type ControlContext, tenantKey } from '../registry.ts';
+import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, parseRecord, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
@@ -47,7 +47,7 @@ export const tenantReconciler: Reconciler = {
         const pauseMs = nextPollMs({ started_at: record.tenant.created_at }) - dateMs();
         return { status: 'retry', error: error.message, pauseMs };
       }
-      if (!(error instanceof Conflict)) throw error;
+      if (!(error instanceof RegistryConflict)) throw error;
       // The record has changed meanwhile, so the next step starts from the new one. A move pauses first: two
       // steps that run at once would otherwise keep restarting each other by saving their progress.
       const { move } = record.tenant;

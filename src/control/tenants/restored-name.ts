@@ -5,7 +5,7 @@
 import { configOf } from '../../api/config.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
-import { Conflict, type ControlContext, readRow, tenantKey } from '../registry.ts';
+import { type ControlContext, RegistryConflict, readRow, tenantKey } from '../registry.ts';
 import { type Founders, retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { firstDue } from '../rows/records.ts';
 import { replaceableRecord } from './current.ts';
@@ -89,7 +89,7 @@ export class RestoredName {
       // The next tenant of the name gets another id.
       put: retired === null ? [[retiredKey(name), '']] : [],
     }).catch((error) => {
-      throw error instanceof Conflict ? changed : error;
+      throw error instanceof RegistryConflict ? changed : error;
     });
   }
 
@@ -133,7 +133,7 @@ export class RestoredName {
         audit: ['tenant-restore', name, { id }],
       },
     ).catch((error) => {
-      if (!(error instanceof Conflict)) throw error;
+      if (!(error instanceof RegistryConflict)) throw error;
       throw new TenantError('exists', `${name} was created during the restore`);
     });
     if (outage) await concludeInOutage(this.context(), tenant, outage, this.wasRetired);

@@ -21,7 +21,7 @@ import {
   LocalReadsBlocked,
 } from '../members/settings.ts';
 import { createObjectsInRegions, wipeAllCopies } from '../members/slots.ts';
-import { Refused, requireLeader } from '../membership.ts';
+import { ChangeRefused, requireLeader } from '../membership.ts';
 import { type ControlContext, RegistryError } from '../registry.ts';
 import { requireStillDeleted } from '../rows/outdated.ts';
 import { envFor, hasReadSettings, type Tenant, type TenantRecord } from '../rows/record.ts';
@@ -137,7 +137,7 @@ export async function finishDeletion(
   if (isDue) return finishPurge(context, await beginPurge(context, record));
   const closed = await applyRecord(context, record).catch((error) => {
     // A closed tenant that never had a group, or has lost it, gets no new one.
-    const hasNoGroup = error instanceof Refused && error.reason === 'TenantDeleted';
+    const hasNoGroup = error instanceof ChangeRefused && error.reason === 'TenantDeleted';
     if (!(hasNoGroup && isClosed(record))) throw error;
     return record;
   });

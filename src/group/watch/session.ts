@@ -4,7 +4,7 @@ import { type WatchTell, WatchTellSchema } from '../../api/gen/watch_pb.js';
 import type { TenantId } from '../../api/member.ts';
 import { bytesEqual } from '../../api/util/bytes.ts';
 import type { WatchMessage } from '../../watch/message.ts';
-import { Session, type SessionOptions } from '../../watch/session.ts';
+import { ResumableWatches, type SessionOptions } from '../../watch/session.ts';
 import { groupOf } from '../group.ts';
 import { type ConnectionOptions, MemberConnection } from './connection.ts';
 import { pooledConnection } from './shared-connection.ts';
@@ -17,7 +17,7 @@ interface Options extends SessionOptions, ConnectionOptions {
   readonly mayShare?: boolean;
 }
 
-export class WatchSession extends Session {
+export class WatchSession extends ResumableWatches {
   private readonly tenant: TenantId;
   private reader: (() => void) | null = null;
   private readonly wakeReader = () => this.reader?.();

@@ -2,7 +2,7 @@
 import type { EtcdErrorName } from '../../api/errors.ts';
 import { type Identity, TokenScope } from '../../api/gen/tenant_pb.js';
 import { binaryString, type IntervalSet } from '../../api/util/intervals.ts';
-import { sizeLimitRulesVersion } from '../common/batch.ts';
+import { sizeLimitRulesVersion } from '../common/rules-versions.ts';
 import { drain } from '../reads/range.ts';
 import { attachedKeys } from '../state/attachments.ts';
 import type { Auth } from '../state/auth/auth.ts';

@@ -15,12 +15,12 @@ import { operatorName, versionAuthorOf } from '../access/author.ts';
 import { needsOfFastPath } from '../access/needs.ts';
 import { overdueLeases } from '../access/overdue.ts';
 import { type Caller, permit, permitInPages } from '../access/permit.ts';
+import type { DecodedBatch } from '../common/batch.ts';
 import {
   auditRulesVersion,
   clusterRulesVersion,
-  type DecodedBatch,
   sizeLimitRulesVersion,
-} from '../common/batch.ts';
+} from '../common/rules-versions.ts';
 import { drain } from '../reads/range.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';

@@ -22,7 +22,7 @@ import {
   migrationRulesVersion,
   operatorRulesVersion,
   reclaimRulesVersion,
-} from '../common/batch.ts';
+} from '../common/rules-versions.ts';
 import { kinds, type Records } from '../state/records.ts';
 import type { Store } from '../state/store.ts';
 

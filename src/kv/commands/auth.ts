@@ -18,7 +18,7 @@ import {
 import { compareBytes } from '../../api/util/bytes.ts';
 import { rootOnly } from '../access/needs.ts';
 import { rootRole } from '../access/permit.ts';
-import { authRulesVersion } from '../common/batch.ts';
+import { authRulesVersion } from '../common/rules-versions.ts';
 import type { Auth } from '../state/auth/auth.ts';
 import { isGrantable } from '../state/auth/grants.ts';
 import { failure, type Outcome } from '../state/outcome.ts';

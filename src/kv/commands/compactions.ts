@@ -8,7 +8,7 @@
 import { create } from '@bufbuild/protobuf';
 import { type CompactionResponse, CompactionResponseSchema } from '../../api/gen/rpc_pb.js';
 import { rootOnly } from '../access/needs.ts';
-import { clusterRulesVersion, recoveryRulesVersion } from '../common/batch.ts';
+import { clusterRulesVersion, recoveryRulesVersion } from '../common/rules-versions.ts';
 import type { Outcome } from '../state/outcome.ts';
 import { failure } from '../state/outcome.ts';
 import { kinds } from '../state/records.ts';

@@ -12,7 +12,7 @@ import {
   DowngradeResponseSchema,
 } from '../../api/gen/maintenance_pb.js';
 import { groupAdmin } from '../access/needs.ts';
-import { clusterRulesVersion } from '../common/batch.ts';
+import { clusterRulesVersion } from '../common/rules-versions.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import { kinds } from '../state/records.ts';
 import { header } from '../state/reply.ts';

@@ -9,7 +9,7 @@ import { type PutRequest, PutRequestSchema } from '../../api/gen/rpc_pb.js';
 import { leaseName } from '../access/author.ts';
 import { type Needs, needsOfPut, needsOfRead, rootOnly } from '../access/needs.ts';
 import { overdueLeases } from '../access/overdue.ts';
-import { deadlineRulesVersion, reclaimRulesVersion } from '../common/batch.ts';
+import { deadlineRulesVersion, reclaimRulesVersion } from '../common/rules-versions.ts';
 import { drain } from '../reads/range.ts';
 import { convertLease, endOwnLease } from '../state/key-leases.ts';
 import { failure } from '../state/outcome.ts';

@@ -14,12 +14,12 @@ import {
   fastPathTxn,
 } from '../../api/wire/fast-path-txn.ts';
 import { unwrap } from '../access/caller-envelope.ts';
+import { decodeBatch } from '../common/batch.ts';
 import {
   deadlineRulesVersion,
-  decodeBatch,
   identityRulesVersion,
   replayRulesVersion,
-} from '../common/batch.ts';
+} from '../common/rules-versions.ts';
 import { maxTtlMs } from '../state/key-leases.ts';
 
 /**

@@ -16,7 +16,7 @@ import {
 } from '../../api/increments.ts';
 import { binaryString } from '../../api/util/intervals.ts';
 import { needsOfIncrements } from '../access/needs.ts';
-import { counterRulesVersion, deadlineRulesVersion } from '../common/batch.ts';
+import { counterRulesVersion, deadlineRulesVersion } from '../common/rules-versions.ts';
 import { findLease, maxTtl } from '../state/key-leases.ts';
 import { readLive, readValue } from '../state/lookup.ts';
 import { failure, type Outcome } from '../state/outcome.ts';

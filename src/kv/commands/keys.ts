@@ -3,8 +3,8 @@
 import { checkDelete, checkPut, checkTxn } from '../../api/etcd/checks.ts';
 import type { PutRequest, RequestOp, TxnRequest } from '../../api/gen/rpc_pb.js';
 import { needsOfDelete, needsOfPut, needsOfTxn } from '../access/needs.ts';
-import { operatorRulesVersion } from '../common/batch.ts';
 import { boundsOf } from '../common/bounds.ts';
+import { operatorRulesVersion } from '../common/rules-versions.ts';
 import { hasMoreThan } from '../reads/range.ts';
 import { failure } from '../state/outcome.ts';
 import { writeAudit } from './audit.ts';

@@ -17,7 +17,7 @@ import {
 } from '../../api/gen/rpc_pb.js';
 import { leaseName } from '../access/author.ts';
 import { anyChange, needsOfLeases, rootOnly } from '../access/needs.ts';
-import { leaseRulesVersion, recoveryRulesVersion } from '../common/batch.ts';
+import { leaseRulesVersion, recoveryRulesVersion } from '../common/rules-versions.ts';
 import { attachedKeys } from '../state/attachments.ts';
 import { type AnyLease, convertLease, findLease, maxTtl, minTtl } from '../state/key-leases.ts';
 import { failure, type Outcome } from '../state/outcome.ts';

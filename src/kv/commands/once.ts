@@ -20,7 +20,7 @@ import { type OnceResult, OnceResultSchema } from '../../api/gen/once_pb.js';
 import { onceKeptMs, onceRepeatedMs } from '../../api/limits.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
 import { rootOnly } from '../access/needs.ts';
-import { reclaimRulesVersion } from '../common/batch.ts';
+import { reclaimRulesVersion } from '../common/rules-versions.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { failure } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';

@@ -20,8 +20,8 @@ import {
 import { maxVersionsPerEntry, valueBytesPerVersion } from '../../api/limits.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
 import { needsOfRevert } from '../access/needs.ts';
-import { reclaimRulesVersion, revertRulesVersion } from '../common/batch.ts';
 import { boundsOf } from '../common/bounds.ts';
+import { reclaimRulesVersion, revertRulesVersion } from '../common/rules-versions.ts';
 import { revisionError } from '../reads/revision-times.ts';
 import { type Loss, replacedLease } from '../state/ended-leases.ts';
 import { findLease, isLeaseAlive } from '../state/key-leases.ts';

@@ -13,7 +13,7 @@ import {
   identityRulesVersion,
   leaseRulesVersion,
   tenantRulesVersion,
-} from '../common/batch.ts';
+} from '../common/rules-versions.ts';
 import { applyAlarm } from '../state/alarms.ts';
 import { applyMemberChange } from '../state/members.ts';
 import { failure } from '../state/outcome.ts';

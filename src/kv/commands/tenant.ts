@@ -17,7 +17,7 @@ import {
   replacementRulesVersion,
   settingsRulesVersion,
   tenantRulesVersion,
-} from '../common/batch.ts';
+} from '../common/rules-versions.ts';
 import { createToken, revokeToken } from '../state/api-tokens.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import { header } from '../state/reply.ts';

@@ -20,8 +20,8 @@ import {
 } from '../../api/gen/rpc_pb.js';
 import { valueBytesPerVersion } from '../../api/limits.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
-import { clusterRulesVersion } from '../common/batch.ts';
 import { type Bounds, boundsOf } from '../common/bounds.ts';
+import { clusterRulesVersion } from '../common/rules-versions.ts';
 import { holds } from '../reads/compare.ts';
 import { countKeys, rangeAt, unboundedVisits, type Visits } from '../reads/range.ts';
 import { readLive } from '../state/lookup.ts';

@@ -17,9 +17,9 @@ import {
   type PutResponse,
 } from '../../api/gen/rpc_pb.js';
 import { maxRequestBytes } from '../../api/limits.ts';
-import { migrationRulesVersion } from '../common/batch.ts';
 import { type Bounds, boundsOf } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
+import { migrationRulesVersion } from '../common/rules-versions.ts';
 import { detachIfStale } from '../state/attachments.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';
 import {

@@ -16,14 +16,14 @@ import {
   SnapshotVersionSchema,
 } from '../../api/gen/snapshot_pb.js';
 import type { OnceRecord } from '../commands/once.ts';
+import { maxRevision } from '../common/position.ts';
 import {
   authRulesVersion,
   deadlineRulesVersion,
   historyRulesVersion,
   leaseRulesVersion,
   migrationRulesVersion,
-} from '../common/batch.ts';
-import { maxRevision } from '../common/position.ts';
+} from '../common/rules-versions.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';
 import type { Lease } from '../state/leases.ts';
 import { kinds, notInBackups, type StateRecord } from '../state/records.ts';

@@ -10,8 +10,8 @@ import type {
   SnapshotRecord,
   SnapshotVersion,
 } from '../../api/gen/snapshot_pb.js';
-import { deadlineRulesVersion } from '../common/batch.ts';
 import { list, perChunk, runInChunks } from '../common/bulk.ts';
+import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import type { SetSql, SetTables } from '../common/table-sets.ts';
 import { createRowTables, storePacked } from '../legacy/schema.ts';
 import { Attachments } from '../state/attachments.ts';

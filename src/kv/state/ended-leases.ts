@@ -1,7 +1,7 @@
 /** The history's records of fixed leases that have ended (docs/decisions/deadlines.md). */
 import { deadlineOf, isFixedLeaseIdOf, markFixed, serialOf } from '../../api/fixed-leases.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import { deadlineRulesVersion } from '../common/batch.ts';
+import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import type { LiveVersion } from '../storage/version.ts';
 import type { FixedLease } from './fixed-leases.ts';
 import { maxTtlMs } from './key-leases.ts';

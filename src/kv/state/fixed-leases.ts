@@ -7,7 +7,7 @@
  */
 import { deadlineOf, markFixed } from '../../api/fixed-leases.ts';
 import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import { deadlineRulesVersion } from '../common/batch.ts';
+import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { DamagedRow } from '../storage/bytes.ts';
 import type { Progress } from '../storage/schema.ts';

@@ -105,7 +105,7 @@ const setGone = perSet(
 );
 const deleteLease = perSet(({ lease }) => `DELETE FROM ${lease} WHERE id = ? AND granted = ?`);
 
-export class Leases {
+export class StoredLeases {
   private readonly sql: SetSql;
   private readonly snapshots: OpenSnapshots;
   /** Deleted rows that are retained for open snapshots. */

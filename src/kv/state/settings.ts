@@ -14,10 +14,10 @@ import {
   type TenantSettings,
   TenantSettingsSchema,
 } from '../../api/gen/tenant_pb.js';
-import { deletionRulesVersion } from '../common/batch.ts';
+import { deletionRulesVersion } from '../common/rules-versions.ts';
 import type { Progress } from '../storage/schema.ts';
 import type { Alarms } from './alarms.ts';
-import type { Leases } from './leases.ts';
+import type { StoredLeases } from './leases.ts';
 import { failure, type Outcome } from './outcome.ts';
 import { kinds, type Records } from './records.ts';
 
@@ -25,7 +25,7 @@ import { kinds, type Records } from './records.ts';
 interface SettingsState {
   readonly records: Records;
   readonly settings: Settings;
-  readonly leases: Leases;
+  readonly leases: StoredLeases;
   readonly alarms: Alarms;
   readonly progress: Progress;
 }

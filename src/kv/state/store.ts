@@ -27,7 +27,7 @@ import type { Attachments } from './attachments.ts';
 import type { Auth } from './auth/auth.ts';
 import type { Counts } from './counts.ts';
 import type { FixedLeases } from './fixed-leases.ts';
-import type { Leases } from './leases.ts';
+import type { StoredLeases } from './leases.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
 import type { RecentVersions } from './recent-versions.ts';
 import type { Records } from './records.ts';
@@ -81,7 +81,7 @@ export interface Store {
   readonly versions: VersionStore;
   readonly progress: Progress;
   readonly limits: Limits;
-  readonly leases: Leases;
+  readonly leases: StoredLeases;
   readonly fixed: FixedLeases;
   readonly attachments: Attachments;
   readonly records: Records;

@@ -101,7 +101,7 @@ export class DamagedSlot {
   }
 
   onTimer(): void {
-    this.openedSalvage?.replica.onTimer();
+    this.openedSalvage?.member.onTimer();
   }
 
   /** Records the group's members, as announced by a leader. */
@@ -127,7 +127,7 @@ export class DamagedSlot {
     const canOthersServe = request.serializable && sound.length > 0;
     if (canOthersServe && this.mark.hasWrongValues) return this.redirectToOthers();
     const { salvage } = this;
-    const reads = salvage?.replica.isCurrent ? 'reads' : 'serializable reads';
+    const reads = salvage?.member.isCurrent ? 'reads' : 'serializable reads';
     const left = salvage ? `, so only ${reads} of undamaged keys work` : '';
     const detail = `${problem}, and no majority of sound members is left${left}; ${remedy}`;
     const reply = await salvage?.serve(request);
@@ -164,7 +164,7 @@ export class DamagedSlot {
   close(): void {
     this.isClosed = true;
     this.holder.mark = undefined;
-    this.openedSalvage?.replica.stop();
+    this.openedSalvage?.member.stop();
     this.platform.setAlarm(null);
   }
 

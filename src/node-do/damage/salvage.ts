@@ -1,14 +1,14 @@
 /**
- * Reads what is left of a damaged member, for a tenant that has no sound majority. It is the ordinary replica
- * and service, except that the replica takes no turns: it never votes, sends or applies anything new.
+ * Reads what is left of a damaged member, for a tenant that has no sound majority. It is the ordinary
+ * `RunningMember` and service, except that it takes no turns: it never votes, sends or applies anything new.
  */
 
 import type { MemberReply, MemberRequest } from '../../api/gen/member_pb.js';
 import type { Sql } from '../../kv/common/sql.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { ReadOutcome } from '../local-member.ts';
-import type { ReplicaHost } from '../replica/host.ts';
-import { Replica } from '../replica/replica.ts';
+import type { MemberHost } from '../member/host.ts';
+import { RunningMember } from '../member/running-member.ts';
 import { isRead } from '../service/reads.ts';
 import { ClientService } from '../service/service.ts';
 import { loadIdentity } from '../storage/identity.ts';
@@ -16,9 +16,9 @@ import { applyWholeLog } from '../storage/open-machine.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
 import { orElse } from './detection.ts';
 
-export type SlotContext = Pick<ReplicaHost, 'platform' | 'counters' | 'code' | 'tuning'>;
+export type SlotContext = Pick<MemberHost, 'platform' | 'counters' | 'code' | 'tuning'>;
 
-class StoppedReplica extends Replica {
+class StoppedMember extends RunningMember {
   /**
    * Whether this was the group's only member and has applied its whole log, so that no newer state
    * exists.
@@ -55,7 +55,7 @@ const exportOps: ReadonlySet<MemberRequest['op']['case']> = new Set([
 ]);
 
 export class Salvage {
-  readonly replica: StoppedReplica;
+  readonly member: StoppedMember;
   readonly hasLog: boolean;
   private readonly service: ClientService;
 
@@ -80,21 +80,17 @@ export class Salvage {
       reload: ignore,
       stopAsDamaged: ignore,
     };
-    this.replica = new StoppedReplica(
-      { ...context, ...events, platform },
-      identity,
-      identity.birth,
-    );
-    this.service = new LeaderlessService(platform, this.replica);
-    const { core, machine, self } = this.replica;
+    this.member = new StoppedMember({ ...context, ...events, platform }, identity, identity.birth);
+    this.service = new LeaderlessService(platform, this.member);
+    const { core, machine, self } = this.member;
     if (!hasLog || allMembers(core.configuration).some((id) => id !== self)) return;
     applyWholeLog(platform.sql, machine, core.lastIndex);
-    this.replica.isCurrent = true;
+    this.member.isCurrent = true;
   }
 
   /** Returns null if the request writes, needs a quorum, or reads damaged data. */
   async serve(request: MemberRequest): Promise<MemberReply | null> {
-    const isAllowed = this.replica.isCurrent
+    const isAllowed = this.member.isCurrent
       ? isRead(request) || exportOps.has(request.op.case)
       : isRead(request) && request.serializable;
     return isAllowed ? this.service.serve(request).catch(() => null) : null;

@@ -9,7 +9,7 @@ import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Needs } from '../../kv/access/needs.ts';
 import { noValues } from '../../kv/commands/kept-values.ts';
 import { innermost, needsOfCommand, rulesOf } from '../../kv/commands/table.ts';
-import { deadlineRulesVersion } from '../../kv/common/batch.ts';
+import { deadlineRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { CommandResult } from '../../kv/state-machine.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember, ProposeOutcome } from '../local-member.ts';

@@ -13,7 +13,7 @@ import type { Peers } from '../peers/peers.ts';
 import type { Platform } from '../platform.ts';
 import { type Proposals, sharedVersionsMax } from '../queues/proposals.ts';
 import type { Requests } from '../queues/requests.ts';
-import { type Alarms, earliest } from '../upkeep/alarms.ts';
+import { type AlarmScheduler, earliest } from '../upkeep/alarms.ts';
 import { type LeaderTerm, LeaseClock, onAlarmGrid } from './clock.ts';
 import type { Deadline } from './deadlines.ts';
 import { KeepAlives } from './keep-alives.ts';
@@ -41,12 +41,12 @@ const setBackMsMin = 1_000;
 
 interface Dependencies {
   readonly peers: Peers;
-  readonly alarms: Alarms;
+  readonly alarms: AlarmScheduler;
   readonly proposals: Proposals;
   readonly requests: Requests;
 }
 
-export class Leases implements Component {
+export class LeaseKeeper implements Component {
   readonly writes = true;
   readonly clock: LeaseClock;
   readonly keys: KeyExpiry;
@@ -55,7 +55,7 @@ export class Leases implements Component {
   readonly watchdog: LeaseWatchdog;
   private readonly platform: Platform;
   private readonly machine: StateMachine;
-  private readonly alarms: Alarms;
+  private readonly alarms: AlarmScheduler;
   private readonly proposals: Proposals;
   private readonly member: LocalMember;
   /** Deadlines up to this wall time have really passed, because the clock has not jumped. */

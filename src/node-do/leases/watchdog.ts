@@ -23,7 +23,7 @@ import type { LocalMember } from '../local-member.ts';
 import { callMember } from '../peers/call-member.ts';
 import type { Peers } from '../peers/peers.ts';
 import type { Clock } from '../platform.ts';
-import type { Alarms } from '../upkeep/alarms.ts';
+import type { AlarmScheduler } from '../upkeep/alarms.ts';
 import { skewAllowanceMs } from './clock.ts';
 
 const graceMs = 2_000;
@@ -52,14 +52,14 @@ export class LeaseWatchdog {
   private readonly platform: Clock;
   private readonly member: LocalMember;
   private readonly peers: Peers;
-  private readonly alarms: Alarms;
+  private readonly alarms: AlarmScheduler;
   /** The earliest check planned since the last query, or null if there is none. */
   private plannedAt: number | null = null;
   private role: Role;
   /** The earliest deadline of a key when entries were last applied. */
   private keyDeadline: number | null = null;
 
-  constructor(platform: Clock, member: LocalMember, peers: Peers, alarms: Alarms) {
+  constructor(platform: Clock, member: LocalMember, peers: Peers, alarms: AlarmScheduler) {
     this.platform = platform;
     this.member = member;
     this.peers = peers;

@@ -10,7 +10,7 @@ type Host = Pick<Platform, 'now' | 'isTimerDue' | 'abort' | 'yieldTurn'>;
 const pings = 5;
 const pingTimeoutMs = 10_000;
 
-export class Drill {
+export class MemberDrill {
   private readonly host: Host;
   private readonly stubOf: (slot: number) => MemberStub;
   private cutOffUntil = 0;

@@ -30,7 +30,7 @@ import { stubOf } from '../../api/stubs.ts';
 
 const encoder = new TextEncoder();
 
-export class PeerDoor<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<Env> {
+export class PeerDoorBase<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<Env> {
   override async fetch(request: Request): Promise<Response> {
     const env = ownEnv(this.env);
     const header = (name: keyof typeof nodeHeaders) => request.headers.get(nodeHeaders[name]) ?? '';

@@ -7,7 +7,7 @@
  * 15, and 0.3.0 rules 16.
  */
 import type { Envelope } from '../../api/gen/peer_pb.js';
-import { currentRulesVersion, migrationRulesVersion } from '../../kv/common/batch.ts';
+import { currentRulesVersion, migrationRulesVersion } from '../../kv/common/rules-versions.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';
 import type { CodeVersion } from '../platform.ts';

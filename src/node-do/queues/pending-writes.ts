@@ -3,8 +3,9 @@ import { fromBinary } from '@bufbuild/protobuf';
 import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Needs } from '../../kv/access/needs.ts';
 import { innermost, needsOfCommand } from '../../kv/commands/table.ts';
-import { currentRulesVersion, decodeBatch } from '../../kv/common/batch.ts';
+import { decodeBatch } from '../../kv/common/batch.ts';
 import { type Bounds, boundsOf, isIn } from '../../kv/common/bounds.ts';
+import { currentRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { Entry } from '../../raft/types.ts';
 
 /** These change only the keys that they need write access to, and keys that are overdue at the entry's time. */

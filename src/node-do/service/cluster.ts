@@ -21,7 +21,7 @@ import type { ChangeMembership, Cluster, MemberReply } from '../../api/gen/membe
 import { learnersMax } from '../../api/limits.ts';
 import { isReplicaSlot } from '../../api/location-hints.ts';
 import { groupAdmin } from '../../kv/access/needs.ts';
-import { clusterRulesVersion } from '../../kv/common/batch.ts';
+import { clusterRulesVersion } from '../../kv/common/rules-versions.ts';
 import { isMember, isVoter } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';
 import type { Credentials } from '../callers.ts';

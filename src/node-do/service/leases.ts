@@ -27,7 +27,7 @@ import type { RemainingTtlOf } from '../../kv/browse/lease-list.ts';
 import type { AnyLease } from '../../kv/state/key-leases.ts';
 import type { Outcome } from '../../kv/state/outcome.ts';
 import { skewAllowanceMs } from '../leases/clock.ts';
-import type { Leases } from '../leases/leases.ts';
+import type { LeaseKeeper } from '../leases/leases.ts';
 import { keyCheckAt } from '../leases/watchdog.ts';
 import type { LocalMember, ReadOutcome } from '../local-member.ts';
 import { inPages } from '../pages.ts';
@@ -51,10 +51,10 @@ type Permitted = (needs: Needs) => EtcdErrorName | null;
 export class LeaseService {
   private readonly platform: Platform;
   private readonly member: LocalMember;
-  private readonly leases: Leases;
+  private readonly leases: LeaseKeeper;
   private readonly replies: Replies;
 
-  constructor(platform: Platform, member: LocalMember, leases: Leases, replies: Replies) {
+  constructor(platform: Platform, member: LocalMember, leases: LeaseKeeper, replies: Replies) {
     this.platform = platform;
     this.member = member;
     this.leases = leases;

@@ -1,7 +1,7 @@
 /** Turns read leases on or off on behalf of a client (docs/decisions/read-leases.md). */
 import type { SetLocalReads } from '../../api/gen/member_pb.js';
 import { localReadsMembersMax } from '../../api/limits.ts';
-import { readLeaseRulesVersion } from '../../kv/common/batch.ts';
+import { readLeaseRulesVersion } from '../../kv/common/rules-versions.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { LocalMember, ProposeOutcome } from '../local-member.ts';
 import { type ChangeOutcome, type Permitted, refusals } from './membership.ts';

@@ -19,13 +19,13 @@ import type { ReplyBudget } from '../../kv/state/reply.ts';
 import { credentialsOf } from '../callers.ts';
 import { countTxn } from '../counters.ts';
 import { isReplica } from '../ids.ts';
-import type { Leases } from '../leases/leases.ts';
+import type { LeaseKeeper } from '../leases/leases.ts';
 import type { LocalMember } from '../local-member.ts';
+import type { RestartBarrier } from '../member/restart-barrier.ts';
 import { inPages } from '../pages.ts';
 import type { Platform } from '../platform.ts';
 import { LongReads, pagesPerTurn, type Reader } from '../queues/long-reads.ts';
 import type { Timestamp } from '../queues/reads.ts';
-import type { RestartBarrier } from '../replica/restart-barrier.ts';
 import { failure, type Replies } from './replies.ts';
 import { type RequestTimings, waitForQuorum } from './timings.ts';
 
@@ -45,10 +45,10 @@ export interface ReadableMember extends LocalMember {
   readonly freshAt: Timestamp | null;
   /**
    * Applies the entries that are known to be committed, which a member without readers defers. If
-   * the storage refuses the write, this replica stops.
+   * the storage refuses the write, this member stops.
    */
   catchUp(): void;
-  readonly leases: Leases;
+  readonly leases: LeaseKeeper;
   readonly restartBarrier: Pick<RestartBarrier, 'isCaughtUp' | 'wait'>;
 }
 
@@ -137,7 +137,7 @@ export class ReadService {
     const isNewEnough = this.isNewEnough(request);
     if (isNewEnough && request.readHere) this.checkWithLeader();
     const refused = isNewEnough ? null : await this.renew(request, reader.deadline, timings);
-    // A replica whose write was refused remembers a newer state than its rows have.
+    // A member whose write was refused remembers a newer state than its rows have.
     if (this.member.isStopped) return this.replies.notLeader();
     if (refused) return refused;
     const { freshAt } = this.member;

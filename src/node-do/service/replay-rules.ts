@@ -8,7 +8,7 @@ import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Increments } from '../../api/gen/increment_pb.js';
 import type { TxnResponse } from '../../api/gen/rpc_pb.js';
 import { binaryString } from '../../api/util/intervals.ts';
-import { replayRulesVersion } from '../../kv/common/batch.ts';
+import { replayRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';

@@ -21,16 +21,16 @@ import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../api/limits.t
 import { rateBucketOf } from '../../api/rate-buckets.ts';
 import { groupAdmin, type Needs, rootOnly } from '../../kv/access/needs.ts';
 import type { RemainingTtlOf } from '../../kv/browse/lease-list.ts';
-import { auditRulesVersion } from '../../kv/common/batch.ts';
+import { auditRulesVersion } from '../../kv/common/rules-versions.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import { type Credentials, credentialsOf } from '../callers.ts';
 import { encodeCommand } from '../commands.ts';
 import { slotOf } from '../ids.ts';
 import type { ProposeOutcome } from '../local-member.ts';
+import type { Reclaimer } from '../member/reclaimer.ts';
 import type { Peers } from '../peers/peers.ts';
 import type { Platform } from '../platform.ts';
 import type { Reader } from '../queues/long-reads.ts';
-import type { Reclaimer } from '../replica/reclaimer.ts';
 import type { Backups } from '../upkeep/backups.ts';
 import type { HashCheck } from '../upkeep/hash-check.ts';
 import type { Hashing } from '../upkeep/hashing.ts';

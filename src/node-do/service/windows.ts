@@ -7,7 +7,7 @@ import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Incremented, Increments } from '../../api/gen/increment_pb.js';
 import { leasesMax } from '../../api/limits.ts';
 import { tagOf } from '../../api/wire/encoded-fields.ts';
-import type { Leases } from '../leases/leases.ts';
+import type { LeaseKeeper } from '../leases/leases.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Clock } from '../platform.ts';
 
@@ -33,9 +33,9 @@ export function incrementsIn(data: Uint8Array): Increments | null {
 export class CounterWindows {
   private readonly platform: Clock;
   private readonly member: LocalMember;
-  private readonly leases: Leases;
+  private readonly leases: LeaseKeeper;
 
-  constructor(platform: Clock, member: LocalMember, leases: Leases) {
+  constructor(platform: Clock, member: LocalMember, leases: LeaseKeeper) {
     this.platform = platform;
     this.member = member;
     this.leases = leases;

@@ -28,16 +28,16 @@ import {
   clusterRulesVersion,
   reclaimRulesVersion,
   sizeLimitRulesVersion,
-} from '../../kv/common/batch.ts';
+} from '../../kv/common/rules-versions.ts';
 import { failure, type Outcome } from '../../kv/state/outcome.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { workOfChange } from '../../kv/storage/version-store.ts';
 import type { Credentials } from '../callers.ts';
 import { alarmCommand } from '../commands.ts';
 import type { LocalMember, ReadOutcome } from '../local-member.ts';
+import type { Reclaimer } from '../member/reclaimer.ts';
 import type { Platform } from '../platform.ts';
 import { sharedVersionsMax } from '../queues/proposals.ts';
-import type { Reclaimer } from '../replica/reclaimer.ts';
 import { fitShare } from '../upkeep/history-policy.ts';
 import { quotaBytesOf } from '../upkeep/quota.ts';
 

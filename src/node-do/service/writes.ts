@@ -19,13 +19,13 @@ import {
   deadlineRulesVersion,
   migrationRulesVersion,
   reclaimRulesVersion,
-} from '../../kv/common/batch.ts';
+} from '../../kv/common/rules-versions.ts';
 import type { Credentials } from '../callers.ts';
 import { skewAllowanceMs } from '../leases/clock.ts';
-import type { Leases } from '../leases/leases.ts';
+import type { LeaseKeeper } from '../leases/leases.ts';
 import type { LocalMember, ProposeOutcome, ReadOutcome } from '../local-member.ts';
+import type { Reclaimer } from '../member/reclaimer.ts';
 import type { Platform } from '../platform.ts';
-import type { Reclaimer } from '../replica/reclaimer.ts';
 import { mayForgetDefault } from '../upkeep/history-policy.ts';
 import { readInPages } from './reads.ts';
 import { ReplayRules } from './replay-rules.ts';
@@ -53,7 +53,7 @@ export class WriteService {
   readonly windows: CounterWindows;
   private readonly platform: Platform;
   private readonly member: LocalMember;
-  private readonly leases: Leases;
+  private readonly leases: LeaseKeeper;
   private readonly replies: Replies;
   private readonly gate: WriteGate;
   private readonly replayRules: ReplayRules;
@@ -63,7 +63,7 @@ export class WriteService {
   constructor(
     platform: Platform,
     member: LocalMember,
-    leases: Leases,
+    leases: LeaseKeeper,
     replies: Replies,
     reclaimer: Reclaimer,
   ) {

@@ -15,17 +15,17 @@ import { knownGroup } from './birth.ts';
 import type { SlotState } from './state.ts';
 
 export function stopIfGivenUp(state: SlotState, succession: Succession): void {
-  const { platform, replica } = state;
+  const { platform, member } = state;
   const { groupId, members } = succession;
-  if (!replica || !members || !succession.givenUp.includes(replica.birth.groupId)) return;
-  const givenUp = replica.birth.groupId;
+  if (!member || !members || !succession.givenUp.includes(member.birth.groupId)) return;
+  const givenUp = member.birth.groupId;
   const reason = `a recovery has replaced its group ${givenUp}`;
   const successor = { groupId, members: fromWireConfiguration(members) };
   const mark = state.markOf({ reason, isCertain: true });
   state.stopAsDamaged({ ...mark, ...successor, givenUp, offered: '' });
   platform.log(`member ${platform.slot} has stopped and keeps its data, because ${reason}`);
   // The new group may not know of these members, or may not reach them.
-  for (const slot of peersOf(replica)) void lookAt(platform, slot, succession);
+  for (const slot of peersOf(member)) void lookAt(platform, slot, succession);
 }
 
 /**

@@ -11,9 +11,9 @@ import { allMembers, withReadLease } from '../../raft/configuration.ts';
 import { dropMark } from '../damage/mark.ts';
 import { memberId, slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
+import type { RunningMember } from '../member/running-member.ts';
 import { SlotClient } from '../peers/slot-client.ts';
 import type { Platform } from '../platform.ts';
-import type { Replica } from '../replica/replica.ts';
 import { noPlan, saveBirth, saveIncarnation } from '../storage/identity.ts';
 import { takeOver } from '../storage/log-store.ts';
 import { firstCommands } from '../storage/recovery.ts';
@@ -92,7 +92,7 @@ export class Recovery {
     if (member.birth.givenUp.includes(successorGroup.groupId)) return null;
     const { damaged } = this.state;
     if (damaged?.mark.givenUp) this.state.erase(this.platform.randomId(), damaged.tombstone);
-    this.state.replica?.leaveGroup('lost');
+    this.state.member?.leaveGroup('lost');
     this.state.remember(successorGroup.groupId, successorGroup.members);
     return successorGroup.groupId;
   }
@@ -134,9 +134,9 @@ export class Recovery {
 }
 
 /** An operator may recover a tenant from a damaged member too. */
-export function recoverable(state: SlotState): Replica | null {
+export function recoverable(state: SlotState): RunningMember | null {
   const salvage = state.damaged?.salvage;
-  return salvage?.hasLog ? salvage.replica : state.replica;
+  return salvage?.hasLog ? salvage.member : state.member;
 }
 
 /** The group that has replaced this stopped member's, if any. That group may be lost too. */
@@ -150,20 +150,20 @@ function successorOf({ damaged }: SlotState) {
  * Creates a new group with this member alone. Its whole log counts as committed, and entries that
  * it lacks are lost.
  */
-async function recoverAlone(state: SlotState, replica: Replica): Promise<string> {
+async function recoverAlone(state: SlotState, member: RunningMember): Promise<string> {
   const { sql, slot } = state.platform;
   const incarnation = state.platform.randomId();
   const founding = { voters: [{ place: slot, incarnation }], outgoing: [], learners: [] };
   const successor = successorOf(state);
   const removed = readRemovedMembers(sql).map(({ id }) => slotOf(id));
-  const former = [...peersOf(replica), ...removed, ...successor.slots];
+  const former = [...peersOf(member), ...removed, ...successor.slots];
   const birth = create(BirthRecordSchema, {
     groupId: state.platform.randomId(),
     size: 1,
     founding,
-    givenUp: [...replica.birth.givenUp, replica.birth.groupId, ...successor.groups],
-    givenUpSlots: [...new Set([...replica.birth.givenUpSlots, ...former])],
-    fitsByDefault: replica.birth.fitsByDefault,
+    givenUp: [...member.birth.givenUp, member.birth.groupId, ...successor.groups],
+    givenUpSlots: [...new Set([...member.birth.givenUpSlots, ...former])],
+    fitsByDefault: member.birth.fitsByDefault,
   });
   state.platform.transaction(() => {
     if (state.damaged) dropMark(sql);
@@ -171,13 +171,13 @@ async function recoverAlone(state: SlotState, replica: Replica): Promise<string>
     saveIncarnation(sql, incarnation);
     const alone = { voters: [memberId(slot, incarnation)], outgoing: [], learners: [] };
     const now = state.platform.wallTime();
-    const commands = firstCommands(replica.rules, replica.machine.revision, state.platform);
-    takeOver(sql, withReadLease(alone, replica.core.configuration.readLeaseMs), commands, now);
+    const commands = firstCommands(member.rules, member.machine.revision, state.platform);
+    takeOver(sql, withReadLease(alone, member.core.configuration.readLeaseMs), commands, now);
   });
-  replica.stop();
+  member.stop();
   state.clearDamage();
-  const identity = state.updateIdentity({ incarnation, birth, boot: replica.boot, plan: noPlan });
-  const alone = state.startReplica(identity, birth);
+  const identity = state.updateIdentity({ incarnation, birth, boot: member.boot, plan: noPlan });
+  const alone = state.startMember(identity, birth);
   alone.trackRemovedSlots(birth.givenUpSlots);
   await alone.findLeader(0, state.platform.now() + birthTimeoutMs);
   // The remaining members of the old group may know only the founding slots, and learn of the new

@@ -104,7 +104,7 @@ export class Restore {
   private replyIfUsed(id: string): RestoreReply {
     this.machine = null;
     this.lastRequestAt = null;
-    const revision = this.state.replica?.machine.revision ?? 0;
+    const revision = this.state.member?.machine.revision ?? 0;
     if (this.state.identity?.birth?.groupId !== id) return restoreReply(Outcome.BORN);
     // The response to the last step was lost, and the client is retrying.
     return create(RestoreReplySchema, { outcome: Outcome.DONE, revision: BigInt(revision) });
@@ -295,13 +295,13 @@ function restoreReply(outcome: Outcome, detail = ''): RestoreReply {
 
 function occupant(state: SlotState): Occupant {
   const { incarnation = '', tombstone = null } = state.identity ?? {};
-  if (!state.replica) {
+  if (!state.member) {
     const named = tombstone?.members ? allMembers(fromWireConfiguration(tombstone.members)) : [];
     const hasTombstone = tombstone !== null;
     return create(OccupantSchema, { incarnation, hasTombstone, places: named.map(slotOf) });
   }
-  state.replica.catchUp();
-  const { core, machine, birth, self } = state.replica;
+  state.member.catchUp();
+  const { core, machine, birth, self } = state.member;
   const members = allMembers(core.configuration);
   return create(OccupantSchema, {
     incarnation,
@@ -316,7 +316,7 @@ function occupant(state: SlotState): Occupant {
 /** Deletes the member or the tombstone, so that the slot is fresh. */
 function clearSlot(state: SlotState): void {
   const { sql } = state.platform;
-  state.replica?.leaveGroup('lost');
+  state.member?.leaveGroup('lost');
   if (state.isLost) state.ensureIdentity();
   const incarnation = state.platform.randomId();
   state.platform.transaction(() => {
@@ -360,5 +360,5 @@ function recordRestored(
 async function startRestored(state: SlotState, birth: BirthRecord): Promise<void> {
   const identity = state.updateIdentity({ birth, tombstone: null, plan: noPlan });
   const deadline = state.platform.now() + birthTimeoutMs;
-  await state.startReplica(identity, birth).findLeader(0, deadline);
+  await state.startMember(identity, birth).findLeader(0, deadline);
 }

@@ -1,6 +1,6 @@
 /**
  * One slot of a tenant, which exists before its group does. It dispatches the requests of routers and
- * peers, and `SlotState` owns its identity and replica.
+ * peers, and `SlotState` owns its identity and member.
  *
  * A group is created once, by slot 1 (founder.ts) or by the registry (consensus rule 2). Other
  * slots adopt the birth record only from a message that names the incarnation they have offered,
@@ -29,6 +29,7 @@ import { groupAdmin } from '../../kv/access/needs.ts';
 import { credentialsOf } from '../callers.ts';
 import { fromWireMember, toWireConfiguration } from '../codec.ts';
 import type { Counters } from '../counters.ts';
+import type { Tuning } from '../member/host.ts';
 import { EnvelopeReader } from '../peers/envelopes.ts';
 import { successionOf } from '../peers/slot-client.ts';
 import {
@@ -38,7 +39,6 @@ import {
   thisCode,
   type WatchSocket,
 } from '../platform.ts';
-import type { Tuning } from '../replica/host.ts';
 import { encodeReply } from '../service/large-replies.ts';
 import { isRead } from '../service/reads.ts';
 import { failure, redirect } from '../service/replies.ts';
@@ -92,7 +92,7 @@ export class Slot {
     this.restore = new Restore(state, this.founder);
     this.recovery = new Recovery(state);
     state.start();
-    if (!state.replica) this.returning = null;
+    if (!state.member) this.returning = null;
   }
 
   /**
@@ -135,13 +135,13 @@ export class Slot {
     this.activity.record(startedMs, served);
     for (const { length } of requests) totals.clientBytesReceived += length;
     for (const { length } of replies) totals.clientBytesSent += length;
-    this.state.replica?.afterRequests();
+    this.state.member?.afterRequests();
     return replies;
   }
 
   private checkAfterReturn(): Promise<unknown> | null {
-    if (!this.state.replica || !this.platform.returnCheck.isDue()) return null;
-    return lookForSuccessor(this.state, this.state.replica).finally(() => {
+    if (!this.state.member || !this.platform.returnCheck.isDue()) return null;
+    return lookForSuccessor(this.state, this.state.member).finally(() => {
       this.platform.returnCheck.complete();
       this.returning = null;
     });
@@ -151,8 +151,8 @@ export class Slot {
   private async checkEarly(): Promise<void> {
     this.hasCheckedEarly = true;
     const { state, platform } = this;
-    if (!state.replica || !platform.returnCheck.isDue()) return;
-    if (await lookForSuccessor(state, state.replica)) platform.returnCheck.complete();
+    if (!state.member || !platform.returnCheck.isDue()) return;
+    if (await lookForSuccessor(state, state.member)) platform.returnCheck.complete();
   }
 
   private async serveRequest(body: Uint8Array, isWaitedFor?: () => boolean): Promise<MemberReply> {
@@ -187,7 +187,7 @@ export class Slot {
     }
     // Data that was read while the damage was detected may be wrong.
     if (this.state.damaged && isRead(request)) return this.state.damaged.serve(request);
-    // The storage refused a write meanwhile, and another replica has taken over. A redirect means
+    // The storage refused a write meanwhile, and the member was reloaded. A redirect means
     // that nothing was done.
     const wasReplaced = reply.outcome.case === 'redirect' && this.state.service !== service;
     return wasReplaced && this.state.service
@@ -204,20 +204,20 @@ export class Slot {
     const envelope = this.envelopes.read(body);
     // This code would misinterpret newer code, and Raft tolerates lost messages.
     if (envelope.minProtocol > this.code.protocol) return emptyEnvelope();
-    if (!this.state.replica) this.state.adopt(envelope);
-    const { replica } = this.state;
-    if (envelope.from && replica?.birth.givenUp.includes(envelope.groupId))
-      void lookAt(this.platform, envelope.from.place, successionOf(replica));
-    if (!replica?.isForUs(envelope) || replica.isMute) return emptyEnvelope();
+    if (!this.state.member) this.state.adopt(envelope);
+    const { member } = this.state;
+    if (envelope.from && member?.birth.givenUp.includes(envelope.groupId))
+      void lookAt(this.platform, envelope.from.place, successionOf(member));
+    if (!member?.isForUs(envelope) || member.isMute) return emptyEnvelope();
     // If this fails, the first client's call repeats it.
     if (this.returning === undefined && !this.hasCheckedEarly) this.checkEarly().catch(() => {});
-    const append = () => replica.onEnvelope(envelope, body.length);
+    const append = () => member.onEnvelope(envelope, body.length);
     const { traceparents } = envelope;
     const response =
       traceparents.length === 0 ? append() : traceAppend(this.platform, traceparents, append);
-    // The storage refused the message's writes. The replica that has taken over handles the
+    // The storage refused the message's writes. The reloaded member handles the
     // envelope again.
-    const successor = replica.isStopped ? this.state.replica : null;
+    const successor = member.isStopped ? this.state.member : null;
     if (successor?.isForUs(envelope) && !successor.isMute)
       return successor.onEnvelope(envelope, body.length);
     return response;
@@ -232,22 +232,22 @@ export class Slot {
     const query = fromBinary(BirthQuestionSchema, body);
     const { groupId, leader, members, isLook, pinnedTerm, dissent, agreement } = query;
     if (query.succession) stopIfGivenUp(this.state, query.succession);
-    if (dissent && this.state.replica && this.state.identity?.incarnation === dissent.incarnation) {
+    if (dissent && this.state.member && this.state.identity?.incarnation === dissent.incarnation) {
       const reason = dissentReason(Number(dissent.revision));
       this.state.stopAsDamaged(
         this.state.markOf({ reason, isCertain: true, hasWrongValues: true }),
       );
     }
     if (agreement && this.state.identity?.incarnation === agreement.incarnation)
-      this.state.replica?.hashCheck.onAgreement(Number(agreement.revision));
-    if (query.isDamaged) this.state.replica?.turn(() => this.state.replica?.hashCheck.request());
+      this.state.member?.hashCheck.onAgreement(Number(agreement.revision));
+    if (query.isDamaged) this.state.member?.turn(() => this.state.member?.hashCheck.request());
     // A leader sends this before it adds the slot, so it does not consider the slot a member.
-    if (leader && this.state.replica?.birth.groupId === groupId)
-      this.state.replica.verifyLeader(fromWireMember(leader));
+    if (leader && this.state.member?.birth.groupId === groupId)
+      this.state.member.verifyLeader(fromWireMember(leader));
     if (members) this.state.remember(groupId, members);
     if (query.birth) this.state.adoptAsFounder(query.birth);
     if (query.retire) this.retire(query.retire);
-    if (pinnedTerm > 0n && this.state.replica?.birth.groupId === groupId)
+    if (pinnedTerm > 0n && this.state.member?.birth.groupId === groupId)
       pinTerm(this.platform, Number(pinnedTerm));
     const { protocol, rules: rulesVersion } = this.code;
     if (this.state.damaged) {
@@ -271,8 +271,8 @@ export class Slot {
     const { birth, incarnation, tombstone } = unsaved ?? this.state.ensureIdentity();
     const response = create(BirthAnswerSchema, { protocol, rulesVersion, fresh: incarnation });
     if (birth) response.state = { case: 'record', value: birth };
-    if (this.state.replica) {
-      response.members = toWireConfiguration(this.state.replica.core.configuration);
+    if (this.state.member) {
+      response.members = toWireConfiguration(this.state.member.core.configuration);
       response.isRecovering = this.recovery.isLeaving;
     } else if (tombstone) response.state = { case: 'tombstone', value: tombstone };
     else response.state = { case: 'incarnation', value: incarnation };
@@ -304,10 +304,10 @@ export class Slot {
   onWatch(socket: WatchSocket): boolean {
     this.counters.requestsIn.watch += 1;
     // A watch without a revision starts after the last applied entry.
-    this.state.replica?.catchUp();
-    if (!this.state.replica?.canServe || this.state.replica.watches.isFull || this.state.isGone)
+    this.state.member?.catchUp();
+    if (!this.state.member?.canServe || this.state.member.watches.isFull || this.state.isGone)
       return false;
-    this.state.replica.watches.open(socket);
+    this.state.member.watches.open(socket);
     return true;
   }
 
@@ -326,41 +326,41 @@ export class Slot {
     socket: WatchSocket,
     data: Uint8Array | null,
   ): Promise<void> | undefined {
-    const { replica } = this.state;
-    if (replica && !replica.restartBarrier.isCaughtUp)
-      return replica.restartBarrier.wait().then(() => this.receiveWatchMessage(socket, data));
-    if (replica) return replica.watches.onMessage(socket, data);
+    const { member } = this.state;
+    if (member && !member.restartBarrier.isCaughtUp)
+      return member.restartBarrier.wait().then(() => this.receiveWatchMessage(socket, data));
+    if (member) return member.watches.onMessage(socket, data);
     socket.close(closeCode.again, 'not a member of a group');
     return undefined;
   }
 
   onWatchClosed(socket: WatchSocket): void {
-    this.state.replica?.watches.closed(socket);
+    this.state.member?.watches.closed(socket);
     // A turn that throws has already aborted the object and logged why.
     removeWaiter(this.platform, socket, (request) => this.serve(request)).catch(() => {});
   }
 
   onTimer(): void {
-    (this.state.replica ?? this.state.damaged)?.onTimer();
+    (this.state.member ?? this.state.damaged)?.onTimer();
   }
 
   /** Whether a commit is waiting for the holder of a read lease. That wait must not end early. */
   get needsExactTimers(): boolean {
-    return this.state.replica?.core.isWaitingForHolders ?? false;
+    return this.state.member?.core.isWaitingForHolders ?? false;
   }
 
   onAlarm(): void {
     this.counters.alarms += 1;
     if (this.state.damaged) this.state.damaged.report().catch(() => {});
-    else if (!this.state.replica) this.restore.onAlarm();
-    else if (this.state.replica.onAlarm()) this.state.service?.cluster.resume();
+    else if (!this.state.member) this.restore.onAlarm();
+    else if (this.state.member.onAlarm()) this.state.service?.cluster.resume();
   }
 
   /** Called when the disk has free space again, or the node has lost its alarms. */
   resume(): void {
     this.onAlarm();
     // The others may have elected a leader and written entries meanwhile.
-    this.state.replica
+    this.state.member
       ?.hasQuorum(this.platform.now() + birthTimeoutMs)
       // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
@@ -368,39 +368,39 @@ export class Slot {
 
   /** Sets the alarm if `Platform.needsAlarm` requires it. */
   arrangeAlarm(): void {
-    this.state.replica?.turn(() => {});
+    this.state.member?.turn(() => {});
   }
 
   /** `query` is the value of `lagHeader`, if the request has one. */
   lags(query: string | null): Pick<MemberStatus, 'lags'> {
-    if (query === null || !this.state.replica) return {};
-    return { lags: memberLags(this.platform, this.state.replica, JSON.parse(query)) };
+    if (query === null || !this.state.member) return {};
+    return { lags: memberLags(this.platform, this.state.member, JSON.parse(query)) };
   }
 
   status(withMetrics = false, withHistory = false): MemberStatus {
     this.counters.requestsIn.status += 1;
     if (this.state.damaged) return this.state.damaged.status();
     const metrics =
-      withMetrics && this.state.replica
+      withMetrics && this.state.member
         ? {
             metrics: {
-              ...memberMetrics(this.platform, this.state.replica),
+              ...memberMetrics(this.platform, this.state.member),
               activity: this.activity.report(),
             },
           }
         : {};
-    const { replica } = this.state;
+    const { member } = this.state;
     const history = withHistory &&
-      replica && {
-        history: historyStatus(replica, this.platform),
-        settingsRevision: Number(replica.machine.settings.current?.revision ?? 0),
+      member && {
+        history: historyStatus(member, this.platform),
+        settingsRevision: Number(member.machine.settings.current?.revision ?? 0),
       };
     const status = memberStatus(
       this.platform,
       this.code,
       this.counters,
       this.state.identity,
-      this.state.replica,
+      this.state.member,
     );
     const hasNoCopy = this.state.identity?.tombstone?.groupId === lostGroup.id && !status.isDeleted;
     const isLost = this.state.hasLostMember || hasNoCopy;

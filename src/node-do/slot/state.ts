@@ -1,5 +1,5 @@
 /**
- * A slot's identity, the replica that runs in it, and the transitions between their states: becoming
+ * A slot's identity, the member that runs in it, and the transitions between their states: becoming
  * a member, being removed, being damaged or lost, and being deleted.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
@@ -24,11 +24,11 @@ import type { SlotContext } from '../damage/salvage.ts';
 import { SuspectedDamage } from '../damage/suspected-damage.ts';
 import { anyIncarnation, memberId, slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
+import type { MemberHost, RemovalReason, Tuning } from '../member/host.ts';
+import { RunningMember } from '../member/running-member.ts';
+import type { Predecessor } from '../member/write-guard.ts';
 import { querySlot } from '../peers/slot-client.ts';
 import type { CodeVersion, DamageMark, Platform, SlotNote } from '../platform.ts';
-import type { RemovalReason, ReplicaHost, Tuning } from '../replica/host.ts';
-import { Replica } from '../replica/replica.ts';
-import type { Predecessor } from '../replica/write-guard.ts';
 import { ClientService } from '../service/service.ts';
 import {
   createIdentity,
@@ -60,7 +60,7 @@ type Contents =
   | {
       readonly kind: 'member';
       readonly identity: Identity;
-      readonly replica: Replica;
+      readonly member: RunningMember;
       readonly service: ClientService;
     }
   /** The database has lost data, so `identity` is not stored in it (loss.ts). */
@@ -98,8 +98,8 @@ export class SlotState {
     return this.contents.identity;
   }
 
-  get replica(): Replica | null {
-    return this.contents.kind === 'member' ? this.contents.replica : null;
+  get member(): RunningMember | null {
+    return this.contents.kind === 'member' ? this.contents.member : null;
   }
 
   get service(): ClientService | null {
@@ -130,7 +130,7 @@ export class SlotState {
     this.contents = isLost && identity ? { kind: 'lost', identity } : { kind: 'vacant', identity };
   }
 
-  /** Loads the identity, and starts the replica if the slot has a member. */
+  /** Loads the identity, and starts the slot's member if it has one. */
   start(): void {
     const { platform } = this;
     try {
@@ -139,7 +139,7 @@ export class SlotState {
       platform.noteError(error, true);
       if (!this.damaged) throw error;
     }
-    if (this.replica) return;
+    if (this.member) return;
     for (const socket of platform.sockets())
       socket.close(closeCode.again, 'not a member of a group');
     // The instance in which the member was removed may have stopped before its rows were deleted.
@@ -154,31 +154,31 @@ export class SlotState {
     if (stored) this.contents = { ...this.contents, identity: stored };
     const afterLoss = identityAfterLoss(this.platform, stored);
     if (afterLoss) this.noteLoss(afterLoss);
-    if (this.identity?.birth && !mark) this.startReplica(this.identity, this.identity.birth);
+    if (this.identity?.birth && !mark) this.startMember(this.identity, this.identity.birth);
   }
 
   private onFinding(finding: Finding, isFatal: boolean): void {
-    const { replica } = this;
+    const { member } = this;
     if (this.damaged) return;
-    const isAlone = replica?.core.configuration.voters.every((id) => id === replica.self);
+    const isAlone = member?.core.configuration.voters.every((id) => id === member.self);
     const stop = () => this.stopAsDamaged(this.markOf(finding));
     if (finding.isCertain || isFatal || isAlone) stop();
-    else if (replica)
+    else if (member)
       this.suspectedDamage
-        .mayStop(replica)
-        .then((mayStop) => mayStop && this.replica === replica && stop())
+        .mayStop(member)
+        .then((mayStop) => mayStop && this.member === member && stop())
         // A turn that threw has aborted this instance.
         .catch(() => {});
   }
 
   markOf(finding: Finding): DamageMark {
-    const { replica, identity, platform } = this;
+    const { member, identity, platform } = this;
     const former = identity?.tombstone?.members;
     return {
       ...finding,
       foundAt: platform.wallTime(),
       groupId: identity?.birth?.groupId ?? identity?.tombstone?.groupId ?? '',
-      members: replica?.core.configuration ?? (former ? fromWireConfiguration(former) : null),
+      members: member?.core.configuration ?? (former ? fromWireConfiguration(former) : null),
       offered: platform.randomId(),
     };
   }
@@ -186,12 +186,12 @@ export class SlotState {
   /** May be called in the middle of a statement, so the rest waits until the stack has unwound. */
   stopAsDamaged(mark: DamageMark): void {
     if (this.damaged) return;
-    const { replica } = this;
+    const { member } = this;
     const damaged = new DamagedSlot(this.context, mark);
     this.contents = { kind: 'damaged', identity: this.identity, damaged, isLost: this.isLost };
     Promise.resolve()
       .then(() => {
-        replica?.stop();
+        member?.stop();
         if (this.damaged !== damaged) return;
         const { identity, isLost } = this;
         if (!identity || identity.birth || isLost) return damaged.report();
@@ -241,7 +241,7 @@ export class SlotState {
    * loss, so it is kept.
    */
   note(): SlotNote | null | 'unchanged' {
-    return this.isLost || this.damaged ? 'unchanged' : noteOf(this.platform.sql, this.replica);
+    return this.isLost || this.damaged ? 'unchanged' : noteOf(this.platform.sql, this.member);
   }
 
   get hasLostMember(): boolean {
@@ -306,8 +306,8 @@ export class SlotState {
     this.becomeMember(identity, birth);
   }
 
-  /** Makes this slot a member of a group in one transaction, and then starts its replica. */
-  becomeMember(_identity: Identity, birth: BirthRecord): Replica {
+  /** Makes this slot a member of a group in one transaction, and then starts the member. */
+  becomeMember(_identity: Identity, birth: BirthRecord): RunningMember {
     const { founding } = birth;
     if (!founding) throw new Error('the birth record is missing its initial configuration');
     const { sql } = this.platform;
@@ -324,12 +324,12 @@ export class SlotState {
     const joined = this.updateIdentity({ birth, tombstone: null, plan: noPlan });
     // A member that is newer than its node's start has missed no recovery while the node was down.
     this.platform.returnCheck.complete();
-    return this.startReplica(joined, birth);
+    return this.startMember(joined, birth);
   }
 
-  startReplica(identity: Identity, birth: BirthRecord, previous?: Predecessor): Replica {
+  startMember(identity: Identity, birth: BirthRecord, previous?: Predecessor): RunningMember {
     const { platform, counters, code, tuning } = this;
-    const host: ReplicaHost = {
+    const host: MemberHost = {
       platform,
       counters,
       code,
@@ -343,16 +343,16 @@ export class SlotState {
         // The identity is reloaded from disk, but keeps this instance's boot number.
         const saved = loadIdentity(platform.sql) ?? identity;
         const reloaded = this.updateIdentity({ ...saved, boot: identity.boot });
-        this.startReplica(reloaded, birth, predecessor);
+        this.startMember(reloaded, birth, predecessor);
       },
     };
-    const replica = new Replica(host, identity, birth, previous);
-    const service = new ClientService(platform, replica);
+    const member = new RunningMember(host, identity, birth, previous);
+    const service = new ClientService(platform, member);
     // Loading the member may have found damage.
-    if (this.damaged) replica.stop();
-    else this.contents = { kind: 'member', identity: this.identity ?? identity, replica, service };
-    platform.onMemberStart(replica.core.configuration);
-    return replica;
+    if (this.damaged) member.stop();
+    else this.contents = { kind: 'member', identity: this.identity ?? identity, member, service };
+    platform.onMemberStart(member.core.configuration);
+    return member;
   }
 
   /**
@@ -379,7 +379,7 @@ export class SlotState {
   }
 
   private onMemberRemoved(): void {
-    if (this.replica) this.contents = { kind: 'vacant', identity: this.identity };
+    if (this.member) this.contents = { kind: 'vacant', identity: this.identity };
     void this.discard();
   }
 
@@ -388,7 +388,7 @@ export class SlotState {
    * watch.
    */
   get isGone(): boolean {
-    return this.isDeleted || Boolean(this.replica?.machine.settings.replacedBy);
+    return this.isDeleted || Boolean(this.member?.machine.settings.replacedBy);
   }
 
   get isDeleted(): boolean {
@@ -403,7 +403,7 @@ export class SlotState {
   async wipe(replacedBy = ''): Promise<number[]> {
     if (this.damaged) this.erase(this.damaged.mark.offered, this.damaged.tombstone);
     const hasBeenUsed = this.identity !== null;
-    if (this.replica) this.replica.leaveGroup('deleted');
+    if (this.member) this.member.leaveGroup('deleted');
     const isOtherSuccessor =
       replacedBy !== '' && replacedBy !== this.identity?.tombstone?.replacedBy;
     if (!this.isDeleted || this.isLost || isOtherSuccessor) {
@@ -427,7 +427,7 @@ export class SlotState {
   private async discard(): Promise<void> {
     if (this.identity?.tombstone?.kind !== Tombstone_Kind.REMOVED && !this.isDeleted) return;
     // A slot that was vacated meanwhile may hold the first chunks of a restore.
-    const isUnused = () => !this.replica && Boolean(this.identity?.tombstone);
+    const isUnused = () => !this.member && Boolean(this.identity?.tombstone);
     await discardData(this.platform, isUnused).catch((error) => {
       // The slot is erased instead.
       if (!this.platform.noteError(error)) throw error;

@@ -3,7 +3,7 @@
  *
  * One transaction holds all of it (docs/decisions/host.md): the hard state, snapshot chunks, the
  * log, the effects of committed entries, and the turn's other writes. If it throws, the core is
- * ahead of the disk, so the replica must stop.
+ * ahead of the disk, so the member must stop.
  */
 import { maxVersionsPerEntry } from '../../api/limits.ts';
 import { decodeBatch, rulesVersionOf } from '../../kv/common/batch.ts';
@@ -264,7 +264,7 @@ export class MemberStorage {
   }
 
   /**
-   * The storage may refuse a write halfway through a turn, and the next replica in this instance
+   * The storage may refuse a write halfway through a turn, and the reloaded member
    * starts from what was written. It tolerates new log entries that were not sent, and fast-path
    * commands are applied in memory. So a turn that writes nothing else needs no rollback.
    */

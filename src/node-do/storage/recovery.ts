@@ -7,7 +7,8 @@
 
 import { skippedRevisions } from '../../api/limits.ts';
 import { revisionFloor } from '../../api/revision-floor.ts';
-import { encodeBatch, recoveryRulesVersion } from '../../kv/common/batch.ts';
+import { encodeBatch } from '../../kv/common/batch.ts';
+import { recoveryRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Clock } from '../platform.ts';
 

@@ -69,7 +69,7 @@ export interface AlarmReasons {
   readonly watch: boolean;
 }
 
-export class Alarms {
+export class AlarmScheduler {
   private readonly platform: Clock & Storage;
   private plan: AlarmPlan;
   /** The plan that is stored on disk, except that a near `watchAt` may be earlier there. */

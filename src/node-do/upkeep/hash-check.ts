@@ -15,7 +15,7 @@ import {
   HistoryHashSchema,
   MaintenanceQuerySchema,
 } from '../../api/gen/member_pb.js';
-import { clusterRulesVersion } from '../../kv/common/batch.ts';
+import { clusterRulesVersion } from '../../kv/common/rules-versions.ts';
 import { historyHashAlgorithm } from '../../kv/hashes/keys.ts';
 import { allMembers, hasQuorum, isVoter } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';

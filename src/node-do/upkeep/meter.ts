@@ -64,7 +64,7 @@ export class Meter {
     const now = platform.now();
     this.savedAt = now;
     this.updatedAt = now;
-    // An earlier replica in this instance may have counted some already.
+    // The member may have counted some before it was reloaded.
     this.saved = this.totals;
   }
 
@@ -83,7 +83,7 @@ export class Meter {
     // This turn's responses are sent first, because they would otherwise wait for the row.
     void this.pause()
       .then(() => this.saveAndReport())
-      // The replica has already handled a refused write, and the next row will include these
+      // The member has already handled a refused write, and the next row will include these
       // totals.
       .catch(() => {})
       .finally(() => {

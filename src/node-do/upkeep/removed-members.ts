@@ -117,7 +117,7 @@ export class RemovedMembers {
           else this.save(sql, { ...removed, checkAt: now + waitMs });
         }
       });
-    // A failed write has already stopped this replica.
+    // A failed write has already stopped this member.
     for (const removed of due) if (!isObsolete(removed)) this.notify(removed.id).catch(() => {});
   }
 

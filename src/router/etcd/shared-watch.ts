@@ -19,11 +19,11 @@ export function serveSharedWatches(
   abort: RequestRuntime['abort'],
 ): Response {
   const [client, server] = Object.values(new WebSocketPair()) as [WebSocket, WebSocket];
-  const { ended } = new SharedWatches(server, options, abort);
+  const { ended } = new SharedWatchRelay(server, options, abort);
   return trackEnd(upgradeResponse(client, sharedWatch.protocol), ended);
 }
 
-class SharedWatches {
+class SharedWatchRelay {
   readonly ended: Promise<StreamEnd>;
   private readonly end: (outcome: StreamEnd) => void;
   private readonly client: ClientSocket;

@@ -5,7 +5,8 @@
 import { describe, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
-import { authRulesVersion, encodeBatch } from '../../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
+import { authRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { raise } from '../maintenance.ts';
 import { Machine, set } from '../support.ts';
 import {

@@ -12,7 +12,8 @@ import {
   WatchCreateRequestSchema,
 } from '../../../src/api/gen/rpc_pb.js';
 import { needsOfLeases, needsOfRead, needsOfTxn } from '../../../src/kv/access/needs.ts';
-import { encodeBatch, sizeLimitRulesVersion } from '../../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
+import { sizeLimitRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { bytes, compact, del, expire, grant, Machine, put, revoke, set, txn } from '../support.ts';
 import { Transfer } from '../transfer.ts';
 import {

@@ -3,7 +3,8 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
 import { PermissionSchema, Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
-import { clusterRulesVersion, encodeBatch } from '../../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
+import { clusterRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { bytes, Machine, set } from '../support.ts';
 import { clearAll, Transfer } from '../transfer.ts';
 import {

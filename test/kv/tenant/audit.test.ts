@@ -6,11 +6,8 @@ import { type Command, CommandSchema, OriginSchema } from '../../../src/api/gen/
 import { Compare_CompareTarget, TxnRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { AuditEntrySchema, ReadAuditSchema } from '../../../src/api/gen/tenant_pb.js';
 import { auditEntriesMax } from '../../../src/kv/commands/audit.ts';
-import {
-  auditRulesVersion,
-  encodeBatch,
-  operatorRulesVersion,
-} from '../../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
+import { auditRulesVersion, operatorRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import {
   addRole,
   addUser,

@@ -6,7 +6,8 @@ import {
   type MigrationStepSchema,
 } from '../../../src/api/gen/migration_pb.js';
 import { anyUser, needsOfRead } from '../../../src/kv/access/needs.ts';
-import { encodeBatch, migrationRulesVersion } from '../../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
+import { migrationRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { defaultPackedLimits } from '../../../src/kv/storage/limits.ts';
 import { addUser } from '../auth/support.ts';
 import { bytes, compact, del, expire, grant, Machine, revoke, set, txn, zero } from '../support.ts';

@@ -3,11 +3,11 @@ import { expect, test } from 'vitest';
 import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
 import { TenantSettings_State as State } from '../../../src/api/gen/tenant_pb.js';
 import { anyUser, needsOfRead, rootOnly } from '../../../src/kv/access/needs.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import {
   deletionRulesVersion,
-  encodeBatch,
   settingsRulesVersion,
-} from '../../../src/kv/common/batch.ts';
+} from '../../../src/kv/common/rules-versions.ts';
 import { wrapped } from '../auth/support.ts';
 import { raise } from '../maintenance.ts';
 import { bytes, compact, del, expire, grant, Machine, revoke, set, txn } from '../support.ts';

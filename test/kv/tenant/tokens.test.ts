@@ -5,11 +5,8 @@ import { IdentitySchema } from '../../../src/api/gen/tenant_pb.js';
 import { asCaller } from '../../../src/kv/access/caller-envelope.ts';
 import { groupAdmin, needsOfRead, rootOnly } from '../../../src/kv/access/needs.ts';
 import type { Caller } from '../../../src/kv/access/permit.ts';
-import {
-  encodeBatch,
-  identityRulesVersion,
-  tenantRulesVersion,
-} from '../../../src/kv/common/batch.ts';
+import { encodeBatch } from '../../../src/kv/common/batch.ts';
+import { identityRulesVersion, tenantRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import type { Chunk } from '../../../src/kv/snapshot/source.ts';
 import { tokensMax } from '../../../src/kv/state/api-tokens.ts';
 import { addUser, change, enabled, wrapped } from '../auth/support.ts';

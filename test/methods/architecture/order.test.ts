@@ -27,7 +27,7 @@ const orders: Readonly<Record<string, Order>> = {
     ['slot'],
     ['damage'],
     ['service'],
-    ['replica'],
+    ['member'],
     ['leases'],
     ['upkeep'],
     ['peers'],
@@ -142,7 +142,7 @@ describe.each(Object.entries(orders))('src/%s', (folder, order) => {
 });
 
 it.each([
-  ['node-do', 'local-member.ts', `import { Replica } from './replica/replica.ts';`],
+  ['node-do', 'local-member.ts', `import { RunningMember } from './member/running-member.ts';`],
   ['node-do', 'queues/reads.ts', `import type { Sql } from '../storage/do-sql.ts';`],
   ['node-do', 'slot/slot.ts', `import { RaftNode } from '../raft-node.ts';`],
   ['control', 'tenants/delete.ts', `import { x } from '../restore/load.ts';`],

@@ -12,10 +12,10 @@ import { Random } from '../../support/random.ts';
 import { decode, encode, memberAt, memberNames, renamings } from './codec.ts';
 import {
   coreOf,
+  type ExploredMember,
   type Input,
   memberCodec,
   proposing,
-  type RunningMember,
   restarted,
 } from './member.ts';
 import { Model } from './model.ts';
@@ -101,16 +101,16 @@ function choose(group: Group, name: MemberId, kind: number, readId: number): Cho
   return { input: voidInput((core) => core.tick(0)), act: () => group.tick(name) };
 }
 
-function livingOf(group: Group, name: MemberId): RunningMember {
+function livingOf(group: Group, name: MemberId): ExploredMember {
   const { core, bootSaved } = group.instance(name);
   return { type: 'living', founding: group.configuration, bootSaved, state: stateOf(core) };
 }
 
-function codeOf(living: RunningMember, now: number): string {
+function codeOf(living: ExploredMember, now: number): string {
   return encode(memberCodec, living, renamings[0], now);
 }
 
-function readBack(living: RunningMember, now: number): RunningMember {
+function readBack(living: ExploredMember, now: number): ExploredMember {
   const copy = decode(memberCodec, codeOf(living, now));
   if (copy.type === 'gone') throw new Error('it is living');
   return copy;

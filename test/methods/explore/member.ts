@@ -27,7 +27,7 @@ export interface RemovedMember {
   readonly self: MemberId;
 }
 
-export interface RunningMember {
+export interface ExploredMember {
   readonly type: 'living';
   readonly founding: Configuration;
   /** This instance's boot number is durable. It is written with the first message. */
@@ -36,7 +36,7 @@ export interface RunningMember {
   readonly state: State;
 }
 
-export type Member = RemovedMember | RunningMember;
+export type Member = RemovedMember | ExploredMember;
 
 /** Needs the time that it was taken at: encode(memberCodec, member, renaming, state.now). */
 export const memberCodec: Codec<Member> = union<Member>({
@@ -88,7 +88,7 @@ export function coreOf(state: State): RaftCore {
 }
 
 /** Restarts the member from its durable state. */
-export function restarted({ founding, bootSaved, state }: RunningMember): RunningMember {
+export function restarted({ founding, bootSaved, state }: ExploredMember): ExploredMember {
   const entries = fields.entriesOf(state.log);
   const configurations = [{ index: 0, configuration: founding }];
   for (const { index, payload } of entries)
@@ -129,7 +129,7 @@ export function nextTime(state: State): number | null {
 }
 
 /** Changes `living.state`; throws a Violation, or the core's own error. */
-export function takeTurn(living: RunningMember, input: Input): Turn {
+export function takeTurn(living: ExploredMember, input: Input): Turn {
   const { state, founding } = living;
   const core = coreOf(state);
   const before = { ...state, role: state.role.type, log: fields.entriesOf(state.log) };

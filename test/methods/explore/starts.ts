@@ -12,7 +12,7 @@ import { Random } from '../../support/random.ts';
 import { memberNames } from './codec.ts';
 import { random, settings } from './fields.ts';
 import type { CommittedEntry, History } from './history.ts';
-import type { RunningMember } from './member.ts';
+import type { ExploredMember } from './member.ts';
 import type { Model } from './model.ts';
 import type { Scope } from './scope.ts';
 import type { World } from './world.ts';
@@ -198,7 +198,7 @@ export function worldOf(model: Model, group: Group): World {
     const now = Math.max(state.now, Math.min(group.now, core.nextDeadline() ?? group.now));
     state.now = now;
     const founding = group.configuration;
-    const living: RunningMember = { type: 'living', founding, bootSaved, state };
+    const living: ExploredMember = { type: 'living', founding, bootSaved, state };
     return model.members.numberOf(living, now);
   });
   return {

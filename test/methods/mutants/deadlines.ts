@@ -95,7 +95,7 @@ export const deadlineMutants: readonly Mutant[] = [
   },
   {
     bug: 'a deadline sets no alarm',
-    within: 'Leases.alarmAt',
+    within: 'LeaseKeeper.alarmAt',
     find: 'this.keys.alarmAt()',
     replace: 'null',
     foundBy: 'sweeps without a request',

@@ -225,7 +225,7 @@ const bugs: readonly Omit<Mutant, 'rule'>[] = [
   {
     bug: 'recovery from a lost quorum turns leases off',
     within: 'recoverAlone',
-    find: 'replica.core.configuration.readLeaseMs',
+    find: 'member.core.configuration.readLeaseMs',
     replace: '0',
     foundBy: 'recovery from a lost quorum keeps leases on',
   },

@@ -14,7 +14,7 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a key that was read is not compared',
-    within: 'Attempt.stored',
+    within: 'TransactionAttempt.stored',
     find: 'this.reads.keys.set(id, item?.mod_revision ?? 0)',
     replace: 'if (!item) this.reads.keys.set(id, 0)',
     foundBy: simulation,
@@ -28,14 +28,14 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a listed key is not compared',
-    within: 'Attempt.list',
+    within: 'TransactionAttempt.list',
     find: 'this.reads.keys.set(id, item.mod_revision);',
     replace: '',
     foundBy: conflicts,
   },
   {
     bug: 'a listed range is not compared',
-    within: 'Attempt.list',
+    within: 'TransactionAttempt.list',
     find: 'this.reads.ranges.set(',
     replace: 'void (',
     foundBy: simulation,
@@ -49,7 +49,7 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a list ignores the buffered writes',
-    within: 'Attempt.list',
+    within: 'TransactionAttempt.list',
     find: 'if (includes(bounds, id)) written',
     replace: 'if (false) written',
     foundBy: simulation,
@@ -70,14 +70,14 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a list that is shorter than its limit covers only its items',
-    within: 'Attempt.list',
+    within: 'TransactionAttempt.list',
     find: 'entries[limit - 1]',
     replace: 'entries.at(-1)',
     foundBy: conflicts,
   },
   {
     bug: 'a long list is truncated',
-    within: 'Attempt.list',
+    within: 'TransactionAttempt.list',
     find: 'else if (page.more)',
     replace: 'else if (false)',
     foundBy: 'a list is never truncated',
@@ -133,7 +133,7 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a pending read does not stop the commit',
-    within: 'Attempt.run',
+    within: 'TransactionAttempt.run',
     find: 'this.pendingReads > 0',
     replace: 'false',
     foundBy: 'a forgotten await of',

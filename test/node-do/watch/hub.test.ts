@@ -3,7 +3,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
 import { WatchAttachmentSchema } from '../../../src/api/gen/watch_pb.js';
 import { skippedRevisions } from '../../../src/api/limits.ts';
-import { currentRulesVersion } from '../../../src/kv/common/batch.ts';
+import { currentRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { firstCommands } from '../../../src/node-do/storage/recovery.ts';
 import { bytes, compact, del, Machine, set, txn } from '../../kv/support.ts';
 import { eventText, type FakeSocket, received, TestHub } from '../../sim/watch/hub-client.ts';

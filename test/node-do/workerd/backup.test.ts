@@ -1,10 +1,10 @@
 /** Snapshots and restoring in the real runtime, through the APIs. */
 import { env, runInDurableObject, SELF } from 'cloudflare:test';
 import { describe, expect, it } from 'vitest';
-import type { RaftNode } from '../../../src/node-do/raft-node.ts';
+import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 import { crash, evict } from '../../support/instances.ts';
 
-const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNode> }).RAFT_NODE;
+const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNodeBase> }).RAFT_NODE;
 
 const url = (tenant: string, path: string) => `http://quorate/t/${tenant}/${path}`;
 

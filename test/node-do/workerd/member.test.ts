@@ -6,12 +6,12 @@ import { MemberRequestSchema } from '../../../src/api/gen/member_pb.js';
 import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
 import type { Platform } from '../../../src/node-do/platform.ts';
-import type { RaftNode } from '../../../src/node-do/raft-node.ts';
+import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 import { crash, evict } from '../../support/instances.ts';
 import { waits } from '../../support/waits.ts';
 
 interface TestEnv {
-  readonly RAFT_NODE: DurableObjectNamespace<RaftNode>;
+  readonly RAFT_NODE: DurableObjectNamespace<RaftNodeBase>;
 }
 
 const namespace = (env as unknown as TestEnv).RAFT_NODE;
@@ -132,7 +132,7 @@ describe('a group in workerd', () => {
     await put('halfway', 'a', '1');
     await waitUntilIdle('halfway');
     await runInDurableObject(stubOf('halfway', 2), (node) => {
-      const { sql } = (node as unknown as { member: { platform: Platform } }).member.platform;
+      const { sql } = (node as unknown as { slot: { platform: Platform } }).slot.platform;
       const run = sql.run.bind(sql);
       sql.run = (query, ...bindings) => {
         run(query, ...bindings);
@@ -160,7 +160,7 @@ describe('a group in workerd', () => {
   it('sets an alarm again that it could not handle, and does not throw (consensus-rules.md 14)', async () => {
     await put('alarm', 'a', '1');
     await runInDurableObject(stubOf('alarm', 1), async (node, { storage }) => {
-      const { member } = node as unknown as { member: { onAlarm(): void } };
+      const { slot: member } = node as unknown as { slot: { onAlarm(): void } };
       member.onAlarm = () => {
         throw new Error('a fault in the handler');
       };

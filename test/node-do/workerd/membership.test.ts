@@ -10,10 +10,10 @@ import {
 } from '../../../src/api/gen/member_pb.js';
 import { RangeRequestSchema, RangeResponseSchema } from '../../../src/api/gen/rpc_pb.js';
 import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
-import type { RaftNode } from '../../../src/node-do/raft-node.ts';
+import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 import { evict } from '../../support/instances.ts';
 
-const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNode> }).RAFT_NODE;
+const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNodeBase> }).RAFT_NODE;
 
 const stubOf = (tenant: string, slot: number) =>
   namespace.get(namespace.idFromName(memberName(tenant, slot)));

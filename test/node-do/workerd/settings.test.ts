@@ -1,10 +1,10 @@
 import { createExecutionContext, env, runInDurableObject } from 'cloudflare:test';
 import { expect, it } from 'vitest';
 import { configOf } from '../../../src/api/config.ts';
-import { RaftNode, type RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
+import { RaftNodeBase, type RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
 import { DiskDoor, KV, PeerDoor } from '../../../src/worker.ts';
 
-class Inspected extends RaftNode {
+class Inspected extends RaftNodeBase {
   readonly variables = this.env;
   readonly config = () => configOf(this.currentEnv());
 }

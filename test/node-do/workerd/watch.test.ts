@@ -12,10 +12,10 @@ import {
 } from '../../../src/api/gen/watch_pb.js';
 import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
 import { decodePong, watchPing } from '../../../src/api/wire/watch-protocols.ts';
-import type { RaftNode } from '../../../src/node-do/raft-node.ts';
+import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 
 interface TestEnv {
-  readonly RAFT_NODE: DurableObjectNamespace<RaftNode>;
+  readonly RAFT_NODE: DurableObjectNamespace<RaftNodeBase>;
 }
 
 const namespace = (env as unknown as TestEnv).RAFT_NODE;

@@ -1,6 +1,6 @@
 /** History on /v1: listing changes, reading by timestamp, and reverting. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { historyRulesVersion } from '../../../src/kv/common/batch.ts';
+import { historyRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../../src/node-do/platform.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { bytes, compact, del, put, set } from '../../kv/support.ts';

@@ -10,7 +10,7 @@ import { tenantKey } from '../../../src/control/registry.ts';
 import { parseRecord, retiredKey, type TenantRecord } from '../../../src/control/rows/record.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
-import { type Route, replicaOf, type Sites } from './sites.ts';
+import { type Route, runningMemberOf, type Sites } from './sites.ts';
 
 /** `order` sorts the moments within one millisecond too. */
 export interface Moment {
@@ -135,7 +135,7 @@ export class Ledger {
 
   private followRegistry(): void {
     for (const instance of this.fleet.group(systemTenant).running) {
-      const machine = replicaOf(instance)?.machine;
+      const machine = runningMemberOf(instance)?.machine;
       while (machine && machine.revision > this.registryRevision) {
         // A recovery skips at least a million revisions, and compacts the history.
         const hasJumped = machine.revision - this.registryRevision > 500_000;

@@ -6,26 +6,26 @@ import { allMembers, hasQuorum } from '../../../src/raft/configuration.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Run } from './run.ts';
 import { sourceOf } from './safety.ts';
-import { replicaOf } from './sites.ts';
+import { runningMemberOf } from './sites.ts';
 
 /** The running members, with the most advanced one first. Those of a group that a recovery gave up do not count. */
 export function membersOf(group: Cluster) {
   const all = group.slots
     .filter((slot) => !group.sql(slot).unreadable && StateMachine.exists(group.sql(slot)))
     .flatMap((slot) => {
-      const replica = replicaOf(group.instance(slot));
-      return replica ? { ...group.status(slot), replica } : [];
+      const running = runningMemberOf(group.instance(slot));
+      return running ? { ...group.status(slot), running } : [];
     });
-  const givenUp = all.flatMap(({ replica }) => replica.birth.givenUp);
+  const givenUp = all.flatMap(({ running }) => running.birth.givenUp);
   return all
-    .filter(({ replica }) => !givenUp.includes(replica.birth.groupId))
+    .filter(({ running }) => !givenUp.includes(running.birth.groupId))
     .sort((a, b) => b.commitIndex - a.commitIndex || b.lastIndex - a.lastIndex);
 }
 
 /** The slots of the voters and learners. */
 export function slotsOf(group: Cluster): number[] {
   const [newest] = membersOf(group);
-  return newest ? allMembers(newest.replica.core.configuration).map(slotOf) : [];
+  return newest ? allMembers(newest.running.core.configuration).map(slotOf) : [];
 }
 
 export function leaderOf(group: Cluster): number | undefined {
@@ -38,8 +38,8 @@ const newestAtHarm = new WeakMap<Cluster, ReturnType<typeof viewOf>>();
 function viewOf(group: Cluster) {
   const [newest] = membersOf(group);
   if (!newest) return undefined;
-  const { groupId, commitIndex, replica } = newest;
-  return { groupId, commitIndex, configuration: replica.core.configuration };
+  const { groupId, commitIndex, running } = newest;
+  return { groupId, commitIndex, configuration: running.core.configuration };
 }
 
 function newestViewOf(group: Cluster) {
@@ -56,7 +56,7 @@ export function recordHarm({ harmed }: Pick<Run, 'harmed'>, group: Cluster, slot
   if (member)
     harmed.set(
       group.tenant,
-      (harmed.get(group.tenant) ?? new Set<string>()).add(member.replica.self),
+      (harmed.get(group.tenant) ?? new Set<string>()).add(member.running.self),
     );
 }
 
@@ -76,7 +76,7 @@ export function hasSoundMajority(
 export function needsOperator(run: Run, id: string): boolean {
   const group = run.fleet.group(id);
   const hasAlarm = () =>
-    membersOf(group).some(({ replica }) => replica.machine.alarms.isRaised(AlarmType.CORRUPT));
+    membersOf(group).some(({ running }) => running.machine.alarms.isRaised(AlarmType.CORRUPT));
   return !hasSoundMajority(run, group) || (wasFalsified(run, id) && hasAlarm());
 }
 

@@ -49,7 +49,7 @@ import { rebuildState } from '../../../src/control/rebuild/cluster.ts';
 import { checkFounding } from '../../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
-import { Batches } from '../../../src/group/batches.ts';
+import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Founding, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
@@ -106,14 +106,14 @@ export class Route {
 
 /** A request in a batch makes no call of its own. Returns a function that stops recording such requests. */
 export function recordBatchedRoutes(): () => void {
-  const { add } = Batches.prototype;
-  Batches.prototype.add = function (request, keep) {
+  const { add } = MemberBatches.prototype;
+  MemberBatches.prototype.add = function (request, keep) {
     const { env, tenant } = request.to;
     (env as { route?: Route }).route?.add(tenant, memberPaths.client);
     return add.call(this, request, keep);
   };
   return () => {
-    Batches.prototype.add = add;
+    MemberBatches.prototype.add = add;
   };
 }
 
@@ -132,8 +132,8 @@ const connectionMs = 3 * minute;
 const app = createRouter();
 const running = new AsyncLocalStorage<Isolate | undefined>();
 
-export const replicaOf = ({ member }: Instance) =>
-  (member as unknown as { state: SlotState }).state.replica;
+export const runningMemberOf = ({ member }: Instance) =>
+  (member as unknown as { state: SlotState }).state.member;
 
 /** An abandoned restore leaves tables, but neither a member nor any rows of its snapshot. */
 export function holdsData(group: Cluster, slot: number): boolean {

@@ -5,7 +5,7 @@
  * Events of an instance go to both oracles. Events of a core go only to the oracle of its own
  * group.
  */
-import type { Replica } from '../../../src/node-do/replica/replica.ts';
+import type { RunningMember } from '../../../src/node-do/member/running-member.ts';
 import type { RaftCore } from '../../../src/raft/core.ts';
 import type { Effects, MemberId, Message } from '../../../src/raft/types.ts';
 import { Oracle } from './oracle.ts';
@@ -149,7 +149,7 @@ export class Groups implements CoreObserver {
 /** Returns the group ID in the instance's birth record. */
 export function groupIdOf({ member }: Instance): string | null {
   const { identity } = (
-    member as unknown as { state: { identity: { birth: Replica['birth'] | null } | null } }
+    member as unknown as { state: { identity: { birth: RunningMember['birth'] | null } | null } }
   ).state;
   return identity?.birth?.groupId ?? null;
 }

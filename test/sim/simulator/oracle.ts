@@ -8,8 +8,8 @@
 import { skippedRevisions } from '../../../src/api/limits.ts';
 import { rulesVersionOf } from '../../../src/kv/common/batch.ts';
 import { memberId, slotOf } from '../../../src/node-do/ids.ts';
+import type { RunningMember } from '../../../src/node-do/member/running-member.ts';
 import type { CodeVersion } from '../../../src/node-do/platform.ts';
-import type { Replica } from '../../../src/node-do/replica/replica.ts';
 import { endOfLog } from '../../../src/node-do/storage/log-rows.ts';
 import { allMembers, hasQuorum, withReadLease } from '../../../src/raft/configuration.ts';
 import type { RaftCore } from '../../../src/raft/core.ts';
@@ -922,8 +922,8 @@ function dataAt(core: RaftCore, index: LogIndex): Uint8Array {
   return entry?.payload.type === 'data' ? entry.payload.data : new Uint8Array();
 }
 
-export function groupOf({ member }: Pick<Instance, 'member'>): Replica | null {
-  return (member as unknown as { state: { replica: Replica | null } }).state.replica;
+export function groupOf({ member }: Pick<Instance, 'member'>): RunningMember | null {
+  return (member as unknown as { state: { member: RunningMember | null } }).state.member;
 }
 
 function needsWrite(effects: Effects, applies: boolean): boolean {

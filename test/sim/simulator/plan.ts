@@ -5,9 +5,9 @@
  * A decision that is impossible when its time comes (no leader to transfer from, a slot that must
  * not be lost) is skipped. The run counts the decisions that were carried out.
  */
-import { currentRulesVersion } from '../../../src/kv/common/batch.ts';
+import { currentRulesVersion } from '../../../src/kv/common/rules-versions.ts';
+import type { Tuning } from '../../../src/node-do/member/host.ts';
 import type { CodeVersion } from '../../../src/node-do/platform.ts';
-import type { Tuning } from '../../../src/node-do/replica/host.ts';
 import { Random } from '../../support/random.ts';
 import { regressions } from '../regressions.ts';
 import { type Odds, oddsOf } from './odds.ts';

@@ -4,8 +4,9 @@
  * The real code runs unchanged. This file wraps five methods once, and notifies the current
  * observer.
  */
+
+import { RestartBarrier } from '../../../src/node-do/member/restart-barrier.ts';
 import { LocalReads } from '../../../src/node-do/queues/local-reads.ts';
-import { RestartBarrier } from '../../../src/node-do/replica/restart-barrier.ts';
 import { RaftCore } from '../../../src/raft/core.ts';
 import type { Effects, Message } from '../../../src/raft/types.ts';
 

@@ -15,7 +15,7 @@ import type { Simulation } from './simulation.ts';
 const hourMs = 3_600_000;
 /** After this time the repair alarm has reached its longest interval. */
 const settlesWithinMs = hourMs + 600_000;
-/** The longest pause of a member before it tries to write again (replica/write-guard.ts). */
+/** The longest pause of a member before it tries to write again (member/write-guard.ts). */
 const writesAgainWithinMs = 300_000;
 /**
  * Calls per member in an idle hour. Each repair alarm costs more if checks of a distant leader time

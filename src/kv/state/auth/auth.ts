@@ -11,7 +11,7 @@ import {
   UserRecordSchema,
 } from '../../../api/gen/auth_records_pb.js';
 import type { AuthChange } from '../../../api/gen/command_pb.js';
-import { sizeLimitRulesVersion } from '../../common/batch.ts';
+import { sizeLimitRulesVersion } from '../../common/rules-versions.ts';
 import type { Progress } from '../../storage/schema.ts';
 import { type Kind, kinds, type Records, type StateRecord, workOf } from '../records.ts';
 import { type Grants, grantsOf } from './grants.ts';

@@ -5,7 +5,7 @@
  * one turn when a role is deleted. Because of these limits, the quota does not have to count them.
  */
 import type { AuthChange } from '../../../api/gen/command_pb.js';
-import { sizeLimitRulesVersion } from '../../common/batch.ts';
+import { sizeLimitRulesVersion } from '../../common/rules-versions.ts';
 import type { Progress } from '../../storage/schema.ts';
 import { kinds, type Records } from '../records.ts';
 

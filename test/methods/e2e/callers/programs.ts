@@ -7,7 +7,7 @@ import { quorateProvider } from '../../../../src/client/entries/openfeature.ts';
 import { fixedWindow, rateLimiter } from '../../../../src/client/entries/rate-limit.ts';
 import { quorateDriver } from '../../../../src/client/entries/unstorage.ts';
 import { type Client, connect } from '../../../../src/client/index.ts';
-import { Batches } from '../../../../src/group/batches.ts';
+import { MemberBatches } from '../../../../src/group/batches.ts';
 import { memberStub } from '../../../../src/group/post.ts';
 import { openStore } from '../../../../src/store.ts';
 import { type Caller, call, env, reset, until } from '../../../support/callers/worker.ts';
@@ -171,7 +171,10 @@ let joined = 0;
 
 /** Keeps the next batch open until it has three requests, so that no race decides who sends it. */
 function holdBatch(): void {
-  const prototype = Batches.prototype as unknown as Record<string, (...all: unknown[]) => unknown>;
+  const prototype = MemberBatches.prototype as unknown as Record<
+    string,
+    (...all: unknown[]) => unknown
+  >;
   const { add, gather } = prototype;
   prototype.add = function (...all) {
     joined += 1;

@@ -1,4 +1,4 @@
-/** Connects a replica to its watch hub. */
+/** Connects a member to its watch hub. */
 import { encodePong } from '../../api/wire/watch-protocols.ts';
 import type { Component } from '../component.ts';
 import { numericId, slotOf } from '../ids.ts';

@@ -4,17 +4,17 @@
  */
 import type { RaftCore } from '../../raft/core.ts';
 import type { Component } from '../component.ts';
-import type { Leases } from '../leases/leases.ts';
+import type { LeaseKeeper } from '../leases/leases.ts';
 import type { Peers } from '../peers/peers.ts';
 import type { Clock, Network } from '../platform.ts';
 import type { Roster } from '../roster.ts';
-import { type Alarms, earliest } from '../upkeep/alarms.ts';
+import { type AlarmScheduler, earliest } from '../upkeep/alarms.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
 
 interface Member {
   readonly core: RaftCore;
   readonly roster: Roster;
-  readonly leases: Leases;
+  readonly leases: LeaseKeeper;
   readonly peers: Peers;
   readonly refusal: WriteRefusal | null;
 }
@@ -34,14 +34,14 @@ export class Schedule {
   private readonly platform: Clock & Network;
   private readonly member: Member;
   private readonly components: readonly Component[];
-  private readonly alarms: Alarms;
+  private readonly alarms: AlarmScheduler;
   private readonly checks: readonly Check[];
 
   constructor(
     platform: Clock & Network,
     member: Member,
     components: readonly Component[],
-    alarms: Alarms,
+    alarms: AlarmScheduler,
     checks: readonly Check[],
   ) {
     this.platform = platform;

@@ -28,7 +28,7 @@ const stepBytes = 1024 * 1024;
 const framingBytes = 4;
 const eventTag = tagOf(MigratedEventsSchema.field.events);
 
-export class Replica {
+export class MigratedCopy {
   readonly target: Target;
   state: MigrationState;
   private readonly clusterId: bigint;

@@ -1,4 +1,4 @@
-/** The interface between a replica and the slot that hosts it. */
+/** The interface between a member and the slot that hosts it. */
 import type { Settings } from '../../raft/settings.ts';
 import type { Counters } from '../counters.ts';
 import type { LocalMember } from '../local-member.ts';
@@ -20,8 +20,8 @@ export interface Tuning {
   readonly exactRowsMax?: number;
 }
 
-/** The services that a replica needs from its slot. */
-export interface ReplicaHost {
+/** The services that a member needs from its slot. */
+export interface MemberHost {
   readonly platform: Platform;
   readonly counters: Counters;
   readonly code: CodeVersion;
@@ -30,7 +30,7 @@ export interface ReplicaHost {
   writeTombstone(member: LocalMember, reason: RemovalReason): void;
   /** Called when the member has stopped, and its tombstone is written. */
   onRemoved(): void;
-  /** Loads a new replica from disk, because the storage has refused a write (write-guard.ts). */
+  /** Loads the member from disk again, because the storage has refused a write (write-guard.ts). */
   reload(previous: Predecessor): void;
   /** Stops the member permanently, because its data is wrong (damage/damaged-slot.ts). */
   stopAsDamaged(reason: string): void;

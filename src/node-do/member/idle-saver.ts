@@ -90,7 +90,7 @@ export class IdleSaver {
         else if (this.isSaveDue) this.attempt(() => this.storage.saveForIdle());
         else if (this.isNoteDue) this.saveNote();
       })
-      // The replica has already handled a refused write.
+      // The member has already handled a refused write.
       .catch(() => {});
   }
 

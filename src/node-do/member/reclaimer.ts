@@ -10,7 +10,7 @@ import { AlarmRequest_AlarmAction, AlarmType } from '../../api/gen/maintenance_p
 import { onceKeptMs, onceRepeatedMs } from '../../api/limits.ts';
 import { asCaller } from '../../kv/access/caller-envelope.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
-import { reclaimRulesVersion } from '../../kv/common/batch.ts';
+import { reclaimRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Component } from '../component.ts';
 import type { KeyExpiry } from '../leases/key-expiry.ts';

@@ -11,7 +11,7 @@
 import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
 import { CacheAccount } from '../../api/memory/account.ts';
 import type { Needs } from '../../kv/access/needs.ts';
-import { reclaimRulesVersion } from '../../kv/common/batch.ts';
+import { reclaimRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { RaftCore } from '../../raft/core.ts';
@@ -20,7 +20,7 @@ import type { Configuration, MemberId, Message } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
 import type { Counters } from '../counters.ts';
 import { memberId } from '../ids.ts';
-import { Leases } from '../leases/leases.ts';
+import { LeaseKeeper } from '../leases/leases.ts';
 import type { CommandOrigin, LocalMember, ProposeOutcome, ReadOutcome } from '../local-member.ts';
 import type { Peers } from '../peers/peers.ts';
 import { Slowness } from '../peers/slowness.ts';
@@ -34,7 +34,7 @@ import { Conditions, Waiters } from '../queues/waiting.ts';
 import { Roster } from '../roster.ts';
 import type { Identity } from '../storage/identity.ts';
 import { MemberStorage } from '../storage/member-storage.ts';
-import { Alarms } from '../upkeep/alarms.ts';
+import { AlarmScheduler } from '../upkeep/alarms.ts';
 import { AutoCompaction } from '../upkeep/auto-compaction.ts';
 import type { Backups } from '../upkeep/backups.ts';
 import { Compactor } from '../upkeep/compactor.ts';
@@ -51,9 +51,9 @@ import { UnresponsiveVoters } from '../upkeep/unresponsive-voters.ts';
 import { UsageReports } from '../upkeep/usage.ts';
 import { WatchHub } from '../watch/hub.ts';
 import type { WriteRefusal } from '../write-refusals.ts';
-import { Batches } from './batches.ts';
+import { BatchFlusher } from './batches.ts';
 import { EffectRunner } from './effects.ts';
-import type { RemovalReason, ReplicaHost } from './host.ts';
+import type { MemberHost, RemovalReason } from './host.ts';
 import { IdleSaver } from './idle-saver.ts';
 import { LeaderTracker } from './leader-tracker.ts';
 import { LogCompactor } from './log-compactor.ts';
@@ -71,7 +71,7 @@ import { type Predecessor, WriteGuard } from './write-guard.ts';
  */
 const replyWaitMs = 1_000;
 
-export class Replica implements LocalMember {
+export class RunningMember implements LocalMember {
   readonly self: MemberId;
   readonly birth: BirthRecord;
   readonly boot: number;
@@ -85,12 +85,12 @@ export class Replica implements LocalMember {
   readonly hashing: Hashing;
   readonly hashCheck: HashCheck;
   readonly backups: Backups;
-  readonly leases: Leases;
+  readonly leases: LeaseKeeper;
   readonly reclaimer: Reclaimer;
   readonly meter: Meter;
   readonly tokenUse: TokenUse;
   readonly restartBarrier: RestartBarrier;
-  private readonly host: ReplicaHost;
+  private readonly host: MemberHost;
   private readonly platform: Platform;
   private readonly storage: MemberStorage;
   private readonly messages: Messages;
@@ -101,8 +101,8 @@ export class Replica implements LocalMember {
   private readonly conditions = new Conditions(this.waiters);
   private readonly requests: Requests;
   private readonly localReads: LocalReads;
-  private readonly batches: Batches;
-  private readonly alarms: Alarms;
+  private readonly batches: BatchFlusher;
+  private readonly alarms: AlarmScheduler;
   private readonly removedMembers: RemovedMembers;
   private readonly jobs: DueJobs;
   /** These run after each turn, in this order. */
@@ -115,7 +115,7 @@ export class Replica implements LocalMember {
   private readonly effects: EffectRunner;
   private readonly leaderTracker: LeaderTracker;
   private readonly guard: WriteGuard;
-  /** A replica is replaced when the storage has refused a write (write-guard.ts). */
+  /** This object is replaced when the storage has refused a write (write-guard.ts). */
   private phase: 'running' | 'stopped' | 'replaced' = 'running';
   /** Whether a request has been queued, and the turn for it has not run yet. */
   private isTurnScheduled = false;
@@ -126,7 +126,7 @@ export class Replica implements LocalMember {
   private continuation: Continuation;
 
   constructor(
-    host: ReplicaHost,
+    host: MemberHost,
     identity: Identity,
     birth: BirthRecord,
     predecessor: Predecessor | null = null,
@@ -174,13 +174,13 @@ export class Replica implements LocalMember {
     this.jobs = new DueJobs(platform, this);
     this.usageReports = new UsageReports(platform, this);
     const checks = [this.removedMembers, this.jobs, this.usageReports];
-    this.alarms = new Alarms(platform, identity.plan, firstCheckAt(checks));
+    this.alarms = new AlarmScheduler(platform, identity.plan, firstCheckAt(checks));
     this.requests = new Requests(this, platform, counters, { waiters, proposals, reads });
     this.localReads = new LocalReads(platform, this);
-    this.batches = new Batches(this, platform, proposals, reads);
+    this.batches = new BatchFlusher(this, platform, proposals, reads);
     const { alarms, requests } = this;
     const dependencies = { peers, alarms, proposals, requests };
-    this.leases = new Leases(platform, this, dependencies, tuning.exactRowsMax);
+    this.leases = new LeaseKeeper(platform, this, dependencies, tuning.exactRowsMax);
     const autoCompaction = new AutoCompaction(platform, this, proposals);
     this.reclaimer = new Reclaimer(platform, this, this.leases.keys, autoCompaction);
     this.effects = new EffectRunner(this, {
@@ -276,7 +276,7 @@ export class Replica implements LocalMember {
   }
 
   catchUp(): void {
-    // A storage that refuses writes would refuse this one too, and stop the next replica.
+    // A storage that refuses writes would refuse this one too, and stop this object's successor.
     if (this.guard.hasRefused || this.core.appliedIndex === this.core.commitIndex) return;
     this.isCatchingUp = true;
     this.runEmptyTurn();
@@ -489,7 +489,7 @@ export class Replica implements LocalMember {
     return this.attempt(() => this.runTurn(input, replyTo)) ?? [];
   }
 
-  /** Returns undefined if the storage has refused a write, and another replica has taken over. */
+  /** Returns undefined if the storage has refused a write, and a successor of this object has taken over. */
   private attempt<T>(work: () => T): T | undefined {
     try {
       return work();
@@ -506,7 +506,7 @@ export class Replica implements LocalMember {
   }
 
   /**
-   * Stops this replica and lets another take over, because the storage has refused a write
+   * Stops this object and lets a new one take over, because the storage has refused a write
    * (write-guard.ts).
    */
   reloadAfterRefusal(refusal: WriteRefusal): void {

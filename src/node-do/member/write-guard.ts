@@ -2,8 +2,8 @@
  * Handles a storage that refuses writes, possibly for hours, while it can still be read
  * (write-refusals.ts).
  *
- * A failed transaction leaves a replica's memory ahead of the disk. So a new replica is loaded from
- * disk, within the same instance, because a new boot number could not be saved. The new replica is
+ * A failed transaction leaves a member's memory ahead of the disk. So a new `RunningMember` is loaded from
+ * disk, within the same instance, because a new boot number could not be saved. The new object is
  * read-only for a while, and then its next turn tries to write.
  */
 import type { Continuation } from '../../raft/state.ts';
@@ -21,7 +21,7 @@ interface Refusal {
   readonly waitMs: number;
 }
 
-/** The state that a replica passes to the one that replaces it. */
+/** The state that a `RunningMember` passes to the one that replaces it. */
 export interface Predecessor extends Refusal {
   /** The core's state as of the last turn whose effects were carried out. */
   readonly core: Continuation;
@@ -42,18 +42,18 @@ export type StorageState =
 
 const writable: StorageState = { kind: 'writable' };
 
-interface GuardedReplica {
+interface GuardedMember {
   readonly isStopped: boolean;
   reloadAfterRefusal(refusal: WriteRefusal): void;
 }
 
 export class WriteGuard {
-  /** The platform for the replica's components, through which the guard sees their writes. */
+  /** The platform for the member's components, through which the guard sees their writes. */
   readonly platform: Platform;
   /** Null once a write has succeeded. */
   private lastRefusal: Refusal | null;
 
-  constructor(platform: Platform, replica: GuardedReplica, lastRefusal: Refusal | null) {
+  constructor(platform: Platform, member: GuardedMember, lastRefusal: Refusal | null) {
     this.lastRefusal = lastRefusal;
     const attempt = (write: () => void) => {
       try {
@@ -61,7 +61,7 @@ export class WriteGuard {
         if (!this.refusal) this.lastRefusal = null;
       } catch (error) {
         const refusal = writeRefusal(error);
-        if (refusal && !replica.isStopped) replica.reloadAfterRefusal(refusal);
+        if (refusal && !member.isStopped) member.reloadAfterRefusal(refusal);
         throw error;
       }
     };
@@ -75,9 +75,9 @@ export class WriteGuard {
       },
       // No alarm can be set, so nothing may wait for one.
       depth: () => (this.refusal ? 0 : platform.depth()),
-      // A stopped replica must not abort the instance, because its successor continues in it.
+      // A stopped object must not abort the instance, because its successor continues in it.
       abort: (reason) => {
-        if (!replica.isStopped) platform.abort(reason);
+        if (!member.isStopped) platform.abort(reason);
       },
     };
   }

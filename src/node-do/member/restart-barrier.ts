@@ -44,7 +44,7 @@ export class RestartBarrier {
     return true;
   }
 
-  /** The last entry that may have been served, or null if this replica has caught up with it. */
+  /** The last entry that may have been served, or null if this member has caught up with it. */
   get missing(): LogIndex | null {
     return this.isCaughtUp ? null : this.servedTo;
   }

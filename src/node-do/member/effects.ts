@@ -1,35 +1,35 @@
 /**
  * The middle of a turn: takes the core's effects, makes them durable, and passes on what has changed
- * to the core and the components. `Replica` sends the messages afterwards.
+ * to the core and the components. `RunningMember` sends the messages afterwards.
  */
-import { authRulesVersion } from '../../kv/common/batch.ts';
+import { authRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { StateMachine, UnsavedGrant } from '../../kv/state-machine.ts';
 import type { RaftCore } from '../../raft/core.ts';
 import { joinEffects } from '../../raft/effects.ts';
 import type { Effects, Entry } from '../../raft/types.ts';
 import { countCommand } from '../counters.ts';
-import type { Leases } from '../leases/leases.ts';
+import type { LeaseKeeper } from '../leases/leases.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import type { Proposals } from '../queues/proposals.ts';
 import type { Applied, ApplyListener, MemberStorage } from '../storage/member-storage.ts';
-import type { Alarms } from '../upkeep/alarms.ts';
+import type { AlarmScheduler } from '../upkeep/alarms.ts';
 import type { AutoCompaction } from '../upkeep/auto-compaction.ts';
 import type { RemovedMembers } from '../upkeep/removed-members.ts';
 import type { WatchHub } from '../watch/hub.ts';
-import type { Batches } from './batches.ts';
-import type { ReplicaHost } from './host.ts';
+import type { BatchFlusher } from './batches.ts';
+import type { MemberHost } from './host.ts';
 import { preferredMembers } from './setup.ts';
 
 interface Dependencies {
-  readonly host: ReplicaHost;
+  readonly host: MemberHost;
   readonly platform: Platform;
   readonly storage: MemberStorage;
-  readonly batches: Batches;
+  readonly batches: BatchFlusher;
   readonly proposals: Proposals;
-  readonly leases: Leases;
+  readonly leases: LeaseKeeper;
   readonly watches: WatchHub;
-  readonly alarms: Alarms;
+  readonly alarms: AlarmScheduler;
   readonly removedMembers: RemovedMembers;
   readonly autoCompaction: AutoCompaction;
 }
@@ -38,14 +38,14 @@ export class EffectRunner {
   private readonly member: LocalMember;
   private readonly core: RaftCore;
   private readonly machine: StateMachine;
-  private readonly host: ReplicaHost;
+  private readonly host: MemberHost;
   private readonly platform: Platform;
   private readonly storage: MemberStorage;
-  private readonly batches: Batches;
+  private readonly batches: BatchFlusher;
   private readonly proposals: Proposals;
-  private readonly leases: Leases;
+  private readonly leases: LeaseKeeper;
   private readonly watches: WatchHub;
-  private readonly alarms: Alarms;
+  private readonly alarms: AlarmScheduler;
   private readonly removedMembers: RemovedMembers;
   private readonly autoCompaction: AutoCompaction;
   /** The last term in which this instance voted for itself, to count elections. */

@@ -21,7 +21,7 @@ interface Member {
   readonly rules: number;
 }
 
-export class Batches implements Component {
+export class BatchFlusher implements Component {
   private readonly member: Member;
   private readonly platform: Clock;
   private readonly proposals: Proposals;

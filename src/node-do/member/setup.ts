@@ -1,4 +1,4 @@
-/** Creates the parts of a replica that need more than a constructor call. */
+/** Creates the parts of a member that need more than a constructor call. */
 import type { BirthRecord } from '../../api/gen/peer_pb.js';
 import { allMembers } from '../../raft/configuration.ts';
 import { RaftCore } from '../../raft/core.ts';
@@ -12,7 +12,7 @@ import type { CodeVersion, Platform } from '../platform.ts';
 import type { Identity } from '../storage/identity.ts';
 import type { MemberStorage } from '../storage/member-storage.ts';
 import { Backups } from '../upkeep/backups.ts';
-import type { ReplicaHost } from './host.ts';
+import type { MemberHost } from './host.ts';
 import type { Predecessor } from './write-guard.ts';
 
 /**
@@ -22,7 +22,7 @@ import type { Predecessor } from './write-guard.ts';
  */
 const unreachableAfterMs = 1_000;
 
-/** The replica under construction. `peers` is read only after it is complete. */
+/** The member under construction. `peers` is read only after it is complete. */
 interface CoreOwner {
   readonly self: MemberId;
   readonly boot: number;
@@ -33,7 +33,7 @@ interface CoreOwner {
 interface CoreSetup {
   readonly platform: Platform;
   readonly storage: MemberStorage;
-  readonly tuning: ReplicaHost['tuning'];
+  readonly tuning: MemberHost['tuning'];
   readonly identity: Identity;
   readonly predecessor: Predecessor | null;
   readonly isAwaited: () => boolean;

@@ -1,0 +1,82 @@
+/** The rules versions, and the first version that has each feature. */
+
+/**
+ * Version of everything that decides what an entry does to the state: semantics, limits, order.
+ * Raise it when the same entry would have another effect or result. Released stores hold entries of
+ * every version from 1 on, so each one stays.
+ */
+export const currentRulesVersion = 18; // Must stay below 128, to fit into one byte.
+
+/** The first rules with leases and idempotent commands. */
+export const leaseRulesVersion = 2;
+
+/** The first rules with users, and with commands of users. */
+export const authRulesVersion = 3;
+
+/** The first rules with alarms, and with names of members. */
+export const clusterRulesVersion = 4;
+
+/**
+ * The first rules that limit users and roles, that count the keys of a lease one by one, and that
+ * count large values which are read but not returned.
+ */
+export const sizeLimitRulesVersion = 5;
+
+/**
+ * The first rules that can raise the revision, and that revoke a lease completely or not at all.
+ */
+export const recoveryRulesVersion = 6;
+
+/** The first rules with API tokens. */
+export const tenantRulesVersion = 7;
+
+/** The first rules with an audit log. */
+export const auditRulesVersion = 8;
+
+/** The first rules with settings of the tenant. */
+export const settingsRulesVersion = 9;
+
+/**
+ * The first rules with settings that close a deleted tenant, and with a new quota that opens a full
+ * one.
+ */
+export const deletionRulesVersion = 10;
+
+/**
+ * The first rules in which transactions and settings changes can name their author for the audit
+ * log.
+ */
+export const operatorRulesVersion = 11;
+
+/** The first rules that keep the time and the author of each change. */
+export const historyRulesVersion = 12;
+
+/** The first rules that can revert keys. */
+export const revertRulesVersion = 13;
+
+/** The first rules with callers whom the platform's identity provider has named. */
+export const identityRulesVersion = 14;
+
+/**
+ * The first rules that can follow an etcd, and that report every write of a key in a revision as an event. A
+ * group adopts them only when a command needs them (node-do/peers/versions.ts).
+ */
+export const migrationRulesVersion = 15;
+
+/** The first rules with counters. A group also adopts these only when a command needs them. */
+export const counterRulesVersion = 16;
+
+/** The first rules with the commands that replace one group by another. */
+export const replacementRulesVersion = 16;
+
+/** Code that knows these rules makes commits wait for the holders of read leases. */
+export const readLeaseRulesVersion = 16;
+
+/** The first rules in which keys have deadlines. A group adopts them only when a command needs them. */
+export const deadlineRulesVersion = 17;
+
+/** The first rules that reclaim everything but live data. A group adopts them only when it needs them. */
+export const reclaimRulesVersion = 18;
+
+/** Code that knows these rules replays transactions and idempotent commands after a restart. */
+export const replayRulesVersion = 18;
