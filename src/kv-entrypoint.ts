@@ -23,7 +23,7 @@ import { connect } from './client/index.ts';
 import { warnOnce } from './client/warn.ts';
 import { moveOf } from './router/admin/old-kv.ts';
 import { fetchHandlerAt } from './router/entry.ts';
-import { confinedEnv, ignoringRevision, type RouterEnv } from './router/env.ts';
+import type { RouterEnv } from './router/env.ts';
 import { problem } from './router/routing/problems.ts';
 import { checkMove, movingNamespace } from './transfer/move/fallback.ts';
 
@@ -64,15 +64,16 @@ async function open(
   const { token, tenant, prefix = '', once } = propsOf(ctx);
   const name = tenant ?? defaultTenant;
   const isOpen = !token && configOf(env).kvTenants.includes(name);
-  const routed = isOpen ? confinedEnv(env, name) : env;
-  let next = namesAllKeys && !moveOf(env) ? ignoringRevision(routed) : routed;
-  function send(url: string, init: object | undefined, to: RouterEnv) {
+  const onlyTenant = isOpen ? name : undefined;
+  const move = moveOf(env);
+  let isFirst = true;
+  function send(url: string, init: object | undefined, ignoresRevision = false) {
     serve ??= fetchHandlerAt('');
-    return serve(new Request(url, init), to, ctx);
+    return serve(new Request(url, init), env, ctx, { onlyTenant, ignoresRevision });
   }
   async function fetch(url: string, init?: object) {
-    const response = await send(url, init, next);
-    next = routed;
+    const response = await send(url, init, isFirst && namesAllKeys && !move);
+    isFirst = false;
     if (response.status !== 401 || isOpen) return response;
     // The router's advice is for HTTP clients. The client appends the name of the prop.
     const reason = token
@@ -81,7 +82,6 @@ async function open(
     return problem('unauthenticated', `${reason}; create a token`);
   }
   const db = connect({ fetch }, { token, tenant });
-  const move = moveOf(env);
   if (
     move &&
     move.prefix !== prefix &&
@@ -98,10 +98,7 @@ async function open(
     hasPrefix && move.tenant === (token && !tenant ? tenantsByToken().get(token) : name);
   // The check has its own client, so that it does not take the mark of the call's first request.
   const check = checkMove(`${tenant ?? token}/${prefix}`, { prefix, isDestination }, () =>
-    connect(
-      { fetch: async (url: string, init?: object) => send(url, init, routed) },
-      { token, tenant },
-    ),
+    connect({ fetch: async (url: string, init?: object) => send(url, init) }, { token, tenant }),
   );
   if (check) ctx.waitUntil(check);
   if (!isDestination) return kvNamespace(db, { prefix, once });

@@ -17,12 +17,7 @@ import { perTick } from './api/util/per-tick.ts';
 import { cachedIdOf, idOf, registeredIdOf } from './control/tenants/names.ts';
 import { ownIdOf, unlessCreating } from './control/tenants/own.ts';
 import { serveAdmin } from './router/admin/table.ts';
-import {
-  hasCrossRequestPromises,
-  ignoringRevision,
-  type RouterEnv,
-  trustedEnv,
-} from './router/env.ts';
+import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from './router/env.ts';
 import { withInstantBody, withInstantText } from './router/http/in-memory.ts';
 import { type NamedSite, rawPath, rawQuery, siteOf } from './router/http/path.ts';
 import {
@@ -294,9 +289,7 @@ const ownSecret = 'store.ts';
 const storeEnvOf = perEnv((env: QuorateEnv) => ({
   ...withConfig(env, { apiToken: ownSecret, hasApiToken: true }),
   ticketSecret: configOf(env).apiToken,
-  isEmbedded: true,
 }));
-const tickEnvOf = perEnv((env: QuorateEnv) => ({ ...storeEnvOf(env), batchesPerTick: true }));
 
 function ownRequest(url: string, init: RequestInit = {}): Request {
   const request = new Request(url, init);
@@ -312,10 +305,10 @@ function ownRequest(url: string, init: RequestInit = {}): Request {
 const linger = () => (typeof scheduler === 'undefined' ? null : scheduler.wait(0));
 /** Older runtimes do not export `waitUntil`, so a named import of it would fail to load. */
 const keepGoing = (work: Promise<unknown>) => runtime.waitUntil?.(work.then(linger));
-const unshared = { keepGoing, keepBatch: null, abort: () => {} };
+const abort = () => {};
+const unshared = { options: {}, keepGoing, keepBatch: null, abort };
 /** Without `waitUntil`, a cancelled request would take the batch that it sends with it. */
 const canBatch = typeof runtime.waitUntil === 'function' && hasCrossRequestPromises;
-const batched = { ...unshared, keepBatch: keepGoing };
 
 const cacheOwner = perIsolate(() => ({}));
 
@@ -335,7 +328,8 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
   };
   if (create && !tenantPattern.test(tenant))
     throw new TypeError(`invalid tenant name ${JSON.stringify(name)}`);
-  const storeEnv = (batch && canBatch ? storeEnvOf : tickEnvOf)(ownEnv(env));
+  const storeEnv = storeEnvOf(ownEnv(env));
+  const batchesPerTick = !(batch && canBatch);
   const sharedLookUp = perTick<TenantId | null>();
   configureClock(configOf(storeEnv));
 
@@ -369,8 +363,9 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
         'not-found',
         'a store has only one tenant; choose it with openStore(env, tenant)',
       );
-    const routed = init?.ignoresRevision ? ignoringRevision(located) : located;
-    return withInstantText(await send(request, site, routed, findId, true));
+    return withInstantText(
+      await send(request, site, located, findId, Boolean(init?.ignoresRevision)),
+    );
   }
 
   /** Serves `connectAdmin` without the router, which would add the console and etcd's API to the bundle. */
@@ -381,7 +376,7 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
     if (site.namedBy === null)
       return catchRegistryError(restCalls, serveAdmin(request, located, site, unshared));
     if (!tenantPattern.test(site.name)) return restCalls.noSuchTenant(site.name);
-    return send(request, site, located, async () => idOf(located, site.name), true);
+    return send(request, site, located, async () => idOf(located, site.name), false);
   }
 
   async function send(
@@ -389,11 +384,13 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
     site: NamedSite,
     located: RouterEnv,
     lookUp: () => Promise<TenantId | null>,
-    isFirst: boolean,
+    ignoresRevision: boolean,
+    isFirst = true,
   ): Promise<Response> {
     const attempt = new Attempt(request, site, isFirst);
     // A watch would share its socket, and an application may end a request without closing its watch.
-    const isBatched = !site.path.startsWith('/v1/watch');
+    const keepBatch = site.path.startsWith('/v1/watch') ? null : keepGoing;
+    const options = { isEmbedded: true, batchesPerTick, ignoresRevision };
     const serve = (id: TenantId | null) => {
       if (id === null) {
         const detail = site.name
@@ -402,11 +399,11 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
         return problem('tenant-not-found', detail);
       }
       attempt.setTenant(id);
-      return serveRest(request, located, id, site, isBatched ? batched : unshared);
+      return serveRest(request, located, id, site, { options, keepGoing, keepBatch, abort });
     };
     const served = await catchRegistryError(restCalls, lookUp().then(serve));
     if (attempt.isFinal(served)) return served;
-    const repeat = (copy: Request) => send(copy, site, located, lookUp, false);
+    const repeat = (copy: Request) => send(copy, site, located, lookUp, ignoresRevision, false);
     return attempt.retryAtSuccessor(restCalls, located, served, repeat);
   }
 

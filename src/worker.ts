@@ -5,7 +5,6 @@
  * The types use no other file but store.ts, so the package contains only these two.
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
-import { ownEnv } from './api/config.ts';
 import { tenantPattern } from './api/member.ts';
 import { KV as Namespace } from './kv-entrypoint.ts';
 import { RaftNode as Member } from './member-node.ts';
@@ -13,7 +12,6 @@ import { DiskDoor as Disk } from './node-do/storage/disk-entrypoint.ts';
 import { PeerDoor as Door } from './node-entrypoint.ts';
 import { refuseTunnel } from './router/app.ts';
 import { fetchHandlerAt } from './router/entry.ts';
-import { confinedEnv } from './router/env.ts';
 import type { QuorateEnv } from './store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
@@ -45,7 +43,9 @@ export interface Service {
 
 /** Serves the whole HTTP API, `/v1` and `/v3`, under a path such as `/kv`. */
 export function serviceAt(prefix: string): Service {
-  return { fetch: fetchHandlerAt(prefix) };
+  const serve = fetchHandlerAt(prefix);
+  // A framework may pass further arguments, which must not become options.
+  return { fetch: (request, env, ctx) => serve(request, env, ctx) };
 }
 
 export interface TenantService {
@@ -62,7 +62,7 @@ export function tenantServiceAt(prefix: string): TenantService {
     fetch(tenant, request, env, ctx) {
       if (typeof tenant !== 'string' || !tenantPattern.test(tenant))
         throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
-      return serve(request, confinedEnv(ownEnv(env), tenant), ctx);
+      return serve(request, env, ctx, { onlyTenant: tenant });
     },
   };
 }

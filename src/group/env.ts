@@ -12,14 +12,18 @@ import type { RouterRegion } from './regions.ts';
 export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
   /** The region in which this router probably runs. */
   readonly routerRegion?: RouterRegion | undefined;
+  /** The trace of the request that this env serves, if it is traced or may be logged. */
+  readonly trace?: RequestTracer;
+}
+
+/** Options of one request. Only an entry point sets them, never a header or a variable. */
+export interface RequestOptions {
   /** Only requests of the same tick share a call, so none depends on another invocation. */
   readonly batchesPerTick?: boolean;
   /** The router runs in the application's own request, and is not told when that is canceled. */
   readonly isEmbedded?: boolean;
   /** Nobody sees the revision of a read, or uses it to read other keys (consensus rule 24). */
   readonly ignoresRevision?: boolean;
-  /** The trace of the request that this env serves, if it is traced or may be logged. */
-  readonly trace?: RequestTracer;
 }
 
 /** The trace of a request that is sampled or may be logged as slow (router/request-trace.ts). */

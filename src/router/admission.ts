@@ -25,7 +25,7 @@ import {
   tokenOf,
 } from './auth/token-format.ts';
 import { type Claims, verifyToken } from './auth/token-keys.ts';
-import { type RouterEnv, trustedEnv } from './env.ts';
+import { type RouterEnv, type RouterOptions, trustedEnv } from './env.ts';
 import type { NamedSite } from './http/path.ts';
 import { redeemTicket, redeemTokenTicket, verifyTicket } from './rest/access/tickets.ts';
 import { type PresentedTicket, ticketOf } from './rest/serve.ts';
@@ -35,6 +35,7 @@ import { catchRegistryError, type Surface, serveNamed } from './surfaces.ts';
 export interface RequestContext {
   readonly request: Request;
   readonly env: RouterEnv;
+  readonly options: RouterOptions;
   readonly site: NamedSite;
   /** The request's credentials, not yet verified. */
   readonly presented: PresentedCredentials;
@@ -157,7 +158,7 @@ function isRegistryRepair({ request, env, site, presented }: RequestContext): bo
   return (
     site.name === systemTenant &&
     repairPaths.includes(site.path) &&
-    credentialsOf(request, env, presented).operator
+    credentialsOf(request, env, site, presented).operator
   );
 }
 

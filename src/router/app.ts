@@ -1,19 +1,19 @@
 /**
  * The router: a Hono app that dispatches each path to its handler (docs/contribute/architecture.md).
  *
- * Every request reaches its handler through `enter`. That is no middleware, because Hono calls a path's only handler
- * directly. Every path exists at the root, for the default tenant, and under /t/{tenant}. A tenant's own host
- * (TENANT_HOST) is equivalent to /t/{tenant}.
+ * Every request passes `enter`, which parses it once and gives Hono the result as its bindings. Every path exists at
+ * the root, for the default tenant, and under /t/{tenant}. A tenant's own host (TENANT_HOST) is equivalent to /t/{tenant}.
  */
 
-import { type Context, Hono } from 'hono';
-import { configOf } from '../api/config.ts';
+import { Hono } from 'hono';
+import { configOf, perEnv, withConfig } from '../api/config.ts';
 import { GrpcCode } from '../api/errors.ts';
 import { configureMemory } from '../api/memory/budget.ts';
 import { countRequest } from '../group/counters.ts';
+import type { RequestContext } from './admission.ts';
 import { isAuthorized } from './auth/gate.ts';
 import { presentedCredentials } from './auth/token-format.ts';
-import { locatedEnv, type RouterEnv } from './env.ts';
+import { locatedEnv, type RouterEnv, type RouterOptions } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';
 import { pageNotFound, redirectTo } from './etcd/headers.ts';
 import { normalizePath } from './etcd/paths.ts';
@@ -23,7 +23,7 @@ import {
   addRestRoutes,
   type ServeUnrouted,
 } from './handlers/apis.ts';
-import { type AddRoute, authenticated, type Handler, internalError } from './handlers/handler.ts';
+import { type AddRoute, authenticated, internalError } from './handlers/handler.ts';
 import { addPages } from './handlers/pages.ts';
 import { addPublicRoutes } from './handlers/public.ts';
 import { isHost } from './http/host.ts';
@@ -32,45 +32,43 @@ import { hasValidTarget, requestUrl } from './http/target.ts';
 import { problem } from './routing/problems.ts';
 import { etcdSurface } from './surfaces.ts';
 
-export type RouterApp = Hono<{ Bindings: RouterEnv }>;
-type Ctx = Context<{ Bindings: RouterEnv }>;
+export type RouterApp = ReturnType<typeof createRouter>;
 
-/** No request has this path. */
-const invalidPath = ' ';
+/** The router caches by env, so the result is reused. */
+const openEnvOf = perEnv((env: RouterEnv) => withConfig(env, { openDefault: true }));
 
 /** Creates the router. `prefix` is the path under which it is mounted. Call it with the result of `ownEnv`. */
-export function createRouter(prefix = ''): RouterApp {
-  const siteOfRequest = (request: Request, env: RouterEnv | undefined) =>
-    env?.onlyTenant === undefined
-      ? siteOf(requestUrl(request), prefix, configOf(env).tenantHost)
-      : confinedSite(requestUrl(request), prefix, env.onlyTenant);
-  // An invalid request matches no route, and `enter` rejects it.
-  const getPath = (request: Request, { env }: { env?: RouterEnv } = {}) =>
-    isHost(request.headers.get('host')) && hasValidTarget(request)
-      ? siteOfRequest(request, env).path
-      : invalidPath;
-  const app: RouterApp = new Hono({ getPath });
-  const enter = async (c: Ctx, handler: Handler): Promise<Response> => {
-    const { raw: request, path } = c.req;
-    if (path === invalidPath) return rejectInvalid(request);
-    const env = locatedEnv(c.env, request, () => isAuthorized(request, c.env));
+export function createRouter(prefix = '') {
+  const app = new Hono<{ Bindings: RequestContext }>({
+    getPath: (_, given) => given?.env?.site.path ?? '',
+  });
+  function enter(
+    request: Request,
+    own?: object,
+    ctx?: ExecutionContext,
+    options: RouterOptions = {},
+  ): Response | Promise<Response> {
+    if (!isHost(request.headers.get('host')) || !hasValidTarget(request))
+      return rejectInvalid(request);
+    const { onlyTenant } = options;
+    const given = onlyTenant === undefined ? (own as RouterEnv) : openEnvOf(own as RouterEnv);
+    const env = locatedEnv(given, request, () => isAuthorized(request, given));
     configureMemory(configOf(env).memoryBudgetBytes);
-    const site = siteOfRequest(request, env);
-    try {
-      const presented = presentedCredentials(request);
-      const incoming = { request, env, site, presented, ctx: executionContextOf(c) };
-      return uncachedByDefault(await handler(incoming, (name) => c.req.param(name)));
-    } catch (error) {
-      return uncachedByDefault(internalError(error, site));
-    }
-  };
+    const site =
+      onlyTenant === undefined
+        ? siteOf(requestUrl(request), prefix, configOf(env).tenantHost)
+        : confinedSite(requestUrl(request), prefix, onlyTenant);
+    const presented = presentedCredentials(request);
+    const response = app.fetch(request, { request, env, options, site, presented, ctx });
+    return Promise.resolve(response).then((ready) => uncachedByDefault(ready, site.path));
+  }
   const route: AddRoute = (path, handler, method) =>
-    app.on(method ?? 'ALL', path, (c) => enter(c, handler));
+    app.on(method ?? 'ALL', path, (c) => handler(c.env, (name) => c.req.param(name)));
   /**
    * Serves a path that matches no route. It may be a non-canonical form of an etcd path
    * (etcd/paths.ts).
    */
-  const serveUnrouted: ServeUnrouted = ({ request, env, ctx }, notFound) => {
+  const serveUnrouted: ServeUnrouted = ({ request, env, ctx, options }, notFound) => {
     const url = requestUrl(request);
     const normalized = normalizePath(rawPath(url));
     switch (normalized.kind) {
@@ -82,7 +80,7 @@ export function createRouter(prefix = ''): RouterApp {
         return redirectTo(normalized.path, rawQuery(url));
       case 'decoded': {
         const decoded = url.replace(rawPath(url), normalized.path);
-        return app.fetch(new Request(decoded, request), env, ctx);
+        return enter(new Request(decoded, request), env, ctx, options);
       }
     }
   };
@@ -92,14 +90,25 @@ export function createRouter(prefix = ''): RouterApp {
   addPublicRoutes(route);
   addDeploymentRoutes(route, notFound);
   addPages(route, prefix, notFound);
-  app.notFound((c) => enter(c, notFound));
-  return app;
+  app.notFound((c) => notFound(c.env));
+  app.onError((error, c) => internalError(error, c.env.site));
+  return {
+    fetch: enter,
+    routes: app.routes,
+    /** Like `fetch`, for tests and scripts. `url` may be only a path. */
+    request: (url: string, init?: RequestInit, env?: object, ctx?: ExecutionContext) =>
+      enter(new Request(url.startsWith('/') ? `http://localhost${url}` : url, init), env, ctx),
+  };
 }
 
 /** Workers Cache shares a response that has no policy. */
-function uncachedByDefault(response: Response): Response {
-  const { status, headers } = response;
-  if (status !== 101 && !headers.has('cache-control')) headers.set('cache-control', 'no-store');
+function uncachedByDefault(response: Response, path: string): Response {
+  const { status } = response;
+  // A successful request for keys has its own policy, and reading a response's headers is slow in workerd.
+  const isForKeys = path.startsWith('/v1/kv/') || path.startsWith('/v3/kv/');
+  if (status === 101 || (isForKeys && (status === 200 || status === 201))) return response;
+  const { headers } = response;
+  if (!headers.has('cache-control')) headers.set('cache-control', 'no-store');
   return response;
 }
 
@@ -114,14 +123,6 @@ function rejectInvalid(request: Request): Response {
   return path.includes('/v1/')
     ? problem('bad-request', detail)
     : gatewayError(GrpcCode.InvalidArgument, detail);
-}
-
-function executionContextOf(c: Ctx): ExecutionContext | undefined {
-  try {
-    return c.executionCtx as ExecutionContext;
-  } catch {
-    return undefined;
-  }
 }
 
 /**

@@ -3,6 +3,7 @@
 import { configureClock } from '../api/clock.ts';
 import { configOf, lacksFlag, oldDateProblem, ownEnv, warnOnce } from '../api/config.ts';
 import { createRouter } from './app.ts';
+import type { RouterOptions } from './env.ts';
 import { skipBody } from './http/upload.ts';
 import { problem } from './routing/problems.ts';
 
@@ -10,7 +11,12 @@ const lacksSignal = lacksFlag('enable_request_signal');
 
 export function fetchHandlerAt(prefix: string) {
   const router = createRouter(prefix);
-  return (request: Request, workerEnv: object, ctx?: object): Response | Promise<Response> => {
+  return (
+    request: Request,
+    workerEnv: object,
+    ctx?: object,
+    options?: RouterOptions,
+  ): Response | Promise<Response> => {
     const env = ownEnv(workerEnv);
     configureClock(configOf(env));
     if (!URL.canParse) return problem('misconfigured', oldDateProblem);
@@ -18,7 +24,7 @@ export function fetchHandlerAt(prefix: string) {
       warnOnce(
         'add enable_request_signal to compatibility_flags, or Quorate keeps working for clients that have disconnected',
       );
-    const response = router.fetch(request, env, ctx as ExecutionContext);
+    const response = router.fetch(request, env, ctx as ExecutionContext, options);
     if (!configOf(env).isSelfHosted || request.method === 'GET') return response;
     return Promise.resolve(response).then((ready) => skipBody(request, ready));
   };

@@ -1,9 +1,8 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
 import { configOf, lacksFlag, perEnv, withConfig } from '../api/config.ts';
 import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts';
-import { RecentMap } from '../api/util/recent-map.ts';
 import type { ControlEnv } from '../control/env.ts';
-import type { KeepAlive } from '../group/env.ts';
+import type { KeepAlive, RequestOptions } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';
 
 export interface RouterEnv extends ControlEnv {
@@ -12,16 +11,20 @@ export interface RouterEnv extends ControlEnv {
    * used.
    */
   readonly JWT_NETWORK?: Pick<Fetcher, 'fetch'>;
-  /** The only tenant that the request can reach. The application has authenticated its caller (worker.ts). */
-  readonly onlyTenant?: string;
   /** The real API_TOKEN, where store.ts has replaced it. */
   readonly ticketSecret?: string;
   /** The Workers KV namespace that is being moved. */
   readonly QUORATE_OLD_KV?: KVNamespace;
 }
 
-/** The runtime's controls over the lifetime of one request. */
+export interface RouterOptions extends RequestOptions {
+  /** Admits any caller, but only to this tenant. The application has authenticated the caller. */
+  readonly onlyTenant?: string | undefined;
+}
+
+/** The options of one request, and the runtime's controls over its lifetime. */
 export interface RequestRuntime {
+  readonly options: RequestOptions;
   readonly keepGoing: KeepAlive;
   /**
    * Like `keepGoing`, for a batch that also carries the calls of other requests. Null if the
@@ -39,17 +42,6 @@ export interface RequestRuntime {
  * flag, which a Worker with an early compatibility date lacks.
  */
 export const hasCrossRequestPromises = !lacksFlag('handle_cross_request_promise_resolution');
-
-const confinedEnvs = perEnv(() => new RecentMap<string, RouterEnv>(1_000));
-
-/** Admits any caller, but only to one tenant. `env` is a result of `ownEnv`. The router caches by env, so the result is reused. */
-export function confinedEnv(env: RouterEnv, onlyTenant: string): RouterEnv {
-  const known = confinedEnvs(env).get(onlyTenant);
-  if (known) return known;
-  const confined = { ...withConfig(env, { openDefault: true }), onlyTenant };
-  confinedEnvs(env).set(onlyTenant, confined);
-  return confined;
-}
 
 const locatedEnvs = perEnv(() => new Map<string, RouterEnv>());
 
@@ -80,6 +72,3 @@ export function locatedEnv(env: RouterEnv, request: Request, isTrusted: () => bo
 /** Returns the env for a caller whose token was verified after `locatedEnv` ran. */
 export const trustedEnv = (env: RouterEnv, request: Request) =>
   locatedEnv(env, request, () => true);
-
-/** Returns the env for a read that may pass pending writes to other keys (consensus rule 24). */
-export const ignoringRevision = perEnv((env: RouterEnv) => ({ ...env, ignoresRevision: true }));

@@ -7,7 +7,7 @@ const html = 'text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8';
 
 function get(url: string, headers: Record<string, string> = {}, env: object = {}, root = '') {
   const request = new Request(url, { headers: { host: new URL(url).host, ...headers } });
-  return createRouter(root).request(request, {}, { OPEN_DEFAULT: 'true', ...env } as RouterEnv);
+  return createRouter(root).fetch(request, { OPEN_DEFAULT: 'true', ...env } as RouterEnv);
 }
 
 describe('the console', () => {

@@ -27,7 +27,7 @@ import { reportUsage } from '../../src/control/usage/reports.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createRouter } from '../../src/router/app.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
+import type { RouterEnv, RouterOptions } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { readMemberMessage } from '../support/message.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
@@ -130,11 +130,13 @@ export class Fleet {
   }
 
   /** Returns the response with its body unread. The caller decides when an isolate begins. */
-  async stream(request: Request): Promise<Response> {
+  async stream(request: Request, options?: RouterOptions): Promise<Response> {
     const meter = new InvocationMeter(0);
     return app.fetch(
       request,
       this.envFor(() => meter),
+      undefined,
+      options,
     );
   }
 

@@ -56,6 +56,8 @@ export interface ConnectionOptions {
   readonly preferNearest?: boolean;
   /** Requires a socket of its own, with one watch in slot 0. */
   readonly waiter?: LockWaiter | undefined;
+  /** See RequestOptions. */
+  readonly isEmbedded?: boolean | undefined;
 }
 
 /** Receives encoded WatchTell messages. */
@@ -294,8 +296,8 @@ export class MemberConnection implements Connection {
    */
   private async park(): Promise<void> {
     const { socket, waiterWatch } = this;
-    const { env, tenant } = this.options;
-    if (!socket || !waiterWatch || !env.isEmbedded) return;
+    const { env, tenant, isEmbedded } = this.options;
+    if (!socket || !waiterWatch || !isEmbedded) return;
     const value = { ...waiterWatch, slot: 1, from: 0n, noPut: true, noDelete: true };
     const cancel = { case: 'cancel', value: value.slot } as const;
     const headers = { [firstAskHeader]: base64Encode(encodeAsk({ case: 'create', value })) };

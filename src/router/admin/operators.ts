@@ -51,7 +51,8 @@ export async function operatorAccessOf(
     const person = await verifyJwt(jwt, env);
     return person.kind === 'operator' ? person.scope : null;
   }
-  if (credentialsOf(request, env).operator) return 'operator';
+  // A confined request cannot reach /admin.
+  if (credentialsOf(request, env, {}).operator) return 'operator';
   const secret = presentedSecret(request);
   if (!secret?.startsWith('operator_')) return null;
   const context = { env, deadline: startDeadline(null, steadyMs()) };

@@ -126,7 +126,7 @@ export async function restoreAsClient(
   site: Site,
   runtime: RequestRuntime,
 ): Promise<Response | null> {
-  if (!isAuthorized(request, env) || isCustomer(credentialsOf(request, env))) return null;
+  if (!isAuthorized(request, env) || isCustomer(credentialsOf(request, env, site))) return null;
   if (!(await needsRecord(env, site.name))) return null;
   return serveTable(findForClient, request, env, systemTenant, site, runtime);
 }

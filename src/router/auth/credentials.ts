@@ -13,6 +13,7 @@ import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { anonymous, type Credentials, operator } from '../../group/credentials.ts';
 import type { RouterEnv } from '../env.ts';
+import type { Site } from '../http/path.ts';
 import { certificateOf } from './certificates.ts';
 import { isDeploymentSecret } from './gate.ts';
 import { cachedPrincipal, jwtIn } from './jwt.ts';
@@ -70,11 +71,11 @@ export function setVerifiedCredentials(request: Request, credentials: Partial<Cr
 export function credentialsOf(
   request: Request,
   env: RouterEnv,
+  { isConfined }: Pick<Site, 'isConfined'>,
   presented = presentedCredentials(request),
 ): Credentials {
   const fromHeaders = headerCredentials(request, env, presented);
-  if (env.onlyTenant !== undefined && !fromHeaders.operator)
-    return { ...fromHeaders, isConfined: true };
+  if (isConfined && !fromHeaders.operator) return { ...fromHeaders, isConfined };
   if (presented.certificate === null || isCustomer(fromHeaders)) return fromHeaders;
   const certificate = certificateOf(request, env, presented.certificate);
   if (certificate === null) return invalidCredentials;

@@ -94,7 +94,7 @@ export function serveGateway(
   const context = { env, tenant, site, keepGoing, keepBatch };
   if (rpc === undefined) {
     if (!isSocket) return serveBatchRequest(request, context);
-    const credentials = credentialsOf(request, env);
+    const credentials = credentialsOf(request, env, site);
     return serveBatchSocket({ ...context, request, credentials }, abort, serveBatchedCall);
   }
   if (rpc.path === 'watch')
@@ -131,7 +131,7 @@ async function serveBody(
     const isLogin = rpc.path === 'auth/authenticate';
     const payload = await readPayload(request, deadline, { timer, memory, isLogin });
     if (payload instanceof Response) return end(payload);
-    const credentials = credentialsOf(request, env, presented);
+    const credentials = credentialsOf(request, env, site, presented);
     const call = {
       request,
       env,
@@ -160,7 +160,7 @@ async function serveSocketMessage(
 ) {
   const deadline = deadlineOf(request, rpc.traits.time === Time.LONG);
   if (deadline instanceof Response) return deadline;
-  const credentials = credentialsOf(request, context.env);
+  const credentials = credentialsOf(request, context.env, context.site);
   const response = await dispatch(rpc, { ...context, request, credentials, payload, deadline });
   // The router has seen only the upgrade, so it cannot tell this client about a replacement.
   const [{ status }, selector] = [response, selectorOf(context.site)];
@@ -177,7 +177,7 @@ async function serveBatchRequest(request: Request, context: GatewayContext): Pro
   try {
     const payload = await readPayload(request, deadline, { memory });
     if (payload instanceof Response) return payload;
-    const credentials = credentialsOf(request, context.env);
+    const credentials = credentialsOf(request, context.env, context.site);
     const batchCall = { ...context, request, credentials, payload, deadline, memory };
     return memory.finish(await serveBatch(batchCall, serveBatchedCall));
   } finally {

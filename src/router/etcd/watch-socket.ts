@@ -19,6 +19,7 @@ import { EtcdWatchStream } from '../../watch/etcd-stream.ts';
 import { credentialsOf } from '../auth/credentials.ts';
 import type { RequestRuntime, RouterEnv } from '../env.ts';
 import { ClientSocket, unreadLimitReason } from '../http/client-socket.ts';
+import type { Site } from '../http/path.ts';
 import { type StreamEnd, trackEnd } from '../http/stream-ends.ts';
 import { offeredProtocols, PacedSocket, upgradeResponse } from '../http/web-socket.ts';
 import { BadMessage } from './bad-message.ts';
@@ -68,13 +69,14 @@ export function serveWatchSocket(
   request: Request,
   env: RouterEnv,
   tenant: TenantId,
+  site: Site,
   abort: RequestRuntime['abort'],
 ): Response {
   const names = offeredProtocols(request);
   const options = {
     env,
     tenant,
-    credentials: credentialsOf(request, env),
+    credentials: credentialsOf(request, env, site),
     requireLeader: requiresLeader(request),
     preferNearest: prefersNearest(request),
   };

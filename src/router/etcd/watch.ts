@@ -10,7 +10,6 @@ import { type WatchRequest, WatchRequestSchema } from '../../api/gen/rpc_pb.js';
 import { timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
 import { confirmedError } from '../../control/tenants/names.ts';
-import type { Selector } from '../../control/tenants/verdict.ts';
 import { type Deadline, parseGrpcTimeout, remainingMs } from '../../group/deadline.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { sharedWatchesMax } from '../../group/watch/shared-connection.ts';
@@ -45,7 +44,7 @@ export async function serveWatch(
   { keepBatch, abort }: Pick<RequestRuntime, 'keepBatch' | 'abort'>,
 ): Promise<Response> {
   if (request.headers.get('upgrade')?.toLowerCase() === 'websocket')
-    return serveWatchSocket(request, env, tenant, abort);
+    return serveWatchSocket(request, env, tenant, site, abort);
   if (request.method !== 'POST') return gatewayError(GrpcCode.Unimplemented, 'Method Not Allowed');
   const timeout = request.headers.get('grpc-timeout');
   const timeoutMs = timeout ? parseGrpcTimeout(timeout) : Number.POSITIVE_INFINITY;
@@ -61,7 +60,7 @@ export async function serveWatch(
     request,
     env,
     tenant,
-    selector: selectorOf(site),
+    site,
     requests,
     deadline,
     format: payload.format,
@@ -73,7 +72,7 @@ interface WatchCall {
   readonly request: Request;
   readonly env: RouterEnv;
   readonly tenant: TenantId;
-  readonly selector: Selector;
+  readonly site: NamedSite;
   readonly requests: readonly WatchRequest[];
   readonly deadline: Deadline;
   readonly format: MessageFormat;
@@ -81,11 +80,11 @@ interface WatchCall {
 }
 
 async function serveStream(call: WatchCall): Promise<Response> {
-  const { request, env, tenant, requests, deadline, format, mayShare } = call;
+  const { request, env, tenant, site, requests, deadline, format, mayShare } = call;
   const session = new WatchSession({
     env,
     tenant,
-    credentials: credentialsOf(request, env),
+    credentials: credentialsOf(request, env, site),
     requireLeader: requiresLeader(request),
     preferNearest: prefersNearest(request),
     mayShare,
@@ -105,7 +104,7 @@ async function serveStream(call: WatchCall): Promise<Response> {
   if (first.type === 'noLeader') return streamRefusal('NoLeader');
   if (
     first.type === 'denied' &&
-    (await confirmedError(call, first.error, call.selector)) === 'NoLeader'
+    (await confirmedError(call, first.error, selectorOf(site))) === 'NoLeader'
   ) {
     session.close();
     return streamRefusal('NoLeader');

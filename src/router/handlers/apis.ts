@@ -20,36 +20,39 @@ export type ServeUnrouted = (
 
 export function addEtcdRoutes(route: AddRoute, otherwise: ServeUnrouted): void {
   const gateway = authenticated(etcdCalls, (incoming, tenant) => {
-    const { request, env, site, presented, ctx } = incoming;
+    const { request, env, site, presented } = incoming;
     const rpc = site.path.slice(
       site.path.startsWith('/v3beta') ? '/v3beta/'.length : '/v3/'.length,
     );
     if (isGatewayPath(rpc))
-      return serveGateway(request, env, tenant, site, rpc, runtimeOf(ctx), presented);
+      return serveGateway(request, env, tenant, site, rpc, runtimeOf(incoming), presented);
     return otherwise(incoming, () => gatewayError(GrpcCode.NotFound, 'Not Found'));
   });
   for (const path of ['/v3/*', '/v3beta/*']) route(path, gateway);
   route(
     '/metrics',
-    authenticated(etcdSurface, ({ request, env, ctx }, tenant) =>
-      serveMetrics(request, env, tenant, runtimeOf(ctx).keepGoing),
+    authenticated(etcdSurface, ({ request, env, site, ctx }, tenant) =>
+      serveMetrics(request, env, tenant, site, (work) => ctx?.waitUntil(work)),
     ),
   );
 }
 
 export function addRestRoutes(route: AddRoute): void {
-  const serve: Serve = ({ request, env, site, ctx }, tenant) => {
-    const pending = serveRest(request, env, tenant, site, runtimeOf(ctx));
+  const serve: Serve = (incoming, tenant) => {
+    const { request, env, site } = incoming;
+    const pending = serveRest(request, env, tenant, site, runtimeOf(incoming));
     if (site.path !== '/v1/members' || request.method !== 'PUT') return pending;
     return pending.then((response) => recordMembership(env, site.name, tenant, response));
   };
   const restoreAdmitted: Serve = async (incoming, tenant) => {
-    const { request, env, site, ctx } = incoming;
-    return (await restoreAsClient(request, env, site, runtimeOf(ctx))) ?? serve(incoming, tenant);
+    const { request, env, site } = incoming;
+    return (
+      (await restoreAsClient(request, env, site, runtimeOf(incoming))) ?? serve(incoming, tenant)
+    );
   };
   const restore = authenticated(adminCalls, async (incoming) => {
-    const { request, env, site, ctx } = incoming;
-    const restored = await restoreAsOperator(request, env, site, runtimeOf(ctx));
+    const { request, env, site } = incoming;
+    const restored = await restoreAsOperator(request, env, site, runtimeOf(incoming));
     return restored ?? admit(restCalls, restoreAdmitted, incoming);
   });
   route(
@@ -74,7 +77,7 @@ export function addDeploymentRoutes(route: AddRoute, notFound: PlainHandler): vo
     const serve: Serve = ({ request, env }) => serveChaos(request, env, fault);
     return withoutTenant(authenticated(etcdSurface, serve))(incoming);
   });
-  const admin: Serve = ({ request, env, site, ctx }) =>
-    serveAdmin(request, env, site, runtimeOf(ctx));
+  const admin: Serve = (incoming) =>
+    serveAdmin(incoming.request, incoming.env, incoming.site, runtimeOf(incoming));
   route('/admin/*', withoutTenant(authenticated(adminCalls, admin)));
 }

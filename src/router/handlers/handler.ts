@@ -37,9 +37,10 @@ export function internalError(error: unknown, { path }: NamedSite): Response {
 /**
  * Without an ExecutionContext, background work is never canceled and a request cannot be aborted.
  */
-export function runtimeOf(ctx: ExecutionContext | undefined): RequestRuntime {
+export function runtimeOf({ ctx, options }: RequestContext): RequestRuntime {
   const keepGoing = (work: Promise<unknown>) => ctx?.waitUntil(work);
   return {
+    options,
     ctx: ctx as RequestRuntime['ctx'],
     keepGoing,
     keepBatch: hasCrossRequestPromises ? keepGoing : null,

@@ -37,7 +37,7 @@ export function addPublicRoutes(route: AddRoute): void {
         if (!hasNoOu)
           return admit(
             etcdCalls,
-            (_, tenant) => runProbe(tenant, credentialsOf(request, env)),
+            (_, tenant) => runProbe(tenant, credentialsOf(request, env, site)),
             incoming,
           );
         if (configOf(env).openDefault) return runProbe(null, null);
@@ -51,7 +51,7 @@ export function addPublicRoutes(route: AddRoute): void {
       const probeWithToken = async () => {
         const claims = await verifiedClaims(env, site, token);
         if (claims === null) return probeAnonymously();
-        return runProbe(claims.tenant, credentialsOf(request, env));
+        return runProbe(claims.tenant, credentialsOf(request, env, site));
       };
       return catchRegistryError(etcdSurface, probeWithToken());
     };

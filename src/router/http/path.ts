@@ -15,6 +15,8 @@ export interface Site {
   readonly query: string;
   /** The prefix before `path`: empty, `/kv`, `/t/acme` or `/kv/t/acme`. */
   readonly base: string;
+  /** The request has the option `onlyTenant`, so it may not see or manage the deployment. */
+  readonly isConfined?: true;
 }
 
 export interface NamedSite extends Site {
@@ -49,9 +51,9 @@ export function siteOf(url: string, prefix: string, domain: string | undefined):
  */
 export function confinedSite(url: string, prefix: string, name: string): NamedSite {
   const site = siteOf(url, prefix, undefined);
-  if (site.namedBy === 'path' && site.name === name) return site;
+  if (site.namedBy === 'path' && site.name === name) return { ...site, isConfined: true };
   const path = site.namedBy === null ? site.path : '';
-  return { name, namedBy: 'host', path, query: site.query, base: prefix };
+  return { name, namedBy: 'host', path, query: site.query, base: prefix, isConfined: true };
 }
 
 /**

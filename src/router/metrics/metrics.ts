@@ -18,7 +18,7 @@ import { scanTenants } from '../admin/list.ts';
 import type { RouterEnv } from '../env.ts';
 import { etcdHeaders, getOnly, plainText } from '../etcd/headers.ts';
 import { acceptsGzip } from '../http/accept.ts';
-import { rawQuery } from '../http/path.ts';
+import { rawQuery, type Site } from '../http/path.ts';
 import { memberMetrics } from './member-metrics.ts';
 import { nodeMetrics } from './node-metrics.ts';
 import { routerMetrics } from './router-metrics.ts';
@@ -32,12 +32,13 @@ export async function serveMetrics(
   request: Request,
   env: RouterEnv,
   tenant: TenantId,
+  site: Site,
   keepGoing: KeepAlive,
 ): Promise<Response> {
   if (request.method !== 'GET' && request.method !== 'HEAD') return getOnly();
   const target = new URLSearchParams(rawQuery(request.url)).get('place');
   if (target === 'none') return metricsResponse(request, routerMetrics(tenant));
-  const seesDeployment = isDefaultId(tenant) && env.onlyTenant === undefined;
+  const seesDeployment = isDefaultId(tenant) && !site.isConfined;
   if (target === 'tenants' && seesDeployment) {
     const text = await tenantMetrics(env).catch(ignoreRegistryError);
     return text === null

@@ -13,12 +13,12 @@ import { parseTraceparent } from '../../api/tracing/spans.ts';
 import { servedByHeader } from '../../group/call.ts';
 import type { Credentials } from '../../group/credentials.ts';
 import { type Deadline, startDeadline } from '../../group/deadline.ts';
-import type { KeepAlive } from '../../group/env.ts';
+import type { KeepAlive, RequestOptions } from '../../group/env.ts';
 import type { PreparedRequest } from '../../group/prepare.ts';
 import type { RequestTimer } from '../../group/request-timer.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { credentialsOf } from '../auth/credentials.ts';
-import type { RouterEnv } from '../env.ts';
+import type { RequestRuntime, RouterEnv } from '../env.ts';
 import { textResponse } from '../http/in-memory.ts';
 import type { Site } from '../http/path.ts';
 import { RequestMemory } from '../http/request-memory.ts';
@@ -34,6 +34,7 @@ export interface Call {
   readonly startedMs: number;
   readonly deadline: Deadline;
   readonly memory: RequestMemory;
+  readonly options: RequestOptions;
   /** See RequestRuntime. */
   readonly keepBatch: KeepAlive | null;
   /** A shared timer, for a request that waits for one thing at a time. The request must stop it. */
@@ -57,13 +58,24 @@ export function startCall(
   tenant: TenantId,
   site: Site,
   timeoutMs: number | null,
-  keepBatch: KeepAlive | null,
+  { options, keepBatch }: RequestRuntime,
 ): Call {
   const startedMs = steadyMs();
   const deadline = startDeadline(timeoutMs, startedMs);
-  const credentials = credentialsOf(request, env);
+  const credentials = credentialsOf(request, env, site);
   const memory = new RequestMemory(request, deadline);
-  return { request, env, tenant, site, credentials, startedMs, deadline, memory, keepBatch };
+  return {
+    request,
+    env,
+    tenant,
+    site,
+    credentials,
+    startedMs,
+    deadline,
+    memory,
+    options,
+    keepBatch,
+  };
 }
 
 export interface SendOptions {

@@ -59,7 +59,7 @@ export async function serveTable(
     if ((route.body || route.takesBytes) && isEncoded(request)) return encodingRefused();
     const query = readQuery(site.query, route.query);
     const timeoutMs = (query.timeout as number | null | undefined) ?? route.timeoutMs ?? null;
-    const started = startCall(request, env, tenant, site, timeoutMs, runtime.keepBatch);
+    const started = startCall(request, env, tenant, site, timeoutMs, runtime);
     ({ memory } = started);
     const isAudited = auditedLevels.has(route.who) && route.method !== 'GET';
     const timed = timer ? { ...started, timer } : started;

@@ -48,7 +48,7 @@ describe("a request's identity is", () => {
     ],
   ])('%s', (_, headers, expected) => {
     const request = new Request('http://quorate/', { headers: headers as Record<string, string> });
-    expect(credentialsOf(request, env)).toEqual(expected);
+    expect(credentialsOf(request, env, {})).toEqual(expected);
   });
 
   it('anonymous if it names a user and the deployment has no secret', () => {
@@ -56,7 +56,7 @@ describe("a request's identity is", () => {
       const request = new Request('http://quorate/', {
         headers: { ...userHeader, authorization: presented },
       });
-      expect(credentialsOf(request, open)).toMatchObject({ operator: false, user: '' });
+      expect(credentialsOf(request, open, {})).toMatchObject({ operator: false, user: '' });
     }
   });
 });

@@ -203,6 +203,7 @@ export class Locks implements LogChecker {
       startedMs,
       deadline,
       memory,
+      options: {},
       keepBatch: null,
     };
     await this.write(client, token, async (value) => {

@@ -39,6 +39,7 @@ export function serveWatch(call: Call, query: QueryOf<typeof watchQuery>): Promi
     preferNearest: query.via !== 'leader',
     mayShare: keepBatch !== null && !waiter,
     waiter,
+    isEmbedded: call.options.isEmbedded,
   });
   session.watch(slot, spec);
   session.locate(slot);
