@@ -53,10 +53,10 @@ test('a decoded path reaches only the same tenant, with the same rights', async 
   expect((await send('default', '/%6detrics?place=tenants')).status).toBe(400);
 });
 
-test('a request that is repeated at a successor stays confined', async () => {
+test.each(['/metrics', '/%6detrics'])('%s stays confined at a successor', async (path) => {
   const { send, replaceElsewhere } = await deploy();
   await replaceElsewhere('default');
-  const { text } = await send('default', '/metrics');
+  const { text } = await send('default', path);
   expect(text).toMatch(/^quorate_member_up{[^}]*tenant="_/m);
   expect(text).not.toContain('quorate_tenants_unwell');
 });
