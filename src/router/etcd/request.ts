@@ -8,7 +8,6 @@ import { steadyMs } from '../../api/clock.ts';
 import { GrpcCode } from '../../api/errors.ts';
 import { maxMessageBytes, maxRequestTimeoutMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import { largeReplyBytes } from '../../api/memory/send.ts';
 import type { Credentials } from '../../group/credentials.ts';
 import { type Deadline, parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
@@ -154,6 +153,5 @@ export function respondEncoded(
   message: Uint8Array,
 ): Response {
   const body = format.reencode(desc, message);
-  const isLarge = memory !== undefined && message.length >= largeReplyBytes;
-  return isLarge ? memory.respond(body, format.success) : new Response(body, format.success);
+  return memory?.streamIfLarge(body, format.success) ?? new Response(body, format.success);
 }

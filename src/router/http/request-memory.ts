@@ -9,7 +9,6 @@ import { Reservation, Share } from '../../api/memory/share.ts';
 import { keepShape } from '../../api/util/keep-shape.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
 import { copiesOfReply } from '../../group/post.ts';
-import { textResponse } from './in-memory.ts';
 import { endOf } from './stream-ends.ts';
 
 /** A smaller share is not worth a listener. It expires at the deadline if the client disconnects. */
@@ -54,10 +53,12 @@ export class RequestMemory {
     }
   }
 
-  /** Creates the response. A large body is streamed at once, so `finish` does not have to read it back. */
-  respond(body: string | Uint8Array<ArrayBuffer>, init: ResponseInit): Response {
-    if (this.reply === null || this.request.method === 'HEAD')
-      return typeof body === 'string' ? textResponse(body, init) : new Response(body, init);
+  /**
+   * Streams the response to a large reply at once, so `finish` does not have to read it back. Returns null if the
+   * caller can send an ordinary response.
+   */
+  streamIfLarge(body: string | Uint8Array<ArrayBuffer>, init: ResponseInit): Response | null {
+    if (this.reply === null || this.request.method === 'HEAD') return null;
     this.reply.release();
     this.reply = null;
     const bytes = typeof body === 'string' ? new TextEncoder().encode(body) : body;
