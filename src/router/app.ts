@@ -32,8 +32,6 @@ import { hasValidTarget, requestUrl } from './http/target.ts';
 import { problem } from './routing/problems.ts';
 import { etcdSurface } from './surfaces.ts';
 
-export type RouterApp = ReturnType<typeof createRouter>;
-
 /** The router caches by env, so the result is reused. */
 const openEnvOf = perEnv((env: RouterEnv) => withConfig(env, { openDefault: true }));
 
