@@ -26,6 +26,7 @@ import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/api/member.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
+import { Dispatcher } from '../../src/node-do/dispatch.ts';
 import type { Tuning } from '../../src/node-do/member/host.ts';
 import { Invocation } from '../../src/node-do/peers/invocation.ts';
 import {
@@ -130,6 +131,7 @@ class SimSlot {
 export class Instance {
   readonly slot: number;
   readonly member: Slot;
+  readonly dispatcher: Dispatcher;
   readonly clock: SteadyClock;
   isStopped = false;
   /** The product's bookkeeping, as RaftNode keeps it. */
@@ -153,6 +155,7 @@ export class Instance {
       ...cluster.overrides(this),
     };
     this.member = new Slot(platform, counters, code, cluster.tuning);
+    this.dispatcher = new Dispatcher(this.member, platform);
   }
 
   /** An event arrives at `depth`. `claimed` is the depth that its header states. */

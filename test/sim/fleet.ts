@@ -20,6 +20,7 @@ import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../..
 import { hintsOfSlot } from '../../src/api/spread.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
+import { memberPathOf } from '../../src/api/wire/short-messages.ts';
 import { watchVoters } from '../../src/control/members/replacement.ts';
 import { checkFounding } from '../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../src/control/runner.ts';
@@ -29,10 +30,8 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv, RouterOptions } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
-import { readMemberMessage } from '../support/message.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
 import { Cluster, type ClusterOptions, type Instance } from './cluster.ts';
-import { respondTo } from './member-fetch.ts';
 import { Slowdowns } from './slowdowns.ts';
 import { machineAt } from './support.ts';
 import { runOnClockOf } from './virtual-clock.ts';
@@ -265,10 +264,11 @@ export class Fleet {
     const depth = headers.has(nodeHeaders.member) ? claimedDepth : meter.depth + 1;
     const call = { from, to: slot, path: 'client', envelope: null, depth, claimedDepth } as const;
     if (url === memberPaths.watch) return upgrade(this.group(tenant), call);
-    const { path, body } = readMemberMessage(url, init);
+    // The member does not learn that a caller has disconnected.
+    const request = new Request(url, { ...init, signal: null });
     const serve = (instance: Instance) => {
       this.group(tenant).noteHint(instance, hint ?? null);
-      return respondTo(instance, path, body, headers);
+      return instance.dispatcher.respond(memberPathOf(request), request);
     };
     return this.group(tenant).carry(call, serve);
   }

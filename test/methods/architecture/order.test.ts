@@ -24,6 +24,7 @@ const orders: Readonly<Record<string, Order>> = {
   ],
   'node-do': [
     ['raft-node.ts'],
+    ['dispatch.ts'],
     ['slot'],
     ['damage'],
     ['service'],

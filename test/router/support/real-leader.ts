@@ -20,7 +20,6 @@ import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { text } from '../../kv/support.ts';
 import { Cluster, type ClusterOptions, type Instance } from '../../sim/cluster.ts';
-import { respondTo } from '../../sim/member-fetch.ts';
 import { machineAt } from '../../sim/support.ts';
 import type { Script } from './members.ts';
 
@@ -62,7 +61,8 @@ export class RealGroup {
 
   /** Responds to the requests that `fakeMembers` passes to `onOtherRequest`. */
   fetch(slot: number, url: string, body: Uint8Array): Promise<Response> {
-    return this.call(slot, (instance) => respondTo(instance, url, body));
+    const request = new Request(url, { method: 'POST', body: body as BodyInit });
+    return this.call(slot, ({ dispatcher }) => dispatcher.respond(url, request));
   }
 
   /** The status of each member, starting with the one that has applied the most. */
