@@ -90,7 +90,7 @@ export const nameMutants: readonly Mutant[] = [
   {
     bug: 'resolver: a first request is sent to a former group that is down',
     within: 'verify',
-    find: 'await askRegistry(env, id)',
+    find: 'await askRegistry(env, id, id, timeoutMs)',
     replace: 'void 0',
     foundBy: 'a name passes from tenant to tenant',
   },

@@ -23,7 +23,7 @@ const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
   {
     bug: 'a tenant that sign-ins have filled looks like an outage',
     within: 'WriteGate.makeRoom',
-    find: "'NoSpace'",
+    find: 'this.whileHeld()',
     replace: "'overloaded'",
   },
   {
