@@ -278,6 +278,31 @@ export class StateMachine extends StateReader {
     );
   }
 
+  /** How many changes of keys and leases are in no table yet. */
+  get unsaved(): number {
+    const { versions, leases, fixed } = this.store;
+    return Math.max(versions.unsaved, fixed.unsavedCount) + leases.unsaved;
+  }
+
+  get hasUnsavedLeases(): boolean {
+    return this.store.leases.unsaved + this.store.fixed.unsavedCount > 0;
+  }
+
+  /** Whether applying the unsaved changes again would read a page for nearly each. */
+  get hasManyPages(): boolean {
+    return this.store.versions.hasManyPages;
+  }
+
+  /** Whether `saveForIdle` should be called to return memory to the isolate's budget. */
+  get isCrowding(): boolean {
+    return this.store.versions.isCrowding;
+  }
+
+  /** Whether a restart would have much to read, unless `saveForIdle` is called. */
+  get isIdleSaveDue(): boolean {
+    return this.store.versions.isIdleSaveDue;
+  }
+
   /**
    * Whether a turn of only fast-path commands is safe to interrupt, and so needs no transaction.
    * An overdue key would send its command down the general path.

@@ -240,16 +240,6 @@ export class StateReader {
     return lastRevisionInRows(this.store.versions.tables);
   }
 
-  /** How many changes of keys and leases are in no table yet. */
-  get unsaved(): number {
-    const { versions, leases, fixed } = this.store;
-    return Math.max(versions.unsaved, fixed.unsavedCount) + leases.unsaved;
-  }
-
-  get hasUnsavedLeases(): boolean {
-    return this.store.leases.unsaved + this.store.fixed.unsavedCount > 0;
-  }
-
   /** The wall time in the entry that granted a lease. It is known only until the lease is saved. */
   grantTime(id: bigint): number | null {
     return this.store.leases.grantTime(id);
@@ -288,21 +278,6 @@ export class StateReader {
   countedBytes(databaseBytes: number): number {
     const { versions } = this.store;
     return Math.max(0, databaseBytes - versions.backlog.pageBytes) + versions.unsavedBytes;
-  }
-
-  /** Whether applying the unsaved changes again would read a page for nearly each. */
-  get hasManyPages(): boolean {
-    return this.store.versions.hasManyPages;
-  }
-
-  /** Whether `saveForIdle` should be called to return memory to the isolate's budget. */
-  get isCrowding(): boolean {
-    return this.store.versions.isCrowding;
-  }
-
-  /** Whether a restart would have much to read, unless `saveForIdle` is called. */
-  get isIdleSaveDue(): boolean {
-    return this.store.versions.isIdleSaveDue;
   }
 
   /** The earliest deadline of a fixed lease, or null if there is none. */
