@@ -117,7 +117,8 @@ export const replacementReconciler: Reconciler = {
     const done: JobOutcome = { status: 'done', writes: { put: [], drop: [monitorKey(id)] } };
     const named = await readRecord(context, tenantKey(monitor.name || id));
     const record = named?.tenant.id === id ? named : null;
-    if (await isLeftAlone(context.env, id, monitor, record)) return done;
+    const queryStatus = statusQuery(context.env, id);
+    if (await isLeftAlone(context.env, monitor, record, queryStatus)) return done;
     if (replacing) {
       const { status, leader } = await leaderStatus(context, id);
       if (replacing.lost.some((slot) => leader.voters.includes(slot)))
@@ -126,7 +127,7 @@ export const replacementReconciler: Reconciler = {
     }
     const afterMs = configOf(context.env).replaceAfterMs;
     if (afterMs === 'off') return done;
-    const status = await groupStatus(context.env, id, { [withMetrics]: '1' });
+    const status = await queryStatus();
     // A damaged member cannot report the tenant's name.
     const { name, alarms } = newestOf(status)?.metrics ?? {};
     if (!monitor.name && name && name !== id)
@@ -194,17 +195,23 @@ export const replacementReconciler: Reconciler = {
   },
 };
 
+/** Returns a function that queries the group on its first call, and then returns the same status. */
+function statusQuery(env: ControlEnv, id: TenantId): () => Promise<GroupStatus> {
+  let status: Promise<GroupStatus> | undefined;
+  return () => (status ??= groupStatus(env, id, { [withMetrics]: '1' }));
+}
+
 /** A deleted tenant needs only its damaged members replaced, and only on a cluster, where they block a node's removal. */
 async function isLeftAlone(
   env: ControlEnv,
-  id: TenantId,
   { name }: MissingMemberWatch,
   record: TenantRecord | null,
+  queryStatus: () => Promise<GroupStatus>,
 ): Promise<boolean> {
   const isDeleted = name !== '' && record === null;
   if (!isDeleted) return false;
   if (nodeList(env) === null) return true;
-  const status = await groupStatus(env, id);
+  const status = await queryStatus();
   const damaged = damagedMembers(status).length;
   // A tenant is often replaced because it is beyond repair, and its job would then fail until the purge.
   const isBeyondRepair = 2 * damaged >= status.members.length;
