@@ -170,6 +170,15 @@ describe('an overloaded node', () => {
     expect(slowest(others.flat())).toBeLessThan(1_000);
   });
 
+  it("starts only a part of a flood of puts at once, but also a renewal and another tenant's put", async () => {
+    const flood = atOnce(8_000, () => call('heavy', 'put'));
+    const admitted = reached;
+    const others = [call('heavy', 'renewal'), call('quiet', 'put')];
+    expect([admitted <= 1_024, reached]).toEqual([true, admitted + 2]);
+    const outcomes = await settle(Promise.all([flood, ...others]));
+    expect(count(outcomes.flat(), 'served')).toBe(8_002);
+  });
+
   it('does not send the request of a client that has disconnected', async () => {
     const controller = new AbortController();
     const lists = atOnce(300, () => call('heavy', 'list', 5_000, controller.signal));
@@ -223,6 +232,19 @@ describe('nothing is refused', () => {
     otherMs = () => leastMs + ((mostMs - leastMs) * ((++n * 7) % 11)) / 10;
     const gets = await settle(atRate(30, 40, (n) => call(`t${n % 40}`, 'get')));
     expect(count(gets, 'served')).toBe(1_200);
+  });
+
+  it('or even delayed, if one tenant writes to a disk that has become slow', async () => {
+    otherMs = () => 1_000;
+    await settle(atRate(10, 20, () => call('a', 'put')));
+    for (let n = 0; n < 8; n++) nodeLoad().recordCommit(500);
+    const first = atOnce(10, () => call('a', 'put'));
+    // The first seat closes when one of its requests ends.
+    pending.shift()?.done();
+    await vi.advanceTimersByTimeAsync(0);
+    const second = call('a', 'put');
+    expect(gate().waiting).toBe(0);
+    await settle(Promise.all([first, second]));
   });
 
   it('on Cloudflare', async () => {

@@ -15,6 +15,11 @@ import { Lane } from './lane.ts';
 
 /** A tenant's small requests share calls and commits, so they also share a seat, up to this total weight. */
 const seatWeight = 1_024;
+/**
+ * With this many requests in progress, only a flow without a seat gets one. The lanes react too late to a flood of small
+ * requests, whose timers and searches for a leader would then take all CPU time.
+ */
+const usersMax = 512;
 /** With fewer requests in progress, the load is not measured. */
 const measuredFrom = 4;
 /** A canceled request runs no `finally`, so its seat is freed after this long. */
@@ -42,7 +47,7 @@ export interface Entrant {
   readonly deadlineMs: number;
   /** The node that probably leads the tenant. */
   node(): number;
-  /** Whether a lease, lock, claim or health check depends on it. It is called only if no seat is free. */
+  /** Whether a lease, lock, claim or health check depends on it. It is called only if the request might have to wait. */
   isVital(): boolean;
 }
 
@@ -98,6 +103,7 @@ class Gate {
   private readonly seats = new Set<Seat>();
   /** The flows that have waiters, and the lane that each waits for. */
   private readonly queue = new Map<Flow, Lane>();
+  private seatedFlows = 0;
   private users = 0;
   private weight = 0;
   /** For about how long the nodes have been late, or requests have waited, since it was last calm. */
@@ -117,7 +123,9 @@ class Gate {
     if (open && this.queue.size === 0 && open.weight + entrant.weight <= seatWeight)
       return this.sit(open, entrant, null);
     const lane = this.laneTo(entrant.node());
-    const flow = lane.seats + 1 > lane.limit && entrant.isVital() ? flows.vital : flows.ordinary;
+    const mayWait =
+      lane.seats + 1 > lane.limit || this.users >= usersMax || flows.ordinary.waiters.size > 0;
+    const flow = mayWait && entrant.isVital() ? flows.vital : flows.ordinary;
     if (flow.waiters.size === 0 && this.hasRoom(flow, lane))
       return this.sit(this.takeSeat(flow, lane), entrant, null);
     nodeLoad().measure(keepAlive);
@@ -155,6 +163,7 @@ class Gate {
   }
 
   private hasRoom(flow: Flow, { seats, limit }: Lane): boolean {
+    if (this.users >= usersMax && flow.seats > 0) return false;
     if (seats + 1 <= limit || this.isLight) return true;
     const spare = (this.isStanding ? 0 : spareSeats.burst) + (flow.isVital ? spareSeats.vital : 0);
     return flow.seats === 0 && seats + 1 <= limit + spare;
@@ -164,6 +173,7 @@ class Gate {
     const seat = { flow, lane, sinceMs: steadyMs(), weight: 0, users: 0 };
     this.seats.add(seat);
     lane.seats += 1;
+    if (flow.seats === 0) this.seatedFlows += 1;
     flow.countSeat(seat.sinceMs);
     flow.open = seat;
     return seat;
@@ -194,6 +204,7 @@ class Gate {
     this.weight -= seat.weight;
     seat.lane.seats -= 1;
     seat.flow.seats -= 1;
+    if (seat.flow.seats === 0) this.seatedFlows -= 1;
     if (seat.flow.open === seat) seat.flow.open = null;
   }
 
@@ -283,8 +294,9 @@ class Gate {
 
   /** Whether the work in progress is too little to cause a delay. A delay then has another cause, such as a CPU quota. */
   private get isLight(): boolean {
-    const seatsMs = this.seats.size * (costMs.seat + nodeLoad().commitMs);
-    return seatsMs + this.weight * costMs.weight < delayTargetMs;
+    const cpuMs = this.seats.size * costMs.seat + this.weight * costMs.weight;
+    // A flow's seats share their commits, and no admission could avoid those of the first flow.
+    return cpuMs + (this.seatedFlows - 1) * nodeLoad().commitMs < delayTargetMs;
   }
 
   private get isStanding(): boolean {
