@@ -41,7 +41,8 @@ import { repoRoot, workDirectory } from './support/children.ts';
 /** The duration of the ledger, excluding its idle part. */
 const ledgerSeconds = 25;
 const fanOutSeconds = 60;
-const openLoopSeconds = 3;
+/** A sample for the manual is long enough to include several full garbage collections. */
+const openLoopSeconds = { usual: 3, docs: 30 };
 /** The total for both operations of all contenders. */
 const openLoopsSeconds = 25;
 const largeSeconds = 50;
@@ -139,9 +140,10 @@ async function run(options: Options): Promise<void> {
   const watched = measured.filter(({ name }) => name === 'quorate' || name === 'etcd');
   if (options.rate > 0) {
     const openLoopContenders = options.docs
-      ? watched
+      ? measured.filter(({ name }) => name === 'nodes' || name === 'etcd-nodes')
       : measured.filter(({ name, headers }) => name !== 'worker' && !headers);
-    const pace = { perSecond: options.rate, seconds: openLoopSeconds };
+    const seconds = openLoopSeconds[options.docs ? 'docs' : 'usual'];
+    const pace = { perSecond: options.rate, seconds };
     const paced = await measureOpenLoop({ contenders: openLoopContenders, workload, ...pace, log });
     results.openLoop = paced;
     for (const line of paced) emit(line);

@@ -2,12 +2,12 @@
  * `npx node bench/overload.ts`: offers lists and puts to three nodes at multiples of their capacity, and
  * reports how many a second succeed. It measures etcd too, if that is on the PATH.
  *
- *   --seconds 20      of each load; only the responses in its second half count
- *   --only list       or put
- *   --checkout DIR    whose code the nodes run
+ *   --seconds 20        of each load; only the responses in its second half count
+ *   --connections 8000  the most requests in flight; further ones count as unsent
+ *   --only list         or put
+ *   --checkout DIR      whose code the nodes run
  */
 import { mkdirSync } from 'node:fs';
-import { Agent, request } from 'node:http';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -15,12 +15,14 @@ import { ContenderMissing, type Service } from './contenders/contender.ts';
 import { startEtcd } from './contenders/etcd.ts';
 import { startNodes } from './contenders/nodes.ts';
 import { preload } from './contenders/preload.ts';
+import { ConnectionPool } from './load/connection-pool.ts';
 import { keyCount, keyOf, operationPath, randomValue } from './load/workload.ts';
 import { repoRoot, workDirectory } from './support/children.ts';
 
 const { values } = parseArgs({
   options: {
     seconds: { type: 'string', default: '20' },
+    connections: { type: 'string', default: '8000' },
     only: { type: 'string' },
     checkout: { type: 'string', default: repoRoot },
   },
@@ -28,8 +30,7 @@ const { values } = parseArgs({
 const seconds = Number(values.seconds);
 const factors = [0.5, 1, 2, 5];
 const timeoutMs = 5_000;
-/** Further requests count as unsent, because each needs a connection. */
-const inFlightMax = 8_000;
+const connectionsMax = Number(values.connections);
 
 const value = randomValue();
 const loads = {
@@ -47,41 +48,25 @@ const loads = {
 type Load = (typeof loads)['list' | 'put'];
 type Outcome = 'served' | 'refused' | 'failed' | 'unsent';
 
-const agent = new Agent({ keepAlive: true, maxFreeSockets: inFlightMax, timeout: 4_000 });
-let inFlight = 0;
-
-async function send(url: string, { path, body }: Load, n: number): Promise<Outcome> {
-  if (inFlight >= inFlightMax) return 'unsent';
-  inFlight += 1;
-  const outcome = await new Promise<Outcome>((done) => {
-    const options = { method: 'POST', agent, signal: AbortSignal.timeout(timeoutMs) };
-    const sent = request(url + path, options, (response) => {
-      const { statusCode } = response;
-      const outcome = statusCode === 200 ? 'served' : statusCode === 429 ? 'refused' : 'failed';
-      response
-        .on('end', () => done(outcome))
-        .on('error', () => done('failed'))
-        .resume();
-    });
-    sent.on('error', () => done('failed')).end(JSON.stringify(body(n)));
-  });
-  inFlight -= 1;
-  return outcome;
+async function send(pool: ConnectionPool, { path, body }: Load, n: number): Promise<Outcome> {
+  if (pool.inFlight >= connectionsMax) return 'unsent';
+  const status = await pool.post(path, JSON.stringify(body(n)));
+  return status === 200 ? 'served' : status === 429 ? 'refused' : 'failed';
 }
 
 /** The rate that a few clients reach if each waits for its response. */
-async function capacityOf(url: string, load: Load): Promise<number> {
+async function capacityOf(pool: ConnectionPool, load: Load): Promise<number> {
   const startedMs = performance.now();
   let served = 0;
   const client = async () => {
     while (performance.now() - startedMs < 3_000)
-      if ((await send(url, load, served)) === 'served') served += 1;
+      if ((await send(pool, load, served)) === 'served') served += 1;
   };
   await Promise.all(Array.from({ length: load.clients }, client));
   return (1_000 * served) / (performance.now() - startedMs);
 }
 
-async function offer(url: string, load: Load, rate: number) {
+async function offer(pool: ConnectionPool, load: Load, rate: number) {
   const startedMs = performance.now();
   const endedMs = startedMs + 1_000 * seconds;
   const counts = { served: 0, refused: 0, failed: 0, unsent: 0 };
@@ -92,14 +77,14 @@ async function offer(url: string, load: Load, rate: number) {
   const calls: Promise<void>[] = [];
   while (calls.length < seconds * rate) {
     const due = Math.min(seconds, (performance.now() - startedMs) / 1_000) * rate;
-    while (calls.length < due) calls.push(send(url, load, calls.length).then(count));
+    while (calls.length < due) calls.push(send(pool, load, calls.length).then(count));
     await sleep(2);
   }
   await Promise.all(calls);
   const perSecond = (outcome: Outcome) => Math.round(counts[outcome] / (seconds / 2));
   for (let sentMs = 0; performance.now() - sentMs > 500 && sentMs < endedMs + 60_000; ) {
     sentMs = performance.now();
-    if ((await send(url, load, 0)) !== 'served') await sleep(501);
+    if ((await send(pool, load, 0)) !== 'served') await sleep(501);
   }
   return {
     'served/s': perSecond('served'),
@@ -112,17 +97,19 @@ async function offer(url: string, load: Load, rate: number) {
 
 async function measure(service: Service): Promise<void> {
   await preload(service);
+  const pool = new ConnectionPool(service.url, timeoutMs);
   const rows = [];
   for (const [name, load] of Object.entries(loads)) {
     if (values.only && values.only !== name) continue;
     // The first run compiles the code.
-    await capacityOf(service.url, load);
-    const capacity = Math.round(await capacityOf(service.url, load));
+    await capacityOf(pool, load);
+    const capacity = Math.round(await capacityOf(pool, load));
     for (const factor of factors) {
-      rows.push({ name, capacity, factor, ...(await offer(service.url, load, factor * capacity)) });
+      rows.push({ name, capacity, factor, ...(await offer(pool, load, factor * capacity)) });
       await sleep(3_000);
     }
   }
+  pool.close();
   console.log(service.description);
   console.table(rows);
 }
@@ -142,4 +129,3 @@ for (const [name, start] of Object.entries(starters)) {
     console.log(`${name} is left out: ${error.message}`);
   }
 }
-agent.destroy();

@@ -12,6 +12,7 @@ const startTimeoutMs = 30_000;
 export interface Etcd extends Service {
   /** The client URLs of all members, the leader's first. */
   readonly members: readonly string[];
+  readonly leaderPid: number;
 }
 
 export async function startEtcd(directory: string, memberCount = 3): Promise<Etcd> {
@@ -56,6 +57,7 @@ export async function startEtcd(directory: string, memberCount = 3): Promise<Etc
     url,
     members: [url, ...members.map(({ client }) => client).filter((client) => client !== url)],
     pids: children.map(({ pid }) => pid),
+    leaderPid: children[members.findIndex(({ client }) => client === url)]?.pid ?? 0,
     preloadBatch: 100,
     stop: async () => {
       await Promise.all(children.map((child) => child.stop()));

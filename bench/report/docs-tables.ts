@@ -22,7 +22,6 @@ const digitsOf: Partial<Record<Figure, number>> = {
   opsPerSecond: 0,
   cpuUsPerOp: 0,
   p50Ms: 1,
-  p99Ms: 1,
 };
 
 export function docsTables({ throughput, openLoop, fanOut }: Results): string {
@@ -52,7 +51,6 @@ export function docsTables({ throughput, openLoop, fanOut }: Results): string {
       label,
       column('Requests/s', 'quorate', 'opsPerSecond'),
       column('p50 (ms)', 'quorate', 'p50Ms'),
-      column('p99 (ms)', 'quorate', 'p99Ms'),
       column('CPU time (µs)', 'quorate', 'cpuUsPerOp'),
       column('CPU time vs. worker', 'quorate', 'cpuToWorker'),
       column('Throughput vs. plain', 'quorate', 'ratioToPlain'),
@@ -84,8 +82,8 @@ export function docsTables({ throughput, openLoop, fanOut }: Results): string {
     ]),
     'Latency at a fixed rate': markdown(order, [
       ['Operation', (op) => op],
-      ['Quorate p50, p99 (ms)', latency('quorate')],
-      ['etcd p50, p99 (ms)', latency('etcd')],
+      ['Quorate p50, p99 (ms)', latency('nodes')],
+      ['etcd p50, p99 (ms)', latency('etcd-nodes')],
     ]),
     Watches: markdown(
       fanOut.filter(({ contender }) => contender === 'quorate'),
