@@ -19,7 +19,7 @@ export interface GroupRequest extends MemberCall {
    */
   readonly via?: Via | number | undefined;
   /** The client request's own timer. The request waits for one thing at a time, and stops it. */
-  readonly timer?: Pick<RequestTimer, 'wait' | 'stop'> | undefined;
+  readonly timer?: RequestTimer | undefined;
 }
 
 /** A request that another part of the router has sent to the leader. */

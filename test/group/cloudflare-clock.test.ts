@@ -2,15 +2,14 @@ import { describe, expect, it } from 'vitest';
 import { steadyMs } from '../../src/api/clock.ts';
 import { TimeIsUp, withTimeout } from '../../src/group/deadline.ts';
 import { RequestTimer } from '../../src/group/request-timer.ts';
-import { SharedTimer } from '../../src/router/http/shared-timer.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';
 
 const never = () => new Promise<never>(() => {});
 
 describe("a request's timeouts on Cloudflare", () => {
-  it.each([RequestTimer, SharedTimer])('end after a fractional time: %o', async (Timer) => {
+  it.each([false, true])('end after a fractional time (shared: %s)', async (isShared) => {
     const { world } = runOnCloudflareClock();
-    expect(await world.settle(new Timer().wait(700.5, never()))).toBeNull();
+    expect(await world.settle(new RequestTimer({ isShared }).wait(700.5, never()))).toBeNull();
   });
 
   it('are not shortened when a late timer starts them', async () => {

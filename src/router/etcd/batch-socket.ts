@@ -8,9 +8,9 @@ import { steadyMs } from '../../api/clock.ts';
 import { encodeResponses } from '../../api/wire/batch-messages.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { isDeleted } from '../../group/group.ts';
+import { RequestTimer } from '../../group/request-timer.ts';
 import type { RequestRuntime } from '../env.ts';
 import { ClientSocket, unreadLimitReason } from '../http/client-socket.ts';
-import { SharedTimer } from '../http/shared-timer.ts';
 import { upgradeResponse } from '../http/web-socket.ts';
 import { beginBatch, nextTenantOf, type ServeOne } from './batch.ts';
 import { ProtobufPayload } from './format.ts';
@@ -40,7 +40,7 @@ class BatchSocket {
     abort: RequestRuntime['abort'],
     serve: ServeOne,
   ) {
-    this.context = { ...context, timer: new SharedTimer() };
+    this.context = { ...context, timer: new RequestTimer({ isShared: true }) };
     this.serve = serve;
     this.client = new ClientSocket(socket, abort, this);
   }

@@ -40,7 +40,7 @@ export interface GatewayCall {
   /** Sends a call that is part of a batch to the group. */
   readonly sendInBatch?: typeof sendToLeader | undefined;
   /** The timer for the whole call, or for all calls on a socket. Its creator stops it. */
-  readonly timer?: Pick<RequestTimer, 'wait' | 'stop'> | undefined;
+  readonly timer?: RequestTimer | undefined;
 }
 
 /** A longer JSON text is not read, because its message would exceed gRPC's limit anyway. */
