@@ -10,7 +10,7 @@ import * as runtime from 'cloudflare:workers';
 import { configureClock } from './api/clock.ts';
 import { configOf, ownEnv, perEnv, warnOnce, withConfig } from './api/config.ts';
 import { perIsolate } from './api/isolate.ts';
-import { defaultTenant, type TenantId, tenantPattern } from './api/member.ts';
+import { defaultTenant, type TenantId, tenantPattern, tenantRule } from './api/member.ts';
 import type { SettingName } from './api/settings.ts';
 import { namespaceIdOf } from './api/stubs.ts';
 import { perTick } from './api/util/per-tick.ts';
@@ -327,7 +327,7 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
     if (options.create === undefined && !configOf(storeEnv).openTenants) warnOfCreation(tenant);
   };
   if (create && !tenantPattern.test(tenant))
-    throw new TypeError(`invalid tenant name ${JSON.stringify(name)}`);
+    throw new TypeError(`invalid tenant name ${JSON.stringify(name)}: ${tenantRule}`);
   const storeEnv = storeEnvOf(ownEnv(env));
   const batchesPerTick = !(batch && canBatch);
   const sharedLookUp = perTick<TenantId | null>();

@@ -5,7 +5,7 @@
  * The types use no other file but store.ts, so the package contains only these two.
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
-import { tenantPattern } from './api/member.ts';
+import { tenantPattern, tenantRule } from './api/member.ts';
 import { KV as Namespace } from './kv-entrypoint.ts';
 import { RaftNode as Member } from './member-node.ts';
 import { DiskDoor as Disk } from './node-do/storage/disk-entrypoint.ts';
@@ -61,7 +61,7 @@ export function tenantServiceAt(prefix: string): TenantService {
   return {
     fetch(tenant, request, env, ctx) {
       if (typeof tenant !== 'string' || !tenantPattern.test(tenant))
-        throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}`);
+        throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}: ${tenantRule}`);
       return serve(request, env, ctx, { onlyTenant: tenant });
     },
   };

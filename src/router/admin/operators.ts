@@ -51,7 +51,7 @@ export async function operatorAccessOf(
     const person = await verifyJwt(jwt, env);
     return person.kind === 'operator' ? person.scope : null;
   }
-  // A confined request cannot reach /admin.
+  // Confinement to a tenant does not affect `operator`.
   if (credentialsOf(request, env, {}).operator) return 'operator';
   const secret = presentedSecret(request);
   if (!secret?.startsWith('operator_')) return null;
