@@ -16,7 +16,7 @@ interface Wait {
 }
 
 export class RequestTimer {
-  private readonly isShared: boolean;
+  readonly isShared: boolean;
   private readonly waits = new Set<Wait>();
   private timer: ReturnType<typeof setTimeout> | null = null;
   private firesAtMs = Number.NaN;

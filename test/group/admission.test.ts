@@ -3,14 +3,19 @@ import { create } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { restartSteadyClock, sleep, steadyMs } from '../../src/api/clock.ts';
 import { nodeLoad } from '../../src/api/cluster/node-load.ts';
-import { PutRequestSchema, RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import {
+  DeleteRangeRequestSchema,
+  PutRequestSchema,
+  RangeRequestSchema,
+} from '../../src/api/gen/rpc_pb.js';
 import type { TenantId } from '../../src/api/member.ts';
 import { gate } from '../../src/group/admission/gate.ts';
 import { Lane } from '../../src/group/admission/lane.ts';
 import { operator } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
-import { preparePut, prepareRange, prepareRead } from '../../src/group/prepare.ts';
+import { prepareDelete, preparePut, prepareRange, prepareRead } from '../../src/group/prepare.ts';
+import { RequestTimer } from '../../src/group/request-timer.ts';
 import { type GroupRequest, type GroupResult, refused } from '../../src/group/result.ts';
 import { sendPrepared } from '../../src/group/send-prepared.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -25,6 +30,13 @@ const kinds = {
   },
   put: { costMs: 20, bytes: 10, prepared: preparePut(create(PutRequestSchema, { key })) },
   get: { costMs: 1, bytes: 10, prepared: prepareRange(create(RangeRequestSchema, { key })) },
+  delete: {
+    costMs: 1,
+    bytes: 10,
+    prepared: prepareDelete(
+      create(DeleteRangeRequestSchema, { key: new TextEncoder().encode('orders/42') }),
+    ),
+  },
   renewal: {
     costMs: 1,
     bytes: 10,
@@ -73,7 +85,7 @@ async function call(
   tenant: string,
   kind: Kind,
   timeoutMs = 5_000,
-  signal?: AbortSignal,
+  { signal, timer }: { signal?: AbortSignal; timer?: RequestTimer } = {},
 ): Promise<Outcome> {
   const sentAt = steadyMs();
   const deadline = startDeadline(timeoutMs, sentAt);
@@ -94,6 +106,7 @@ async function call(
     credentials: operator,
     deadline,
     keepGoing() {},
+    timer,
     ...(signal && { request: { signal } }),
   };
   const result = await sendPrepared(caller, kinds[kind].prepared, {}, send);
@@ -179,9 +192,29 @@ describe('an overloaded node', () => {
     expect(count(outcomes.flat(), 'served')).toBe(8_002);
   });
 
+  it.each(['put', 'delete'] as const)(
+    'starts several renewals during a flood of %ss',
+    async (kind) => {
+      const flood = atOnce(3_000, () => call('heavy', kind));
+      const admitted = reached;
+      const renewals = atOnce(3, () => call('heavy', 'renewal'));
+      expect([admitted < 3_000, reached]).toEqual([true, admitted + 3]);
+      await settle(Promise.all([flood, renewals]));
+    },
+  );
+
+  it('sets no timer for each waiting call of a socket, but still refuses it in time', async () => {
+    const timer = new RequestTimer({ isShared: true });
+    const flood = atOnce(12_000, () => call('heavy', 'put', 5_000, { timer }));
+    expect(vi.getTimerCount()).toBeLessThan(5);
+    await vi.advanceTimersByTimeAsync(4_500);
+    expect(gate().waiting).toBe(0);
+    expect(count(await settle(flood), 'TooManyRequests')).toBe(12_000 - reached);
+  });
+
   it('does not send the request of a client that has disconnected', async () => {
     const controller = new AbortController();
-    const lists = atOnce(300, () => call('heavy', 'list', 5_000, controller.signal));
+    const lists = atOnce(300, () => call('heavy', 'list', 5_000, { signal: controller.signal }));
     const admitted = reached;
     controller.abort();
     await settle(lists);

@@ -18,7 +18,7 @@ function start() {
   /** From now on, the gate refuses all requests that are not vital. */
   const overload = () =>
     vi.spyOn(gate(), 'enter').mockImplementation((entrant) => {
-      if (!entrant.isVital()) return Promise.resolve(null);
+      if (entrant.urgency() === 'ordinary') return Promise.resolve(null);
       seen.vital += 1;
       return () => {};
     });

@@ -1,4 +1,4 @@
-/** Decides which requests pass the gate, how much of a seat each takes, and which are vital. */
+/** Decides which requests pass the gate, how much of a seat each takes, and how urgent each is. */
 import { fromBinary } from '@bufbuild/protobuf';
 import { nodeOf } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
@@ -10,7 +10,7 @@ import type { MemberOp } from '../call.ts';
 import { groupOf } from '../group.ts';
 import type { GroupRequest } from '../result.ts';
 import { isWideRead } from '../wide-reads.ts';
-import type { Entrant } from './gate.ts';
+import type { Entrant, Urgency } from './gate.ts';
 
 const bytesPerWeight = 128;
 /** A request that is not batched needs a call of its own. */
@@ -36,7 +36,7 @@ export function entrantOf(
     weight: weightOf(request, mayShare),
     deadlineMs: deadline.atMs,
     node: () => nodeOf(env, tenant, groupOf(tenant).hint?.slot ?? 1) ?? 0,
-    isVital: () => isVital || checksHealth(op) || renewsOrReleases(op),
+    urgency: () => (isVital || checksHealth(op) ? 'vital' : urgencyOf(op)),
   };
 }
 
@@ -57,13 +57,14 @@ function checksHealth(op: MemberOp): boolean {
   return /^(\/[^/]+\/)?health$/.test(new TextDecoder().decode(op.value.key));
 }
 
-function renewsOrReleases(op: MemberOp): boolean {
-  if (op.case !== 'command') return op.case === 'leaseKeepAlive';
-  if (op.value.length > releaseBytesMax) return false;
+function urgencyOf(op: MemberOp): Urgency {
+  if (op.case === 'leaseKeepAlive') return 'vital';
+  if (op.case !== 'command' || op.value.length > releaseBytesMax) return 'ordinary';
   const outer = fromBinary(CommandSchema, op.value).op;
   const command = outer.case === 'once' ? outer.value.command?.op : outer;
-  if (command?.case === 'deleteRange') return deletesLockKey(command.value);
-  return command?.case === 'txn' ? leavesQueue(command.value) : command?.case === 'leaseRevoke';
+  if (command?.case === 'leaseRevoke') return 'vital';
+  if (command?.case === 'deleteRange' && deletesLockKey(command.value)) return 'unlock';
+  return command?.case === 'txn' && leavesQueue(command.value) ? 'unlock' : 'ordinary';
 }
 
 /** The key of a lock or election ends with its lease's ID. etcd's clients release a lock by deleting it. */

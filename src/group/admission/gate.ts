@@ -11,12 +11,13 @@ import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import type { KeepAlive } from '../env.ts';
+import type { RequestTimer } from '../request-timer.ts';
 import { Lane } from './lane.ts';
 
 /** A tenant's small requests share calls and commits, so they also share a seat, up to this total weight. */
 const seatWeight = 1_024;
 /**
- * With this many requests in progress, only a flow without a seat gets one. The lanes react too late to a flood of small
+ * With this many requests in progress, only a modest flow gets a seat. The lanes react too late to a flood of small
  * requests, whose timers and searches for a leader would then take all CPU time.
  */
 const usersMax = 512;
@@ -34,12 +35,20 @@ const patienceMinMs = 500;
 const tellingTimeoutMs = 2_000;
 /** An overload ends this long after the last request that ran out of time. */
 const overloadMs = 2_000;
-/** The seats beyond a lane's limit, at most one for each flow: for any flow in a burst, and later for vital ones. */
-const spareSeats = { burst: 32, vital: 8 };
+/** The seats beyond a lane's limit, for modest flows: for any of them in a burst, and later for urgent ones. */
+const spareSeats = { burst: 32, urgent: 8 };
+/** With fewer requests in progress, an urgent flow's next one need not wait for them. */
+const modestUrgentUsers = 4;
 /** A high estimate of the CPU time for a seat, and for each unit of weight in it. */
 const costMs = { seat: 3, weight: 0.25 };
 const useHalfLifeMs = 5_000;
 const tenantsMax = 10_000;
+
+/**
+ * A lease, lock, claim or health check depends on a `vital` request. An `unlock` deletes a key that has the form of a lock's.
+ * An application may have many such keys, so these deletes have their own queue.
+ */
+export type Urgency = 'ordinary' | 'unlock' | 'vital';
 
 export interface Entrant {
   readonly tenant: TenantId;
@@ -47,8 +56,8 @@ export interface Entrant {
   readonly deadlineMs: number;
   /** The node that probably leads the tenant. */
   node(): number;
-  /** Whether a lease, lock, claim or health check depends on it. It is called only if the request might have to wait. */
-  isVital(): boolean;
+  /** Called only if the request might have to wait. */
+  urgency(): Urgency;
 }
 
 /** Frees a request's share of its seat. */
@@ -68,12 +77,13 @@ interface Waiter {
   settle(leave: Leave | null): void;
 }
 
-/** The ordinary or the vital requests of one tenant. */
+/** One tenant's requests of one urgency. */
 class Flow {
-  readonly isVital: boolean;
+  readonly isUrgent: boolean;
   /** Oldest first. */
   readonly waiters = new Set<Waiter>();
   seats = 0;
+  users = 0;
   /** The seat that further requests may join. */
   open: Seat | null = null;
   shedUntilMs = 0;
@@ -81,8 +91,13 @@ class Flow {
   private use = 0;
   private usedMs = 0;
 
-  constructor(isVital: boolean) {
-    this.isVital = isVital;
+  constructor(isUrgent: boolean) {
+    this.isUrgent = isUrgent;
+  }
+
+  /** Whether this flow has so little in progress that it may pass the limits. */
+  get isModest(): boolean {
+    return this.isUrgent ? this.users < modestUrgentUsers : this.seats === 0;
   }
 
   /** The number of seats that this flow has taken lately. */
@@ -99,7 +114,7 @@ class Flow {
 
 class Gate {
   private readonly lanes = new Map<number, Lane>();
-  private readonly tenants = new RecentMap<TenantId, { ordinary: Flow; vital: Flow }>(tenantsMax);
+  private readonly tenants = new RecentMap<TenantId, Record<Urgency, Flow>>(tenantsMax);
   private readonly seats = new Set<Seat>();
   /** The flows that have waiters, and the lane that each waits for. */
   private readonly queue = new Map<Flow, Lane>();
@@ -116,7 +131,11 @@ class Gate {
   }
 
   /** Resolves to null if the request is refused. */
-  enter(entrant: Entrant, keepAlive: KeepAlive): Leave | Promise<Leave | null> {
+  enter(
+    entrant: Entrant,
+    keepAlive: KeepAlive,
+    timer?: RequestTimer,
+  ): Leave | Promise<Leave | null> {
     if (this.users >= measuredFrom) nodeLoad().measure(keepAlive);
     const flows = this.flowsOf(entrant.tenant);
     const { open } = flows.ordinary;
@@ -125,11 +144,11 @@ class Gate {
     const lane = this.laneTo(entrant.node());
     const mayWait =
       lane.seats + 1 > lane.limit || this.users >= usersMax || flows.ordinary.waiters.size > 0;
-    const flow = mayWait && entrant.isVital() ? flows.vital : flows.ordinary;
+    const flow = mayWait ? flows[entrant.urgency()] : flows.ordinary;
     if (flow.waiters.size === 0 && this.hasRoom(flow, lane))
       return this.sit(this.takeSeat(flow, lane), entrant, null);
     nodeLoad().measure(keepAlive);
-    const entered = this.wait(flow, lane, entrant);
+    const entered = this.wait(flow, lane, entrant, timer);
     // The runtime logs a warning if a promise of an ended request is resolved.
     keepAlive(entered);
     return entered;
@@ -142,9 +161,9 @@ class Gate {
   /** The number of refused requests of each tenant that has had any. */
   refusals(): [TenantId, number][] {
     return [...this.tenants]
-      .map(([id, { ordinary, vital }]): [TenantId, number] => [
+      .map(([id, { ordinary, unlock, vital }]): [TenantId, number] => [
         id,
-        ordinary.refusals + vital.refusals,
+        ordinary.refusals + unlock.refusals + vital.refusals,
       ])
       .filter(([, count]) => count > 0);
   }
@@ -152,7 +171,7 @@ class Gate {
   private flowsOf(tenant: TenantId) {
     const known = this.tenants.get(tenant);
     if (known) return known;
-    const flows = { ordinary: new Flow(false), vital: new Flow(true) };
+    const flows = { ordinary: new Flow(false), unlock: new Flow(true), vital: new Flow(true) };
     this.tenants.set(tenant, flows);
     return flows;
   }
@@ -163,10 +182,11 @@ class Gate {
   }
 
   private hasRoom(flow: Flow, { seats, limit }: Lane): boolean {
-    if (this.users >= usersMax && flow.seats > 0) return false;
+    if (this.users >= usersMax && !flow.isModest) return false;
     if (seats + 1 <= limit || this.isLight) return true;
-    const spare = (this.isStanding ? 0 : spareSeats.burst) + (flow.isVital ? spareSeats.vital : 0);
-    return flow.seats === 0 && seats + 1 <= limit + spare;
+    const spare =
+      (this.isStanding ? 0 : spareSeats.burst) + (flow.isUrgent ? spareSeats.urgent : 0);
+    return flow.isModest && seats + 1 <= limit + spare;
   }
 
   private takeSeat(flow: Flow, lane: Lane): Seat {
@@ -183,6 +203,7 @@ class Gate {
     const weight = Math.min(seatWeight, entrant.weight);
     seat.weight += weight;
     seat.users += 1;
+    seat.flow.users += 1;
     this.users += 1;
     this.weight += weight;
     return (hasTimedOut) => {
@@ -191,6 +212,7 @@ class Gate {
       // Later requests need a new seat, so a busy tenant cannot keep this one.
       if (seat.flow.open === seat) seat.flow.open = null;
       seat.users -= 1;
+      seat.flow.users -= 1;
       this.users -= 1;
       if (seat.users > 0) return;
       this.free(seat);
@@ -200,6 +222,7 @@ class Gate {
 
   private free(seat: Seat): void {
     this.seats.delete(seat);
+    seat.flow.users -= seat.users;
     this.users -= seat.users;
     this.weight -= seat.weight;
     seat.lane.seats -= 1;
@@ -208,7 +231,12 @@ class Gate {
     if (seat.flow.open === seat) seat.flow.open = null;
   }
 
-  private wait(flow: Flow, lane: Lane, entrant: Entrant): Promise<Leave | null> {
+  private wait(
+    flow: Flow,
+    lane: Lane,
+    entrant: Entrant,
+    timer?: RequestTimer,
+  ): Promise<Leave | null> {
     // A promise made by `new Promise` loses the context of its request when another one resolves it.
     const { promise, resolve } = Promise.withResolvers<Leave | null>();
     const waiter: Waiter = {
@@ -220,11 +248,14 @@ class Gate {
         resolve(leave);
       },
     };
+    const expire = () => flow.waiters.has(waiter) && this.refuse(flow, waiter);
+    const patienceMs = patience.usual * timeoutOf(waiter);
+    // All calls on a socket share a timer, because workerd allows only 10,000 timers for one request.
+    const own = timer?.isShared ? undefined : setTimeout(expire, patienceMs);
+    if (timer?.isShared) void timer.wait(patienceMs, promise).then(expire);
     flow.waiters.add(waiter);
     this.queue.set(flow, lane);
-    const expire = () => flow.waiters.has(waiter) && this.refuse(flow, waiter);
-    const timer = setTimeout(expire, patience.usual * timeoutOf(waiter));
-    return promise.finally(() => clearTimeout(timer));
+    return promise.finally(() => clearTimeout(own));
   }
 
   private admit(): void {
@@ -246,7 +277,7 @@ class Gate {
   }
 
   private isOverdue(flow: Flow, waiter: Waiter, nowMs: number): boolean {
-    const isOverloaded = nowMs < this.overloadedUntilMs && !flow.isVital;
+    const isOverloaded = nowMs < this.overloadedUntilMs && !flow.isUrgent;
     const share =
       patience[nowMs < flow.shedUntilMs ? 'shed' : isOverloaded ? 'overloaded' : 'usual'];
     const timeoutMs = timeoutOf(waiter);

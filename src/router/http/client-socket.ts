@@ -97,15 +97,16 @@ export class ClientSocket {
   close(code: keyof typeof closeCodes, reason: string): void {
     if (this.isClosing) return;
     this.end();
-    this.closeTimer = setTimeout(
-      () => this.cutOff('the client did not close the connection'),
-      closedWithinMs,
-    );
     try {
       this.socket.close(closeCodes[code], reason);
     } catch {
       // The client has already closed the socket, and the close event is on its way.
     }
+    // This comes last, because it throws if the request has too many timers.
+    this.closeTimer = setTimeout(
+      () => this.cutOff('the client did not close the connection'),
+      closedWithinMs,
+    );
   }
 
   /** Aborts the socket immediately and drops its buffers. The client gets no close frame. */
