@@ -76,6 +76,21 @@ test('rule 1: a write that an unresponsive leader has goes to no other member, e
   expect(fake.resentCommands).toEqual([]);
 });
 
+test('rule 1: a write that an unresponsive leader has goes to no other member, even a new leader', async () => {
+  const fake = fakeMembers((sent) => {
+    if (sent.slot === 1) return hang();
+    if (sent.slot === 3) return successFrom(3, sent);
+    // Another request has found the new leader meanwhile.
+    cacheLeaderHint('default', { place: 3 });
+    throw new Error('Network connection lost.');
+  });
+  cacheLeaderHint('default', { place: 1 });
+  const response = write(fake);
+  await vi.advanceTimersByTimeAsync(5_000);
+  expect((await response).status).toBe(503);
+  expect(fake.resentCommands).toEqual([]);
+});
+
 test('a late reply from a deposed leader is still returned', async () => {
   const fake = fakeMembers(async (sent) => {
     if (sent.slot === 1)
