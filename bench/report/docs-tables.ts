@@ -95,7 +95,7 @@ export function docsTables({ throughput, openLoop, fanOut }: Results): string {
       ],
     ),
     'README.md': markdown(
-      loads.filter((load) => (load('quorate')?.clients ?? 0) <= 64),
+      loads.filter((load) => [1, 64].includes(load('quorate')?.clients ?? 0)),
       [
         ['Workload', (load) => plainLabelOf(load('quorate'))],
         column('Quorate, 3 nodes', 'nodes', 'opsPerSecond'),
