@@ -51,6 +51,19 @@ test('one dead and one slow member leave a working quorum', async () => {
   expect((await fleet.load(20, 1)).served).toBeGreaterThanOrEqual(0.9);
 });
 
+test('a member without its data does not count as a fast one, so a slow one completes the quorum', async () => {
+  const fleet = await SlowFleet.create(1, { size: 5, regions });
+  const leader = fleet.acme.leader() as number;
+  const [wiped, slow, down] = fleet.acme.slots.filter((slot) => slot !== leader);
+  fleet.acme.wipe(wiped as number);
+  fleet.commitMs = (slot) => (slot === slow ? 1_000 : 5);
+  fleet.acme.drop = ({ from, to }) => from === down || to === down;
+  await fleet.load(20, 1);
+  const { served, terms } = await fleet.load(40, 1);
+  expect(served).toBeGreaterThanOrEqual(0.9);
+  expect(terms).toBeLessThanOrEqual(1);
+});
+
 test.each([250, 750])(
   'leadership leaves a home region with commits of %i ms, and returns later',
   async (ms) => {

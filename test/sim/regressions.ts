@@ -341,4 +341,9 @@ export const regressions: readonly {
     found: 'a follower with a slow clock served a read during the search for the leader (oracle)',
     hasDeadlines: true,
   },
+  {
+    seed: 1000000000114,
+    found: "a wiped member's prompt responses hid that the quorum needed a slow one",
+    hasSlowdowns: true,
+  },
 ];

@@ -97,7 +97,9 @@ export class Messages {
   private onResponse(from: MemberId, body: Uint8Array): void {
     const envelope = decodeEnvelope(this.responses, body);
     // The response is invalid or comes from another incarnation, so the peer itself is unreachable.
-    if (!envelope || !this.envelopes.isResponseFrom(from, envelope)) {
+    const isAbsent = !envelope || !this.envelopes.isResponseFrom(from, envelope);
+    this.peers.recordAbsence(from, isAbsent);
+    if (isAbsent) {
       this.onUnreachable(from);
       return;
     }

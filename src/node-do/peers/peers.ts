@@ -67,6 +67,8 @@ interface Peer {
   /** Whether a timer is set to check the link's capacity again. */
   isPolling: boolean;
   isResponsive: boolean;
+  /** The last response came from the peer's slot but not from the member, which is lost or cannot write. */
+  isAbsent: boolean;
   /** The duration of the last successful call, or 0 if there was none. */
   roundTripMs: number;
   /**
@@ -146,6 +148,10 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
     const { traffic } = this.peer(id);
     traffic.bytesReceived += received;
     traffic.bytesSent += sent;
+  }
+
+  recordAbsence(id: MemberId, isAbsent: boolean): void {
+    this.peer(id).isAbsent = isAbsent;
   }
 
   get traffic(): readonly (readonly [MemberId, Traffic])[] {
@@ -381,7 +387,7 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
     let prompt = otherVoters - 1;
     for (const other of this.peers.values()) {
       const tookMs = Math.max(other.roundTripMs, other.calls > 0 ? now - other.waitingSince : 0);
-      const isLate = !other.isResponsive || tookMs >= withinMs;
+      const isLate = !other.isResponsive || other.isAbsent || tookMs >= withinMs;
       if (other !== peer && isLate && isVoter(other.id)) prompt -= 1;
     }
     return prompt < repliesNeeded;
@@ -484,6 +490,7 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
         outbox: [],
         calls: 0,
         isResponsive: true,
+        isAbsent: false,
         ...flow,
         ...times,
         waitingSince: 0,
