@@ -193,8 +193,11 @@ class Scenario {
   /** Returns the newest backups of each name whose last known owner is not known to be deleted. */
   private expected() {
     const isIntact = ({ file }: Saved) => !this.damaged.has(file);
-    const lastRegistry = this.saved.findLastIndex((one) => 'tenants' in one && isIntact(one));
-    const registry = this.saved[lastRegistry];
+    const registry = this.saved.findLast((one) => 'tenants' in one && isIntact(one));
+    // The marker of a deletion records no other tenant's backups.
+    const lastRegistry = this.saved.findLastIndex(
+      (one) => one.file.startsWith('_registry/') && isIntact(one),
+    );
     const listed = registry && 'tenants' in registry ? registry.tenants : [];
     const recorded = this.saved
       .filter((one, at) => at < lastRegistry || this.bucket.objects.has(one.file))
@@ -233,7 +236,9 @@ class Scenario {
 
 const count = numberFromEnvironment('RESTORE_SEEDS', scaled(30));
 const only = numberFromEnvironment('RESTORE_SEED', 0);
-const seeds = only ? [only] : seedsFor(count);
+/** In this seed, the newest intact file is the marker of a deletion. */
+const markerSeed = 70_706;
+const seeds = only ? [only] : [...new Set([markerSeed, ...seedsFor(count)])];
 
 test.each(seeds)(
   'a restore never reports more success than it achieved (seed %i)',
