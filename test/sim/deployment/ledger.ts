@@ -47,6 +47,7 @@ export interface Access extends Exchange {
   readonly token?: Token | undefined;
   /** A session's reads are not linearizable. */
   readonly session?: number;
+  readonly isLogin?: true;
 }
 
 /** An operator's request that gives a name to a tenant, frees a name, or suspends a tenant. */

@@ -129,7 +129,7 @@ async function logIn(run: Run, client: Client, token: Token): Promise<Access> {
   const access = await send(run, client, ['login', '/v3/auth/authenticate'], init, translate);
   // A login at `default` names no tenant, so the token selects one.
   const name = client.name === defaultTenant ? token.name : client.name;
-  run.ledger.admissions.push({ ...access, name });
+  run.ledger.admissions.push({ ...access, name, isLogin: true });
   return access;
 }
 

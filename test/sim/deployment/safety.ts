@@ -274,7 +274,8 @@ function checkAdmission(ledger: Ledger, access: Access): void {
         ({ record }) => record?.tenant.revision === action.json.revision,
       ),
   );
-  if (isSuspended && isLinearizable(access))
+  // A login only returns the token that it was given, so a suspension does not refuse it.
+  if (isSuspended && isLinearizable(access) && !access.isLogin)
     throw new Violation(`a suspended tenant served a request: ${text}`);
 }
 
