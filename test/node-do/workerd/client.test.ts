@@ -66,7 +66,7 @@ describe('in a page', () => {
 
   it('watches resume after their connection is lost, and miss nothing', async () => {
     openPage();
-    const db = connect('http://quorate/t/lost');
+    const db = connect('http://quorate/t/reconnected');
     const { revision } = await db.put('a/0', '0');
     const watches = [0, 1, 2].map((n) => db.watch({ prefix: `a/${n}`, from: revision + 1 }));
     const first = watches.map((watch) => watch.next());
