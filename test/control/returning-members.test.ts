@@ -118,9 +118,11 @@ describe('rule 23: a member stops on proof that its group was given up', () => {
     for (const site of [2, 3]) await readThrough(run, site);
     expect(await run.read('default', 2)).toBe(1);
     heal();
-    await run.send('PUT', '/v1/kv/k', 3, { site: 2 });
-    await run.fleet.sleep(5_000);
+    const write = run.send('PUT', '/v1/kv/k', 3, { site: 2 });
+    // The write's messages stop them sooner than the new group's next notice would.
+    await run.fleet.sleep(500);
     expect(run.states('default')).toEqual(['running', 'stopped', 'stopped']);
+    await write;
   });
 
   for (const nodes of [0, 3])
