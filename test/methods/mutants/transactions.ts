@@ -17,7 +17,7 @@ const bugs: readonly Mutant[] = [
     within: 'TransactionAttempt.stored',
     find: 'this.reads.keys.set(id, item?.mod_revision ?? 0)',
     replace: 'if (!item) this.reads.keys.set(id, 0)',
-    foundBy: simulation,
+    foundBy: conflicts,
   },
   {
     bug: 'a missing key is not compared',
