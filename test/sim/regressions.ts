@@ -346,4 +346,9 @@ export const regressions: readonly {
     found: "a wiped member's prompt responses hid that the quorum needed a slow one",
     hasSlowdowns: true,
   },
+  {
+    seed: 1000000123111,
+    found: 'an election that needed two terms counted as two changes of leader (oracle)',
+    hasSlowdowns: true,
+  },
 ];

@@ -12,6 +12,7 @@ import { type Decision, makePlan, type Plan } from './simulator/plan.ts';
 import { inMacrotask, type Outcome, runPlan, runSeed } from './simulator/run.ts';
 import { shrink } from './simulator/shrink.ts';
 import { Simulation } from './simulator/simulation.ts';
+import { isSteady } from './slowdowns.ts';
 
 afterAll(restoreClock);
 
@@ -29,6 +30,23 @@ const plans = Array.from({ length: 400 }, (_, at) => makePlan(at + 1));
 const share = (predicate: (name: string[]) => boolean) =>
   plans.filter(({ decisions }) => predicate(decisions.map((item) => item.do))).length /
   plans.length;
+
+describe('a slow group', () => {
+  it.each([
+    [0, 0, 0, true],
+    [2, 1, 1, true],
+    [0, 0, 1, false],
+    [2, 1, 2, false],
+    [2, 2, 0, false],
+    [2, 0, 0, false],
+    [3, 1, 0, false],
+  ])(
+    'with %i new terms, %i new leaders and %i failures is steady: %s',
+    (terms, leaders, failures, expected) => {
+      expect(isSteady(terms, leaders, failures)).toBe(expected);
+    },
+  );
+});
 
 describe('a seed', () => {
   it('produces the same trace and fingerprint in every run', { tags: 'long' }, async () => {

@@ -30,6 +30,15 @@ export function describeSlowdown({ kind, ms, burstMs }: Slowdown): string {
   return `each ${kind} takes ${ms} ms${burstMs > 0 ? `, in bursts of ${burstMs} ms` : ''}`;
 }
 
+/**
+ * Judges the new terms, new leaders and failed requests of a group that has adapted to a slowdown. Leadership may move
+ * once more, and the request in flight may then have an unknown outcome. That election may need a second term, because
+ * a voter that hears from the slow leader after granting its pre-vote refuses the vote.
+ */
+export function isSteady(terms: number, leaders: number, failures: number): boolean {
+  return leaders <= 1 && terms <= leaders + 1 && failures <= Math.min(1, terms);
+}
+
 /** The active slowdowns. `Place` identifies a member. */
 export class Slowdowns<Place> {
   private readonly active = new Set<Slowdown & { affects(place: Place): boolean }>();

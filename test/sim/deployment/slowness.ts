@@ -1,9 +1,16 @@
 /** Slows down one member, a site or the whole deployment, including the registry. */
-import { describeSlowdown, drawSlowdown, type Slowdown, slowScopes } from '../slowdowns.ts';
+import {
+  describeSlowdown,
+  drawSlowdown,
+  isSteady,
+  type Slowdown,
+  slowScopes,
+} from '../slowdowns.ts';
 import { access } from './clients.ts';
 import { groupOf } from './faults.ts';
 import { leaderOf, membersOf, slotsOf } from './members.ts';
 import { type Run, Violation } from './run.ts';
+import { runningMemberOf } from './sites.ts';
 
 /** The members have this long to measure the slowdown, and to move the leadership. */
 const adaptsWithinMs = 30_000;
@@ -34,12 +41,21 @@ export async function checkProgressWhileSlow(run: Run, name: string): Promise<vo
   const end = slowDown(run, name, slowdown);
   if (slowdown.kind === 'start') for (const group of fleet.groups.values()) group.evictIdle();
   const site = run.anyRouter();
+  const termsWithLeader = new Set<number>();
+  const recordLeader = () => {
+    // Unlike `membersOf`, this wakes no member.
+    for (const instance of groupOf(run, name).running) {
+      const core = runningMemberOf(instance)?.core;
+      if (core?.role === 'leader') termsWithLeader.add(core.term);
+    }
+  };
   const failuresDuring = async (ms: number) => {
     const failures: string[] = [];
     for (const until = fleet.world.now + ms; fleet.world.now < until; await fleet.sleep(1_000)) {
       const method = run.chance(0.5) ? 'PUT' : 'GET';
       const { outcome, text } = await access(run, name, method, { site, query: '?timeout=10s' });
       if (outcome !== 'ok') failures.push(text);
+      recordLeader();
     }
     return failures;
   };
@@ -48,10 +64,11 @@ export async function checkProgressWhileSlow(run: Run, name: string): Promise<vo
   const before = term();
   const failures = await failuresDuring(checkedMs);
   const terms = term() - before;
-  // Leadership may move once more, and the request in flight may then have an unknown outcome.
-  if (terms > 1 || failures.length > terms)
+  recordLeader();
+  const leaders = [...termsWithLeader].filter((each) => each > before).length;
+  if (!isSteady(terms, leaders, failures.length))
     throw new Violation(
-      `no progress while ${describeSlowdown(slowdown)}: ${terms} new terms; ${failures.join('; ')}`,
+      `no progress while ${describeSlowdown(slowdown)}: ${terms} new terms, ${leaders} new leaders; ${failures.join('; ')}`,
     );
   end();
   run.events.add('progress while slow');

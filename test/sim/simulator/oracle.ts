@@ -585,6 +585,11 @@ export class Oracle implements CoreObserver {
     }
   }
 
+  /** The number of later terms that have had a leader. */
+  leadersAfter(term: Term): number {
+    return [...this.leaders.keys()].filter((other) => other > term).length;
+  }
+
   private checkLeader(core: RaftCore, observed: ObservedCore, turn: TurnRecord): void {
     const { instance, id } = observed;
     const { term, before, effects } = turn;

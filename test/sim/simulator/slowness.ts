@@ -7,7 +7,7 @@ import { slotOf } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
 import { Random } from '../../support/random.ts';
 import { regressions } from '../regressions.ts';
-import { describeSlowdown, drawSlowdown, slowScopes } from '../slowdowns.ts';
+import { describeSlowdown, drawSlowdown, isSteady, slowScopes } from '../slowdowns.ts';
 import type { Client } from './clients.ts';
 import { oddsOf } from './odds.ts';
 import { groupOf } from './oracle.ts';
@@ -86,12 +86,14 @@ export function progressesWhileSlow(
   const termBefore = highestTerm(simulation);
   if (!simulation.pass(checkedMs)) return false;
   const terms = highestTerm(simulation) - termBefore;
+  const leaders = simulation.oracle.leadersAfter(termBefore);
   state = 'stopping';
   if (!simulation.pass(2 * timeoutMs, () => state === 'stopped')) return false;
   end();
-  // Leadership may move once more, and the request in flight may then have an unknown outcome.
-  if (terms > 1 || failures > terms)
-    simulation.fail(`liveness: ${failures} failed requests and ${terms} new terms while ${title}`);
+  if (!isSteady(terms, leaders, failures))
+    simulation.fail(
+      `liveness: ${failures} failed requests, ${terms} new terms and ${leaders} new leaders while ${title}`,
+    );
   simulation.count(`progress while slow: ${slowdown.kind}`);
   simulation.count(`progress while slow: ${scope}`);
   return becomesIdle(simulation, 'a group that was slow');
