@@ -93,13 +93,19 @@ it('the transaction of the README charges each customer once, and never overdraw
           for (const db of stores) await db.put('credits', 50);
           await Promise.all(['acme', 'acme', 'globex'].map((name) => pay(env, name, 1, 30)));
           const refusal = await pay(env, 'acme', 2, 30).catch((error) => error.code);
+          const nameless = await pay(env, undefined, 3, 30).catch((error) => error.code);
           const credits = await Promise.all(stores.map((db) => db.get('credits')));
-          return Response.json([refusal, ...credits.map((item) => item.json())]);
+          return Response.json([refusal, nameless, ...credits.map((item) => item.json())]);
         },
       };`),
   );
   onTestFinished(() => worker.dispose());
-  expect(await (await fetch(await worker.ready)).json()).toEqual(['counter-limit', 20, 20]);
+  expect(await (await fetch(await worker.ready)).json()).toEqual([
+    'counter-limit',
+    'tenant-not-found',
+    20,
+    20,
+  ]);
 });
 
 it.for([
