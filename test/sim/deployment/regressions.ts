@@ -27,4 +27,5 @@ export const regressions: readonly Regression[] = [
     focus: 'names',
     bug: "a router used a damaged guess during the registry's election",
   },
+  { seed: 1123120, bug: "the checker took the tombstone of a refused restore's founder for data" },
 ];

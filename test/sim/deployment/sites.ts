@@ -33,6 +33,7 @@ import {
 } from '../../../src/api/cluster/nodes.ts';
 import { returnCheckOf } from '../../../src/api/cluster/return-check.ts';
 import { slotNotesDirectory } from '../../../src/api/cluster/slot-notes.ts';
+import { Tombstone_Kind } from '../../../src/api/gen/peer_pb.js';
 import { enterIsolate, Isolate } from '../../../src/api/isolate.ts';
 import { regionOfSlot } from '../../../src/api/location-hints.ts';
 import {
@@ -53,6 +54,7 @@ import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Founding, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
+import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
@@ -135,13 +137,18 @@ const running = new AsyncLocalStorage<Isolate | undefined>();
 export const runningMemberOf = ({ member }: Instance) =>
   (member as unknown as { state: SlotState }).state.member;
 
-/** An abandoned restore leaves tables, but neither a member nor any rows of its snapshot. */
+/**
+ * An abandoned restore leaves tables, but neither a member nor any rows of its snapshot. While a node is down, it also leaves
+ * the tombstone that appointed its founder.
+ */
 export function holdsData(group: Cluster, slot: number): boolean {
   const sql = group.sql(slot);
   if (sql.unreadable !== null) return true;
   if (!StateMachine.exists(sql)) return false;
+  const tombstone = loadIdentity(sql)?.tombstone;
+  if (tombstone && tombstone.kind !== Tombstone_Kind.ELSEWHERE) return true;
   const filters: Record<string, string> = {
-    raft_identity: 'WHERE birth IS NOT NULL OR tombstone IS NOT NULL',
+    raft_identity: 'WHERE birth IS NOT NULL',
     kv_meta: 'WHERE applied > 0',
   };
   return sql
