@@ -28,4 +28,10 @@ export const regressions: readonly Regression[] = [
     bug: "a router used a damaged guess during the registry's election",
   },
   { seed: 1123120, bug: "the checker took the tombstone of a refused restore's founder for data" },
+  { seed: 1123155, focus: 'names', bug: 'a former leader refused a watch with a new token' },
+  ...[123315, 1123130, 1123360].map((seed) => ({
+    seed,
+    focus: 'names' as const,
+    bug: "the model's socket lost a watch's refusal, but delivered later messages",
+  })),
 ];

@@ -6,10 +6,11 @@ import { SimSocket } from './sim-socket.ts';
 class RouterSocket extends EventTarget {
   readonly atMember = new SimSocket(
     (message) => this.receive(message.slice().buffer),
-    () => this.isReachable && this.dispatchEvent(new Event('close')),
+    () => this.transmit(() => this.dispatchEvent(new Event('close'))),
   );
   private readonly cluster: Cluster;
   private readonly call: Traffic;
+  private readonly undelivered: (() => void)[] = [];
 
   constructor(cluster: Cluster, call: Traffic) {
     super();
@@ -17,17 +18,21 @@ class RouterSocket extends EventTarget {
     this.call = call;
   }
 
-  private get isReachable(): boolean {
-    return !this.cluster.drop(this.call) && !this.cluster.refuse(this.call);
+  /** As in TCP, a lost message is retransmitted, and no later one overtakes it. */
+  private transmit(deliver: () => void): void {
+    this.undelivered.push(deliver);
+    if (this.cluster.drop(this.call) || this.cluster.refuse(this.call)) return;
+    while (this.undelivered.length > 0) this.undelivered.shift()?.();
   }
 
   accept(): void {}
 
   send(data: string | Uint8Array): void {
     const { cluster, call } = this;
-    if (!this.isReachable) return;
-    if (data === watchPing) cluster.world.schedule(2, () => this.receive(cluster.pong(call.to)));
-    else this.atMember.sendToMember(data as Uint8Array);
+    this.transmit(() => {
+      if (data === watchPing) cluster.world.schedule(2, () => this.receive(cluster.pong(call.to)));
+      else this.atMember.sendToMember(data as Uint8Array);
+    });
   }
 
   close(): void {
@@ -39,7 +44,7 @@ class RouterSocket extends EventTarget {
   }
 
   private receive(data: string | ArrayBuffer): void {
-    if (this.isReachable) this.dispatchEvent(new MessageEvent('message', { data }));
+    this.transmit(() => this.dispatchEvent(new MessageEvent('message', { data })));
   }
 }
 
