@@ -1,5 +1,5 @@
 /**
- * A member that was chosen for being near may lag. Before it handles a request that is marked as
+ * A nearby member or a former leader may lag. Before it handles a request that is marked as
  * linearizable, it waits until it has everything that was committed when the request arrived. Later
  * requests on the same socket wait too, so that they stay in order.
  */

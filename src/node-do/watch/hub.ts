@@ -127,9 +127,21 @@ export class WatchHub {
     const client = this.clients.get(socket);
     if (!client) return undefined;
     const request = data && tryDecode(WatchAskSchema, data);
-    if (data && request?.ask.case) return this.requests.submit(client, request, data.length);
-    this.drop(client, closeCode.misunderstood, 'invalid message');
-    return undefined;
+    if (!data || !request?.ask.case) {
+      this.drop(client, closeCode.misunderstood, 'invalid message');
+      return undefined;
+    }
+    request.linearizable ||= this.mayRefuseWrongly(request);
+    return this.requests.submit(client, request, data.length);
+  }
+
+  /**
+   * Clients do not retry a refused watch, and this member may not know yet of a new token, a granted role or a lifted
+   * suspension. A deletion is reported at once, so that the router finds the successor even if this group has no quorum.
+   */
+  private mayRefuseWrongly({ ask }: WatchAsk): boolean {
+    const refused = ask.case === 'create' ? this.refusal(ask.value) : null;
+    return refused !== null && refused !== 'TenantDeleted';
   }
 
   private handle(client: Client, { ask: payload, stream: number }: WatchAsk): void {

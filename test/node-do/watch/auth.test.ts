@@ -1,4 +1,5 @@
 /** Watches are authorized when they are created, and again whenever users or roles change. */
+import { setImmediate } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
@@ -41,15 +42,17 @@ describe('a watch', () => {
     ['a', '\0', 'canceled 0 PermissionDenied'],
     ['', '\0', 'canceled 0 PermissionDenied'],
     ['z', '', 'canceled 0 PermissionDenied'],
-  ])('of %j to %j: %s', (key, end, expected) => {
+  ])('of %j to %j: %s', async (key, end, expected) => {
     const fixture = hubWithAuth();
     const socket = fixture.open();
     fixture.watch(socket, 0, key, { end, caller: callerOf(fixture, 'u') });
+    // A refusal waits until the member has caught up.
+    if (expected.startsWith('canceled')) await setImmediate();
     expect(received(socket)).toEqual(['hello', expected]);
     expect(fixture.hub.sizes.watches).toBe(expected.startsWith('created') ? 1 : 0);
   });
 
-  it('needs a caller whose password has not changed', () => {
+  it('needs a caller whose password has not changed', async () => {
     const fixture = hubWithAuth();
     const socket = fixture.open();
     fixture.watch(socket, 0, 'a');
@@ -58,6 +61,7 @@ describe('a watch', () => {
     fixture.watch(socket, 1, 'a', { caller: old });
     for (const [slot, caller] of [callerOf(fixture, 'root'), operator].entries())
       fixture.watch(socket, slot + 2, '', { end: '\0', caller });
+    await setImmediate();
     expect(received(socket)).toEqual([
       'hello',
       'canceled 0 UserEmpty',
