@@ -40,4 +40,7 @@ it.each([
   };
   expect(await statusWith(token)).toBe(200);
   expect(await statusWith(revoked.token)).toBe(401);
+  // Without a quorum, no member can tell whether an unknown token is new.
+  group.drop = ({ from }) => from !== router;
+  expect(await statusWith(revoked.token)).toBe(503);
 });

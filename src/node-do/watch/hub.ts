@@ -131,7 +131,8 @@ export class WatchHub {
       this.drop(client, closeCode.misunderstood, 'invalid message');
       return undefined;
     }
-    request.linearizable ||= this.mayRefuseWrongly(request);
+    // A failure to catch up closes the socket, which must not interrupt watches that are running.
+    if (client.watches.size === 0) request.linearizable ||= this.mayRefuseWrongly(request);
     return this.requests.submit(client, request, data.length);
   }
 

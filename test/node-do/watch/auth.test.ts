@@ -52,6 +52,14 @@ describe('a watch', () => {
     expect(fixture.hub.sizes.watches).toBe(expected.startsWith('created') ? 1 : 0);
   });
 
+  it('that is refused beside a running one needs no leader', () => {
+    const fixture = hubWithAuth();
+    const socket = fixture.open();
+    for (const [slot, key] of ['a', 'z'].entries())
+      fixture.watch(socket, slot, key, { caller: callerOf(fixture, 'u') });
+    expect(received(socket)).toEqual(['hello', 'created 0 at 1', 'canceled 1 PermissionDenied']);
+  });
+
   it('needs a caller whose password has not changed', async () => {
     const fixture = hubWithAuth();
     const socket = fixture.open();

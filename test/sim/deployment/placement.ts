@@ -59,10 +59,11 @@ export async function checkBuiltInGroups(run: Run): Promise<void> {
 }
 
 /** A node that has left the cluster is out of reach, but one that is only down counts. */
-export function copiesOf({ fleet }: Run, id: string): number[] {
+export function copiesOf({ fleet }: Run, id: string, mayBeAppointed = false): number[] {
   const group = fleet.group(id);
   return group.slots.filter(
-    (slot) => fleet.sites.includes(fleet.siteOf(id, slot)) && holdsData(group, slot),
+    (slot) =>
+      fleet.sites.includes(fleet.siteOf(id, slot)) && holdsData(group, slot, mayBeAppointed),
   );
 }
 

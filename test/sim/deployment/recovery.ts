@@ -52,7 +52,8 @@ export async function checkRecovery(run: Run): Promise<void> {
       id === systemTenant ||
       holders.includes(id) ||
       (isDefaultId(id) && !names.includes('default'));
-    const slots = isInUse ? [] : copiesOf(run, id);
+    const neverHadName = !former.includes(id);
+    const slots = isInUse ? [] : copiesOf(run, id, neverHadName);
     if (slots.length > 0)
       throw new Violation(`a tenant without a name was not purged: ${id}/${slots}`);
   }

@@ -139,14 +139,14 @@ export const runningMemberOf = ({ member }: Instance) =>
 
 /**
  * An abandoned restore leaves tables, but neither a member nor any rows of its snapshot. While a node is down, it also leaves
- * the tombstone that appointed its founder.
+ * the tombstone that appointed its founder, which counts as data unless `mayBeAppointed` is set.
  */
-export function holdsData(group: Cluster, slot: number): boolean {
+export function holdsData(group: Cluster, slot: number, mayBeAppointed = false): boolean {
   const sql = group.sql(slot);
   if (sql.unreadable !== null) return true;
   if (!StateMachine.exists(sql)) return false;
   const tombstone = loadIdentity(sql)?.tombstone;
-  if (tombstone && tombstone.kind !== Tombstone_Kind.ELSEWHERE) return true;
+  if (tombstone && !(mayBeAppointed && tombstone.kind === Tombstone_Kind.ELSEWHERE)) return true;
   const filters: Record<string, string> = {
     raft_identity: 'WHERE birth IS NOT NULL',
     kv_meta: 'WHERE applied > 0',
