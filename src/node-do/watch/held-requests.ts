@@ -1,7 +1,7 @@
 /**
- * A nearby member or a former leader may lag. Before it handles a request that is marked as
- * linearizable, it waits until it has everything that was committed when the request arrived. Later
- * requests on the same socket wait too, so that they stay in order.
+ * A member catches up before it handles a request that is marked as linearizable, because it may lag
+ * behind the leader. It waits until it has everything that was committed when the request arrived.
+ * Later requests on the same socket wait too, so that they stay in order.
  */
 import type { WatchAsk } from '../../api/gen/watch_pb.js';
 import type { Client } from './watches.ts';
