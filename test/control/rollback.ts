@@ -5,7 +5,7 @@ import { ownBindingsName } from '../../src/api/config.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { JsonResponse } from '../sim/fleet.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
-import { releasedScript } from '../support/released-worker.ts';
+import { releasedScript, type Release as Version } from '../support/released-worker.ts';
 import { Nodes } from './cluster.ts';
 
 interface Release {
@@ -19,7 +19,7 @@ export class RollbackNodes extends Nodes {
   private release: Release | null = null;
 
   /** From now on, the jobs run the release's code. */
-  rollBack(version: '0.5.0' | '0.6.0'): void {
+  rollBack(version: Version): void {
     const source = () => releasedScript(`worker-${version}.js`);
     bundles[version] ??= compile(transformSync(source(), { format: 'cjs' }).code);
     const require = () => ({ DurableObject: class {}, WorkerEntrypoint: class {} });

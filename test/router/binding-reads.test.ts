@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { type Bundle, bundleFile, compile } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
 import type { KvNamespace } from '../../src/client/entries/kv.ts';
-import { releasedScript } from '../support/released-worker.ts';
+import { type Release, releasedScript } from '../support/released-worker.ts';
 
 type Class<T> = new (ctx: object, env: object) => T;
 type Handler = { fetch(request: Request, env: object, ctx: object): Promise<Response> };
@@ -13,7 +13,6 @@ type Handler = { fetch(request: Request, env: object, ctx: object): Promise<Resp
 const vars = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true', LOCATION_HINTS: '1=weur,2=eeur,3=enam' };
 let bundles: Record<'present' | Release, Bundle> | undefined;
 
-type Release = '0.5.0' | '0.6.0';
 const bundleOf = (release: Release) =>
   compile(transformSync(releasedScript(`worker-${release}.js`), { format: 'cjs' }).code);
 
@@ -22,6 +21,7 @@ async function deploy(release: Release, isReleased: (slot: number) => boolean) {
     present: await bundleFile('src/index.ts'),
     '0.5.0': bundleOf('0.5.0'),
     '0.6.0': bundleOf('0.6.0'),
+    '0.7.0': bundleOf('0.7.0'),
   };
   const { present, [release]: released } = bundles;
   const bundle: Bundle = (globals) => ({
@@ -76,6 +76,8 @@ it.each([
   ['the voters run', '0.6.0', (slot: number) => slot <= 3, true],
   ['the replica runs', '0.5.0', (slot: number) => slot > 3, false],
   ['the replica runs', '0.6.0', (slot: number) => slot > 3, true],
+  ['the voters run', '0.7.0', (slot: number) => slot <= 3, true],
+  ['the replica runs', '0.7.0', (slot: number) => slot > 3, true],
 ] as const)('the binding reads current values if %s %s', async (_, release, isReleased, isFast) => {
   const { world, europe, asia } = await deploy(release, isReleased);
   for (let n = 0; n < 12; n += 1) await world.settle(asia.kv.get('key'));

@@ -28,6 +28,7 @@ function start() {
 const libraries = [
   ['this version', () => connect],
   ['0.6.0', () => releasedClient('0.6.0').connect],
+  ['0.7.0', () => releasedClient('0.7.0').connect],
 ] as const;
 
 it.each(libraries)('the client of %s keeps and releases its locks', async (_, library) => {

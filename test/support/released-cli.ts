@@ -2,13 +2,10 @@
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readCompatibility } from '../../scripts/build-worker.ts';
-import { releasedText } from './released-worker.ts';
+import { type Release, releasedText } from './released-worker.ts';
 
 /** Returns the path of the command's script. */
-export async function installReleasedCli(
-  directory: string,
-  version: '0.5.0' | '0.6.0',
-): Promise<string> {
+export async function installReleasedCli(directory: string, version: Release): Promise<string> {
   const files = {
     'quorate.mjs': releasedText(`cli-${version}.js`),
     'worker.js': releasedText(`worker-${version}.js`),

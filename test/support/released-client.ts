@@ -11,7 +11,7 @@ import type * as OpenFeature from '../../src/client/entries/openfeature.ts';
 import type * as RateLimit from '../../src/client/entries/rate-limit.ts';
 import type * as Unstorage from '../../src/client/entries/unstorage.ts';
 import type * as Main from '../../src/client/index.ts';
-import { releasedText } from './released-worker.ts';
+import { type Release, releasedText } from './released-worker.ts';
 
 /** The types are today's, so they also list what the release lacks. */
 export type Library = typeof Main &
@@ -23,7 +23,7 @@ export type Library = typeof Main &
   typeof RateLimit &
   typeof Unstorage;
 
-export function releasedClient(version: '0.4.0' | '0.5.0' | '0.6.0' = '0.6.0'): Library {
+export function releasedClient(version: '0.4.0' | Release = '0.6.0'): Library {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-client-'));
   const file = join(directory, 'client.mjs');
   try {

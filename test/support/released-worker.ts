@@ -1,6 +1,15 @@
 /** The bundled Workers of earlier releases (test/methods/e2e/released), for today's workerd configuration. */
 import { readRecording } from '../methods/e2e/released/packed.ts';
 
+/** The releases whose Worker, client and CLI are all recorded. */
+export const releases = ['0.5.0', '0.6.0', '0.7.0'] as const;
+export type Release = (typeof releases)[number];
+
+/** The options of a slow test with this release. Only the latest release's runs in .ci/run. */
+export const nightlyIfOlder = (version: string) => ({
+  tags: version === releases.at(-1) ? [] : ['nightly'],
+});
+
 export const releasedText = (name: string): string => readRecording(name).toString();
 
 /** The sockets of 0.1.0 passed its router an absolute URL, and today's do not (src/router/http/target.ts). */

@@ -19,7 +19,7 @@ import { Gateway } from '../../support/gateway.ts';
 import { withNodes } from '../../support/nodes.ts';
 import { NodesLoad, untilFrames } from '../../support/nodes-load.ts';
 import { PeerRelay } from '../../support/peer-relay.ts';
-import { releasedScript } from '../../support/released-worker.ts';
+import { nightlyIfOlder, releasedScript, releases } from '../../support/released-worker.ts';
 import type { Server, ServerOptions } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
 
@@ -98,14 +98,12 @@ async function restartBeside(release: string): Promise<void> {
   );
 }
 
-it('with one node of 0.6.0, the nodes use sockets, and restarts keep the history linearizable', () =>
-  restartBeside('0.6.0'));
-
-it(
-  'with one node of 0.5.0, the others use sockets, and restarts keep the history linearizable',
-  { tags: 'nightly' },
-  () => restartBeside('0.5.0'),
-);
+for (const version of releases)
+  it(
+    `with one node of ${version}, sockets are used, and restarts keep the history linearizable`,
+    nightlyIfOlder(version),
+    () => restartBeside(version),
+  );
 
 it('sockets return after aborts and SIGTERM, also while a node stays dead', {
   tags: 'nightly',

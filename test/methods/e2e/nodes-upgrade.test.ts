@@ -16,10 +16,10 @@ import { NodesLoad } from '../../support/nodes-load.ts';
 import { Program } from '../../support/program.ts';
 import { installReleasedCli } from '../../support/released-cli.ts';
 import { releasedClient } from '../../support/released-client.ts';
+import { type Release, releases } from '../../support/released-worker.ts';
 import { waits } from '../../support/waits.ts';
 
 type Version = 'released' | 'present';
-type Release = '0.5.0' | '0.6.0';
 
 const token = 'secret';
 const clientOptions = { token, tenant: 'app', timeout: '80s', breaker: false } as const;
@@ -128,7 +128,7 @@ async function startClients(release: Release, urls: string[]) {
   };
 }
 
-it.for(['0.5.0', '0.6.0'] as const)(
+it.for(releases)(
   'an upgrade from %s and a rollback, node by node, keep every write and lock',
   options,
   async (release) => {
@@ -163,8 +163,8 @@ it.for(['0.5.0', '0.6.0'] as const)(
 );
 
 it('a rollback keeps every write after a node and a lock holder have died', options, async () => {
-  const [a, b, c] = await startReleasedCluster('0.6.0');
-  const { db, old, untilWritten, finish } = await startClients('0.6.0', [a.url, b.url, c.url]);
+  const [a, b, c] = await startReleasedCluster('0.7.0');
+  const { db, old, untilWritten, finish } = await startClients('0.7.0', [a.url, b.url, c.url]);
   for (const node of [a, b]) {
     await node.untilSafe();
     await node.stop('SIGTERM');

@@ -111,7 +111,8 @@ it('the transaction of the README charges each customer once, and never overdraw
 it.for([
   ['0.4.0', null],
   ['0.5.0', null],
-  ['0.6.0', 'no-store'],
+  // The README of 0.6.0 has the same Worker.
+  ['0.7.0', 'no-store'],
 ] as const)(
   'the Worker of the README of %s works unchanged',
   { tags: 'long' },

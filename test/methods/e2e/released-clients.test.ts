@@ -6,6 +6,7 @@ import * as rateLimit from '../../../src/client/entries/rate-limit.ts';
 import { connect } from '../../../src/client/index.ts';
 import { expected, useAll } from '../../client/everywhere.ts';
 import { releasedClient } from '../../support/released-client.ts';
+import { releases } from '../../support/released-worker.ts';
 import { type Server, startServer } from '../../support/server.ts';
 import { adapterLimits, variables } from './released/deployment.ts';
 
@@ -18,7 +19,7 @@ beforeAll(async () => {
 });
 afterAll(() => server.stop());
 
-describe.each(['0.4.0', '0.5.0', '0.6.0'] as const)('the client of %s', (version) => {
+describe.each(['0.4.0', ...releases] as const)('the client of %s', (version) => {
   const old = releasedClient(version);
   const nameOf = (tenant: string) => `${tenant}-${version.replaceAll('.', '')}`;
   const urlOf = (tenant: string) => `${server.url}/t/${nameOf(tenant)}`;

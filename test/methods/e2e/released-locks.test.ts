@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { type Client, connect } from '../../../src/client/index.ts';
 import { mixedWorker, type Stage } from '../../support/mixed-worker.ts';
 import { releasedClient } from '../../support/released-client.ts';
+import { nightlyIfOlder, type Release, releases } from '../../support/released-worker.ts';
 import { withServer } from '../../support/server.ts';
 
 const stages: readonly Stage[] = [
@@ -71,7 +72,7 @@ function lossy(url: string): Client {
   });
 }
 
-async function tryEveryPairing(version: '0.5.0' | '0.6.0'): Promise<void> {
+async function tryEveryPairing(version: Release): Promise<void> {
   let stage = stages[0] as Stage;
   await withServer({ worker: () => mixedWorker(version, stage) }, async (server) => {
     const [db, old] = [connect(server.url), releasedClient(version).connect(server.url)];
@@ -106,11 +107,9 @@ async function tryEveryPairing(version: '0.5.0' | '0.6.0'): Promise<void> {
   });
 }
 
-it('locks, replayed fenced writes and `remember` work in every pairing with 0.6.0', () =>
-  tryEveryPairing('0.6.0'));
-
-it(
-  'locks, replayed fenced writes and `remember` work in every pairing with 0.5.0',
-  { tags: 'nightly' },
-  () => tryEveryPairing('0.5.0'),
-);
+for (const version of releases)
+  it(
+    `locks, replayed fenced writes and remembered results work in every pairing with ${version}`,
+    nightlyIfOlder(version),
+    () => tryEveryPairing(version),
+  );

@@ -18,7 +18,7 @@ import { movingNamespace } from '../../../src/transfer/move/fallback.ts';
 import { restoreSnapshot } from '../../support/backup.ts';
 import { freePort } from '../../support/free-port.ts';
 import { Program } from '../../support/program.ts';
-import { releasedText } from '../../support/released-worker.ts';
+import { nightlyIfOlder, releasedText, releases } from '../../support/released-worker.ts';
 import { withServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
 import {
@@ -39,8 +39,12 @@ const released = join(import.meta.dirname, 'released');
 /** The number of puts of app/counter that the released service had acknowledged when it stopped. */
 const acknowledged = 22;
 
-/** The releases whose recordings have locks, moves and scheduled backups. */
-const latest = ['0.5.0', '0.6.0'];
+/** Like `it.each`, but leaves the older releases to the nightly run. */
+const withEach =
+  (versions: readonly string[]) => (name: string, test: (version: string) => Promise<void>) => {
+    for (const version of versions)
+      it(name.replace('%s', version), nightlyIfOlder(version), () => test(version));
+  };
 
 const fitsHistory = { storage: { history: 'fit' } };
 
@@ -200,7 +204,7 @@ it('a backup of the first release is restored as a tenant', async () => {
   });
 });
 
-it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0', ...latest])(
+it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0', ...releases])(
   'the data directory and a snapshot of %s give the same responses, and accept writes',
   async (version) => {
     const { snapshot, reads } = unpackDeployment(version);
@@ -245,7 +249,7 @@ it.each(['0.1.0-early', '0.1.0', '0.2.0', '0.3.0', '0.4.0', ...latest])(
   },
 );
 
-it.each(['0.4.0', ...latest])(
+withEach(['0.4.0', ...releases])(
   'the adapters continue with the metadata and the limits that %s stored',
   async (version) => {
     unpackDeployment(version);
@@ -285,7 +289,7 @@ async function workerAt(timeMs: number) {
   return { script: outputFiles[0]?.text ?? '', compatibility: await readCompatibility() };
 }
 
-it.each(latest)(
+withEach(releases)(
   'fenced writes that %s accepted or refused return their stored responses',
   async (version) => {
     const { writes, recordedAtMs } = unpackDeployment(version);
@@ -300,7 +304,7 @@ it.each(latest)(
   },
 );
 
-it.each(latest)(
+withEach(releases)(
   'a lock of %s passes to its waiters in their order, and fences each former holder',
   async (version) => {
     unpackDeployment(version);
@@ -321,7 +325,7 @@ it.each(latest)(
   },
 );
 
-it.each(latest)(
+withEach(releases)(
   'a move from Workers KV that %s began can be finished, and one that it ended stays ended',
   async (version) => {
     unpackDeployment(version);
@@ -344,7 +348,7 @@ it.each(latest)(
   },
 );
 
-it.each(latest)(
+withEach(releases)(
   'an empty deployment is restored from the scheduled backups of %s',
   async (version) => {
     const { backups, reads } = readDeployment(version);
@@ -373,54 +377,89 @@ it.each(latest)(
   },
 );
 
-it('the results, a claim and a lock handle that 0.6.0 stored still work', async () => {
-  const { handle } = unpackDeployment('0.6.0');
-  await withServer({ dataDir, env: variables }, async ({ url }) => {
-    const db = connect(`${url}/t/jobs`, { token: variables.API_TOKEN, timeout: '30s' });
-    const recall = (key: string) =>
-      db.remember(key, () => expect.unreachable('the work ran again'));
-    expect(await Promise.all(['kept', 'expiring', 'empty'].map(recall))).toEqual([
-      { user: 'Zoë', at: '1970-01-01T00:00:00.000Z' },
-      7,
-      undefined,
-    ]);
-    let isDeleted = false;
-    const waiting = db.remember('claimed', () => isDeleted);
-    await sleep(500);
-    isDeleted = true;
-    await db.delete('claimed');
-    expect(await waiting).toBe(true);
+it('the commits of 0.7.0 return their stored responses, and its usage is still counted', async () => {
+  const { commits, usage, recordedAtMs } = unpackDeployment('0.7.0');
+  expect(commits).toHaveLength(45);
+  const worker = () => workerAt(recordedAtMs);
+  await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
+    const { read } = callsTo(url);
+    const list = () => read('GET', '/t/bank/v1/kv?prefix=');
+    const before = await list();
+    for (const { call, ...response } of commits)
+      expect(await read(...call), JSON.stringify(call)).toMatchObject(response);
+    expect(await list()).toEqual(before);
 
-    const lock = db.heldLock(handle as LockHandle);
-    await lock.renew();
-    await lock.put('report-done', '');
-    await lock.release();
-    await expect(lock.put('late', '')).rejects.toMatchObject({ code: 'fenced-out' });
-    expect(await db.locks()).toEqual([]);
+    const addedTo = async ({ id, day, requests }: Deployment['usage'][number]) => {
+      const { body } = await read('GET', `/admin/usage?id=${id}&from=${day}&to=${day}`);
+      return Number((body as { items: typeof usage }).items[0]?.requests) - requests;
+    };
+    for (const item of usage) expect(await addedTo(item), item.id).toBeGreaterThanOrEqual(0);
+    const bank = usage.find(({ id }) => id === 'bank') ?? expect.unreachable();
+    await expect.poll(() => addedTo(bank), { timeout: waits.job }).toBeGreaterThan(0);
+    // The recorded requests must not be counted again.
+    expect(await addedTo(bank)).toBeLessThan(bank.requests);
   });
 });
 
-it('a cluster that 0.6.0 rebuilt keeps its keys, tokens and locks, and is not rebuilt again', async () => {
-  const { files, token, lockToken }: RebuiltNode = JSON.parse(releasedText('cluster-0.6.0.json'));
-  writeFiles(files);
-  const peerUrl = `http://127.0.0.1:${await freePort()}`;
-  const args = [
-    ...['--name', 'c', '--data-dir', dataDir, '--force-new-cluster'],
-    ...['--listen-client-http-urls', 'http://127.0.0.1:0'],
-    ...['--initial-cluster', `c=${peerUrl}`, '--listen-peer-urls', peerUrl],
-  ];
-  const node = Program.start('scripts/serve.ts', { args, env: { API_TOKEN: variables.API_TOKEN } });
-  try {
-    const url = await node.waitForOutput(/listening on (\S+)/);
-    await node.waitForOutput(/already started with it/);
-    const { request, read } = callsTo(url);
-    expect((await read('GET', '/v1/kv?prefix=', null, token)).body).toMatchObject({
-      items: [{ key: 'after' }, { key: 'before' }, { key: expect.stringMatching(/^job\//) }],
+withEach(releases.slice(1))(
+  'the results, a claim and a lock handle that %s stored still work',
+  async (version) => {
+    const { handle } = unpackDeployment(version);
+    await withServer({ dataDir, env: variables }, async ({ url }) => {
+      const db = connect(`${url}/t/jobs`, { token: variables.API_TOKEN, timeout: '30s' });
+      const recall = (key: string) =>
+        db.remember(key, () => expect.unreachable('the work ran again'));
+      expect(await Promise.all(['kept', 'expiring', 'empty'].map(recall))).toEqual([
+        { user: 'Zoë', at: '1970-01-01T00:00:00.000Z' },
+        7,
+        undefined,
+      ]);
+      let isDeleted = false;
+      const waiting = db.remember('claimed', () => isDeleted);
+      await sleep(500);
+      isDeleted = true;
+      await db.delete('claimed');
+      expect(await waiting).toBe(true);
+
+      const lock = db.heldLock(handle as LockHandle);
+      await lock.renew();
+      await lock.put('report-done', '');
+      await lock.release();
+      await expect(lock.put('late', '')).rejects.toMatchObject({ code: 'fenced-out' });
+      expect(await db.locks()).toEqual([]);
     });
-    const fence = { 'kv-fence': `job=${lockToken}` };
-    expect(await request('PUT', '/v1/kv/late', 1, token, fence)).toMatchObject({ status: 201 });
-    expect(await read('PUT', '/admin/tenants/new', {})).toMatchObject({ status: 201 });
-  } finally {
-    await node.stop('SIGTERM');
-  }
-});
+  },
+);
+
+withEach(releases.slice(1))(
+  'a cluster that %s rebuilt keeps its keys, tokens and locks, and is not rebuilt again',
+  async (version) => {
+    const { files, token, lockToken }: RebuiltNode = JSON.parse(
+      releasedText(`cluster-${version}.json`),
+    );
+    writeFiles(files);
+    const peerUrl = `http://127.0.0.1:${await freePort()}`;
+    const args = [
+      ...['--name', 'c', '--data-dir', dataDir, '--force-new-cluster'],
+      ...['--listen-client-http-urls', 'http://127.0.0.1:0'],
+      ...['--initial-cluster', `c=${peerUrl}`, '--listen-peer-urls', peerUrl],
+    ];
+    const node = Program.start('scripts/serve.ts', {
+      args,
+      env: { API_TOKEN: variables.API_TOKEN },
+    });
+    try {
+      const url = await node.waitForOutput(/listening on (\S+)/);
+      await node.waitForOutput(/already started with it/);
+      const { request, read } = callsTo(url);
+      expect((await read('GET', '/v1/kv?prefix=', null, token)).body).toMatchObject({
+        items: [{ key: 'after' }, { key: 'before' }, { key: expect.stringMatching(/^job\//) }],
+      });
+      const fence = { 'kv-fence': `job=${lockToken}` };
+      expect(await request('PUT', '/v1/kv/late', 1, token, fence)).toMatchObject({ status: 201 });
+      expect(await read('PUT', '/admin/tenants/new', {})).toMatchObject({ status: 201 });
+    } finally {
+      await node.stop('SIGTERM');
+    }
+  },
+);

@@ -1,5 +1,5 @@
 // @module-tag long
-/** Transactions while routers or members run 0.6.0, as during an upgrade or a rollback. */
+/** Transactions while routers or members run a release, as during an upgrade or a rollback. */
 import { expect, it } from 'vitest';
 import { type Client, connect, type Transaction } from '../../../src/client/index.ts';
 import { mixedWorker, type Stage } from '../../support/mixed-worker.ts';
@@ -23,7 +23,34 @@ function book(on: Pick<Client, 'transaction'>, meanwhile: () => Promise<unknown>
   );
 }
 
-it('transactions need a new router, but work with members of 0.6.0', async () => {
+it('transactions conflict and commit in every pairing with 0.7.0', async () => {
+  const stages: Stage[] = [
+    { ...rolledBack, router: 'present' },
+    { released: [], router: 'released' },
+    rolledBack,
+  ];
+  let stage = rolledBack;
+  await withServer({ worker: () => mixedWorker('0.7.0', stage) }, async (server) => {
+    const [db, old] = [connect(server.url), releasedClient('0.7.0').connect(server.url)];
+    await old.transaction((tx) => tx.put('credits', 12));
+    for (const next of stages) {
+      const deployAndBook = async () => {
+        stage = next;
+        await server.restart();
+        await book(old, async () => {});
+      };
+      expect(await book(db, deployAndBook)).toBe(2);
+      expect(await book(old, () => book(db, async () => {}))).toBe(2);
+    }
+    for (const client of [db, old])
+      await expect(book(client, async () => {})).rejects.toMatchObject({ code: 'counter-limit' });
+    expect((await db.list({ prefix: 'seats/' })).items).toHaveLength(12);
+  });
+});
+
+it('transactions need a new router, but work with members of 0.6.0', {
+  tags: 'nightly',
+}, async () => {
   let stage: Stage = { ...rolledBack, router: 'present' };
   await withServer({ worker: () => mixedWorker('0.6.0', stage) }, async (server) => {
     const [db, old] = [connect(server.url), releasedClient('0.6.0').connect(server.url)];

@@ -12,6 +12,7 @@ import { Gateway } from '../../support/gateway.ts';
 import { mixedWorker, type Release, type Stage } from '../../support/mixed-worker.ts';
 import { NodesLoad } from '../../support/nodes-load.ts';
 import { type Library, releasedClient } from '../../support/released-client.ts';
+import { nightlyIfOlder, releases } from '../../support/released-worker.ts';
 import { withServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
 
@@ -206,28 +207,24 @@ async function useBothClients(old: Library, url: string, stage: number): Promise
   members.close();
 }
 
-const upgradeAndRollBack = (version: '0.5.0' | '0.6.0') =>
+const upgradeAndRollBack = (version: Exclude<Release, '0.1.0'>) =>
   deploy(version, [...upgrade, ...rollback], (url, at) =>
     useBothClients(releasedClient(version), url, at),
   );
 
-it('members and clients of 0.6.0 and of this version work together during an upgrade and a rollback', () =>
-  upgradeAndRollBack('0.6.0'));
+for (const version of releases) {
+  it(
+    `members and clients of ${version} and of this version work together during an upgrade and a rollback`,
+    nightlyIfOlder(version),
+    () => upgradeAndRollBack(version),
+  );
 
-it('snapshots are sent both ways between 0.6.0 and this version, which can be rolled back', () =>
-  exchangeSnapshots('0.6.0'));
-
-it(
-  'members and clients of 0.5.0 and of this version work together during an upgrade and a rollback',
-  { tags: 'nightly' },
-  () => upgradeAndRollBack('0.5.0'),
-);
-
-it(
-  'snapshots are sent both ways between 0.5.0 and this version, which can be rolled back',
-  { tags: 'nightly' },
-  () => exchangeSnapshots('0.5.0'),
-);
+  it(
+    `snapshots are sent both ways between ${version} and this version, which can be rolled back`,
+    nightlyIfOlder(version),
+    () => exchangeSnapshots(version),
+  );
+}
 
 it(
   'members of 0.1.0 and of this version serve as one group during a deployment',

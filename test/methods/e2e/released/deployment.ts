@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Admin } from '../../../../src/api/responses/admin.ts';
 import type { KvNamespace } from '../../../../src/client/entries/kv.ts';
 import type * as RateLimit from '../../../../src/client/entries/rate-limit.ts';
 import type { LockHandle } from '../../../../src/client/index.ts';
@@ -20,6 +21,10 @@ export interface Deployment {
   readonly recordedAtMs: number;
   /** The handle of a held lock of the tenant `jobs`, as an application stores it. Recorded since 0.6.0. */
   readonly handle: LockHandle | undefined;
+  /** The commits of `db.transaction` in the tenant `bank`, which are stored like `writes`. Recorded since 0.7.0. */
+  readonly commits: readonly Exchange[];
+  /** The registry's usage on the day of the recording. Members may report more later. Recorded since 0.7.0. */
+  readonly usage: Admin['usage']['items'];
 }
 
 /** The format of the `cluster-*.json` fixtures, which make-cluster.ts writes. */

@@ -6,7 +6,7 @@
  *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.6.0
  *
  * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
- * c001510 (0.4.0), b4dde91 (0.5.0) and 8f5dc62 (0.6.0).
+ * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0) and 610f71b (0.7.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
@@ -16,6 +16,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
+import type { Client } from '../../../../src/client/index.ts';
 import {
   adapterLimits,
   backupVariables,
@@ -36,7 +37,7 @@ import { writeRecording } from './packed.ts';
 const [, , release, version] = process.argv;
 if (!release || !version) throw new Error('Usage: make-deployment.ts CHECKOUT VERSION');
 const isAtLeast = (other: string) => version.localeCompare(other, 'en', { numeric: true }) >= 0;
-const ttl = `${3_650 * 86_400}s`;
+const ttl = `${3_650 * 86_400}s` as const;
 /** These change with time, or are only meant for people. */
 const unstableFields = new Set([
   'header',
@@ -193,6 +194,44 @@ async function startJobs(): Promise<Deployment['handle']> {
   return handle;
 }
 
+/** Returns the commits of the release's own client: successful ones, a conflict, and one that passes a limit. */
+async function runTransactions(): Promise<Exchange[]> {
+  const commits: Exchange[] = [];
+  async function forward(target: string, init: RequestInit): Promise<Response> {
+    const { pathname, search } = new URL(target);
+    const response = await fetch(url + pathname + search, init);
+    const headers = Object.fromEntries(new Headers(init.headers));
+    if (pathname.endsWith('/txn') && headers['idempotency-key'])
+      commits.push({
+        call: ['POST', pathname + search, await new Response(init.body).json(), null, headers],
+        status: response.status,
+        body: await response.clone().json(),
+      });
+    return response;
+  }
+  await write('PUT', '/admin/tenants/bank', {});
+  const options = { tenant: 'bank', token: variables.API_TOKEN };
+  const db: Client = (await load('index.ts')).connect({ fetch: forward }, options);
+  const pay = (on: Pick<Client, 'transaction'>, id: string, amount: number) =>
+    on.transaction(async (tx) => {
+      if (await tx.get(`payments/${id}`)) return;
+      tx.put(`payments/${id}`, amount, { ttl });
+      tx.increment('credits', { by: -amount, min: 0 });
+    });
+  await db.transaction((tx) => tx.put('credits', 100));
+  for (let n = 0; n < 40; n += 1) await pay(db, String(n), 1);
+  await pay(db, 'excessive', 100).catch(() => {});
+  await db.withLock('till', (lock) => pay(lock, 'fenced', 10));
+  await db.transaction(async (tx) => {
+    const { items } = await tx.list({ prefix: 'seats/' });
+    if (items.length === 0) await db.put('seats/0', 'rival');
+    tx.put(`seats/${items.length}`, 'mine');
+    tx.delete('payments/0');
+  });
+  await record(200, 'GET', '/t/bank/v1/kv?prefix=');
+  return commits;
+}
+
 await write('PUT', '/admin/tenants/acme', { labels: { plan: 'gold' }, quota_bytes: 1 << 28 });
 for (const name of ['paused', 'gone', 'reused'])
   await write('PUT', `/admin/tenants/${name}`, { size: 1 });
@@ -245,6 +284,7 @@ if (isAtLeast('0.4.0')) {
     await record(200, 'GET', `/t/${name}/v1/kv?prefix=`);
 }
 const handle = isAtLeast('0.6.0') ? await startJobs() : undefined;
+const commits = isAtLeast('0.7.0') ? await runTransactions() : [];
 if (isAtLeast('0.5.0')) {
   // Rules 18 record that a tenant was never migrated when its audit log drops the first entry.
   for (let round = 0; round < 26; round += 1)
@@ -317,6 +357,7 @@ await record(404, 'GET', '/t/gone/v1/kv/owner');
 await record(200, 'GET', '/admin/tenants');
 if (isAtLeast('0.5.0')) await record(200, 'GET', '/admin/tenants?include=implicit');
 const snapshot = Buffer.from(await (await succeed('GET', `${acme}/v1/snapshot`)).arrayBuffer());
+const usage = isAtLeast('0.7.0') ? (await write('GET', '/admin/usage')).items : [];
 
 server.kill();
 await once(server, 'exit');
@@ -328,6 +369,8 @@ const deployment: Deployment = {
   writes,
   recordedAtMs: Date.now(),
   handle,
+  commits,
+  usage,
 };
 if (isAtLeast('0.5.0') && !pathsIn(dataDir).some(hasUnsavedTransactions))
   throw new Error('Every member has saved its transactions, so none would be replayed');
