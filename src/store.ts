@@ -24,6 +24,7 @@ import {
   checkStoreOptions,
   encodeOptions,
   optionsOf,
+  tenantText,
   toKey64,
   valueBody,
 } from './router/http/store-arguments.ts';
@@ -320,14 +321,12 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
   const options = optionsOf('openStore', given);
   checkStoreOptions(options);
   const { create = true, batch = false } = options;
-  // No tenant has the empty name.
-  const tenant =
-    typeof name === 'string' ? name : create && name === undefined ? defaultTenant : '';
+  const tenant = create && name === undefined ? defaultTenant : tenantText(name);
   const onCreate = () => {
     if (options.create === undefined && !configOf(storeEnv).openTenants) warnOfCreation(tenant);
   };
   if (create && !tenantPattern.test(tenant))
-    throw new TypeError(`invalid tenant name ${JSON.stringify(name)}: ${tenantRule}`);
+    throw new TypeError(`invalid tenant name ${JSON.stringify(tenant || name)}: ${tenantRule}`);
   const storeEnv = storeEnvOf(ownEnv(env));
   const batchesPerTick = !(batch && canBatch);
   const sharedLookUp = perTick<TenantId | null>();

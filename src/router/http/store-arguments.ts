@@ -18,6 +18,18 @@ export function optionsOf<T extends object>(method: string, given: T | undefined
   return {};
 }
 
+/**
+ * A customer's ID from a database may be an integer, or an object with a string of its own, such as an ObjectId.
+ * Anything else becomes the empty name, which no tenant has.
+ */
+export function tenantText(given: unknown): string {
+  if (typeof given === 'string') return given;
+  const isInteger = Number.isSafeInteger(given) || typeof given === 'bigint';
+  const isObject = typeof given === 'object' && given !== null && !Array.isArray(given);
+  const hasText = isObject && typeof given.toString === 'function' && !hasNoText(given);
+  return isInteger || hasText ? String(given) : '';
+}
+
 export function checkStoreOptions(options: object): void {
   for (const [name, value] of Object.entries(options))
     if (value !== undefined && (!/^(create|batch)$/.test(name) || typeof value !== 'boolean'))

@@ -332,15 +332,25 @@ it('warns of a token that it will not check', async () => {
   expect(await warningsOf(() => admin.tenants.get('a'))).toContain('serviceAt');
 });
 
-it.each([undefined, null, 42, ['default']])('the name %j opens no tenant', async (given) => {
-  const name = given as never;
-  const notFound = { code: 'tenant-not-found' };
-  await expect(openStore(env, name, { create: false }).get('a')).rejects.toMatchObject(notFound);
-  const db = connect(openStore(env, name, { create: false }));
-  await expect(db.put('a', 1)).rejects.toMatchObject(notFound);
-  if (given !== undefined) expect(() => openStore(env, name)).toThrow('invalid tenant name');
-  else expect(await connect(openStore(env, name)).me()).toMatchObject({ tenant: 'default' });
+it.each([1042, 1042n, { toString: () => '1042' }])('the ID %o is a name', async (given) => {
+  await connectAdmin(openStore(env)).tenants.create('1042');
+  await openStore(env, '1042').put('plan', 'gold');
+  for (const create of [false, true])
+    expect((await openStore(env, given as never, { create }).get('plan'))?.value).toBe('gold');
 });
+
+it.each([undefined, null, Number.NaN, 2 ** 53, ['default']])(
+  'the name %j opens no tenant',
+  async (given) => {
+    const name = given as never;
+    const notFound = { code: 'tenant-not-found' };
+    await expect(openStore(env, name, { create: false }).get('a')).rejects.toMatchObject(notFound);
+    const db = connect(openStore(env, name, { create: false }));
+    await expect(db.put('a', 1)).rejects.toMatchObject(notFound);
+    if (given !== undefined) expect(() => openStore(env, name)).toThrow('invalid tenant name');
+    else expect(await connect(openStore(env, name)).me()).toMatchObject({ tenant: 'default' });
+  },
+);
 
 it('no argument is dropped silently, or stored as [object Object]', async () => {
   const stored = async (value: unknown) => {
