@@ -32,7 +32,7 @@ export interface Group {
   layout: Layout | null;
   /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
-  /** A request from this isolate has succeeded, or has an unknown outcome. This is not a hint. */
+  /** Since this entry was created, a request has succeeded or has had an unknown outcome. This is not a hint. */
   hasAdmitted: boolean;
   /** Advice for the operator, if the last search for the leader has failed because the Worker is misconfigured. */
   setupAdvice: string;

@@ -9,6 +9,7 @@ import { configOf } from '../api/config.ts';
 import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../api/member.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';
 import { currentIdOf, findHolder, idOf, nameResolvesTo } from '../control/tenants/names.ts';
+import { confirmedIdOf } from '../control/tenants/refusal.ts';
 import { startDeadline } from '../group/deadline.ts';
 import type { KeepAlive } from '../group/env.ts';
 import { certificateOf, logRejection, rejection } from './auth/certificates.ts';
@@ -132,8 +133,10 @@ function admitCaller(
   if (signedToken !== null)
     return catchRegistryError(surface, admitSignedToken(surface, serve, incoming, signedToken));
   if (isRegistryRepair(incoming)) return serve(incoming, systemTenant);
-  if (isAuthorized(request, env, presented.secret))
-    return serveNamed(surface, env, site.name, (tenant) => serve(incoming, tenant));
+  if (isAuthorized(request, env, presented.secret)) {
+    const resolve = needsConfirmedId(incoming) ? confirmedIdOf : idOf;
+    return serveNamed(surface, env, site.name, (tenant) => serve(incoming, tenant), resolve);
+  }
   if (isLogin(request, site))
     return catchRegistryError(surface, admitLogin(surface, serve, incoming));
   if (ticket !== null)
@@ -143,6 +146,11 @@ function admitCaller(
     return catchRegistryError(surface, admitJwt(surface, serve, incoming, assertion));
   const isOperatorToken = presented.secret?.startsWith('operator_');
   return surface.unauthenticated(env, isOperatorToken ? adminOnly : undefined);
+}
+
+/** Other sockets never leave their first group, and their callers may access every tenant. */
+function needsConfirmedId({ request, site }: RequestContext): boolean {
+  return (site.isConfined || site.path.endsWith('/batch')) && request.headers.has('upgrade');
 }
 
 /** These paths can resolve a CORRUPT alarm or a lost quorum. None of them gives access to keys, which include secrets. */

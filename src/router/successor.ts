@@ -6,11 +6,13 @@
  * admitted one. Later requests are not copied, and cost nothing extra.
  */
 
+import { dateMs } from '../api/clock.ts';
 import { isDefaultId, type TenantId } from '../api/member.ts';
 import { joinBytes } from '../api/util/bytes.ts';
 import { RegistryError } from '../control/registry.ts';
-import { afterRefusal, checkForDeletion } from '../control/tenants/names.ts';
-import { hasAdmitted, isDeleted } from '../group/group.ts';
+import { checkForDeletion } from '../control/tenants/names.ts';
+import { afterRefusal } from '../control/tenants/refusal.ts';
+import { type Group, groupOf, isDeleted } from '../group/group.ts';
 import { refused } from '../group/result.ts';
 import type { RouterEnv } from './env.ts';
 import { type NamedSite, selectorOf } from './http/path.ts';
@@ -28,6 +30,9 @@ export class Attempt {
   private readonly site: Site;
   private readonly isFirst: boolean;
   private tenant: TenantId | null = null;
+  private group: Group | null = null;
+  /** When the request was authorized. It is set only if the group had admitted no request by then. */
+  private unconfirmedSinceMs: number | undefined;
   /** The body for repeating the request, or undefined if the request cannot be repeated. */
   private body: Uint8Array | null | undefined;
   private reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
@@ -42,8 +47,10 @@ export class Attempt {
   setTenant(tenant: TenantId): void {
     const { request } = this;
     this.tenant = tenant;
+    this.group = groupOf(tenant);
     if (!this.isFirst) return;
-    const isNew = !hasAdmitted(tenant);
+    const isNew = !this.group.hasAdmitted;
+    if (isNew) this.unconfirmedSinceMs = dateMs();
     if (isRead(request)) this.body = isNew || isDefaultId(tenant) ? null : undefined;
     else if (isNew && Number(request.headers.get('content-length')) <= copiedBytesMax)
       this.copyBody().catch(() => {});
@@ -69,7 +76,7 @@ export class Attempt {
     const { status } = response;
     const [caller, selector] = [{ env, tenant }, selectorOf(this.site)];
     // A watch keeps trying a damaged group until it times out.
-    const mayBeDamaged = status === 500 || (this.isWatch() && !hasAdmitted(tenant));
+    const mayBeDamaged = status === 500 || (this.isWatch() && !this.mayBeAdmitted(tenant));
     const check = checkForDeletion(caller, selector, mayBeDamaged ? 500 : status);
     // Clients do not retry a 500. After other errors, their time may be up, so the check serves the retry.
     if (mayBeDamaged) await check;
@@ -77,10 +84,11 @@ export class Attempt {
     const { request, body } = this;
     this.stopCopying();
     if (!this.wasRefused(tenant, response)) return response;
-    const wasAdmitted = hasAdmitted(tenant);
+    const wasAdmitted = this.mayBeAdmitted(tenant);
     // A write may have several steps, of which only the last was refused.
     const isRepeatable = body !== undefined && (!wasAdmitted || isRead(request) || this.isWatch());
-    const { verdict } = await afterRefusal(caller, selector, { isRepeatable, wasAdmitted });
+    const unconfirmedSinceMs = wasAdmitted ? undefined : this.unconfirmedSinceMs;
+    const { verdict } = await afterRefusal(caller, selector, { isRepeatable, unconfirmedSinceMs });
     if (verdict === 'repeat') {
       response.body?.cancel().catch(() => {});
       return repeat(body ? new Request(request, { body: body as BodyInit }) : request);
@@ -122,9 +130,15 @@ export class Attempt {
   /** Whether the response is the result of reaching a closed group. */
   private wasRefused(tenant: TenantId, { status }: Response): boolean {
     if (!isDeleted(tenant)) return false;
-    if (status === 404 || (status === 500 && !hasAdmitted(tenant))) return true;
+    if (status === 404 || (status === 500 && !this.mayBeAdmitted(tenant))) return true;
     // A deleted group still reports its status, and a watch that it does not serve times out.
     return isRead(this.request) ? status !== 101 : status >= 500 && this.isWatch();
+  }
+
+  /** If the group's entry was evicted during the request, nothing is known. */
+  private mayBeAdmitted(tenant: TenantId): boolean {
+    const group = groupOf(tenant);
+    return group !== this.group || group.hasAdmitted;
   }
 
   private isWatch(): boolean {

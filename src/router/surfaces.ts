@@ -97,10 +97,11 @@ export function serveNamed(
   env: RouterEnv,
   name: string,
   serve: (tenant: TenantId) => Response | Promise<Response>,
+  resolve = idOf,
 ): Response | Promise<Response> {
   const serveAs = (tenant: TenantId | null) =>
     tenant === null ? surface.noSuchTenant(name) : serve(tenant);
-  const id = idOf(env, name);
+  const id = resolve(env, name);
   return id instanceof Promise ? catchRegistryError(surface, id.then(serveAs)) : serveAs(id);
 }
 

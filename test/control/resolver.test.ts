@@ -1,8 +1,15 @@
 /** Finding a tenant's group after the router's ID for it has turned out to be wrong. */
 import { describe, expect, it, vi } from 'vitest';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import type { TenantId } from '../../src/api/member.ts';
 import { encodeCalls } from '../../src/api/wire/batch-messages.ts';
+import { unwrittenRecord } from '../../src/control/rows/implicit.ts';
+import { cachedIdOf, idOf, learnClosed, rememberId } from '../../src/control/tenants/names.ts';
 import { decide, type Found, type Selector } from '../../src/control/tenants/verdict.ts';
+import { groupOf } from '../../src/group/group.ts';
+import { siteOf } from '../../src/router/http/path.ts';
+import { Attempt } from '../../src/router/successor.ts';
+import { restCalls } from '../../src/router/surfaces.ts';
 import { makeUnreadable } from '../sim/damage.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -142,4 +149,60 @@ it.each(['kept', 'purged'])('a token leads past a middle group that is down (%s)
   // The last tenant is empty, so it does not know the token.
   const { status } = await site.call('GET', '/v1/kv/k', undefined, token);
   expect([status, traffic.length > calls]).toEqual([401, true]);
+});
+
+it.each([
+  { steps: 0, others: 0, status: 200 },
+  { steps: 1, others: 0, status: 503 },
+  { steps: 1, others: 10_000, status: 503 },
+])('a write is repeated only if none of its steps was admitted: %o', async (given) => {
+  const site = new Deployment(new Bucket(), { BACKUP_EVERY: '' });
+  await site.must('PUT', '/admin/tenants/acme', {});
+  await site.must('POST', '/admin/tenants/acme/replace');
+  beginIsolate();
+  const id = 'acme' as TenantId;
+  const request = new Request('http://quorate/t/acme/v1/locks/job', { method: 'POST' });
+  const attempt = new Attempt(request, siteOf(request.url, '', undefined), true);
+  attempt.setTenant(id);
+  groupOf(id).hasAdmitted = given.steps > 0;
+  for (let count = 0; count < given.others; count++) groupOf(`other${count}` as TenantId);
+  learnClosed(id);
+  // The successor's ID is cached from here on, so the attempt needs no bindings.
+  await site.must('GET', '/t/acme/v1/status');
+  const refusal = new Response(null, { status: 404 });
+  const retried = attempt.retryAtSuccessor(restCalls, {} as never, refusal, () => new Response());
+  expect((await site.world.settle(retried)).status).toBe(given.status);
+});
+
+it('unknown names do not evict known ones', { tags: 'long' }, async () => {
+  beginIsolate();
+  rememberId(unwrittenRecord('acme', 1, {}).tenant);
+  // This deployment has no registry, which its slots report at once.
+  const fetch = async () => Response.json({ born: false, voters: [], learners: [] });
+  const env = { MEMBERS: '1', RAFT_NODE: { idFromName: String, get: () => ({ fetch }) } as never };
+  for (let count = 0; count < 10_000; count++) await idOf(env, `unknown${count}`);
+  expect(cachedIdOf(env, 'acme')).toBe('acme');
+});
+
+describe.each(['name', 'token'])("a node's burst of first requests by %s", (by) => {
+  it.each([false, true])('shares its lookups (replaced: %s)', async (isReplaced) => {
+    const site = new Deployment(new Bucket(), { BACKUP_EVERY: '', SERVING_SINCE: '1' });
+    await site.must('PUT', '/admin/tenants/acme', {});
+    const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope: 'read' });
+    if (isReplaced) await site.must('POST', '/admin/tenants/acme/replace');
+    await site.must('PUT', '/t/acme/v1/kv/k', 1);
+    await site.world.pass(60_000);
+    beginIsolate();
+    const calls = () => [...site.groups.values()].flatMap(({ traffic }) => traffic).length;
+    const before = calls();
+    const burst = Array.from({ length: 100 }, () =>
+      by === 'name'
+        ? site.request('GET', '/t/acme/v1/kv/k')
+        : site.request('GET', '/v1/kv/k', undefined, token),
+    );
+    const statuses = (await site.world.settle(Promise.all(burst))).map((each) => each?.status);
+    // An empty successor does not know the token.
+    expect(new Set(statuses)).toEqual(new Set([by === 'token' && isReplaced ? 401 : 200]));
+    expect(calls() - before).toBeLessThan(50);
+  });
 });

@@ -18,6 +18,7 @@ import { type Origin, originOf, parseRecord, type Tenant } from '../rows/record.
 import { replaceableRecord } from './current.ts';
 import { TenantError } from './errors.ts';
 import { cachedOriginOf, learnRecord, notCreatedError } from './names.ts';
+import { shareLookup } from './shared-lookup.ts';
 
 export interface CertificateSelector {
   /** A valid tenant name. */
@@ -48,7 +49,7 @@ function matches({ originalId }: CertificateSelector, { id, is_first }: Origin):
 
 async function lookUp(env: ControlEnv, selector: CertificateSelector): Promise<Selection> {
   const { name, originalId } = selector;
-  const tenant = await tenantNamed(env, name);
+  const tenant = await shareLookup(env, `certified ${name}`, () => tenantNamed(env, name));
   if (tenant === null)
     return `its OU names the tenant ${name}, which does not exist; create the tenant first`;
   const origin = originOf(tenant);

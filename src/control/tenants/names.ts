@@ -7,7 +7,6 @@ import { steadyMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { isScratchName } from '../../api/drill.ts';
-import type { EtcdErrorName } from '../../api/errors.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import {
@@ -19,17 +18,11 @@ import {
   tenantPattern,
 } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
-import { startDeadline, withTimeout } from '../../group/deadline.ts';
-import { groupOf, hasAdmitted, isDeleted } from '../../group/group.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { groupOf, isDeleted } from '../../group/group.ts';
 import { learnFromRecord } from '../../group/layout.ts';
 import { refused } from '../../group/result.ts';
-import {
-  groupStatus,
-  hasDeletionTombstone,
-  isInitialized,
-  isOpen,
-  replacedBy,
-} from '../../group/status.ts';
+import { groupStatus, hasDeletionTombstone, isOpen, replacedBy } from '../../group/status.ts';
 import { followSuccessors } from '../../group/successor.ts';
 import type { ControlEnv } from '../env.ts';
 import { hasNearbyRegistry, readNearbyRow } from '../nearby.ts';
@@ -51,17 +44,29 @@ import {
 } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { isPlaceholder, unrestoredReason } from '../rows/tenant-restore.ts';
-import { decide, type Found, type Outcome, type Selector } from './verdict.ts';
+import { shareLookup } from './shared-lookup.ts';
+import type { Selector } from './verdict.ts';
 
-/** Without `id`, a lookup found nothing. With `isFree`, it began after the name's first group had closed. */
-type Holder = { id?: TenantId; origin?: Origin; isImplicit?: boolean; isFree?: boolean };
+interface Holder {
+  /** Missing if a lookup found nothing. */
+  readonly id?: TenantId;
+  readonly origin?: Origin;
+  /** The tenant had the name by this time. */
+  readonly sinceMs?: number;
+  readonly isImplicit?: boolean;
+  /** The lookup began after the name's first group had closed. */
+  readonly isFree?: boolean;
+}
 /** Where an ID leads, or null if it is deleted. Without `id`, its group fails for an unknown reason. */
 type Fate = { readonly id?: TenantId | null; readonly atMs: number };
 
-const holders = perIsolate(() => new RecentMap<string, Readonly<Holder>>(10_000));
+const holders = perIsolate(() => new RecentMap<string, Holder>(10_000));
+/** Anyone can request unknown names, so they must not evict the known ones. */
+const unknownNames = perIsolate(() => new RecentMap<string, Holder>(10_000));
+const originalIds = perIsolate(() => new RecentMap<TenantId, TenantId>(10_000));
 const fates = perIsolate(() => new RecentMap<TenantId, Fate>(10_000));
 const goneMs = 2_000;
-const check = { afterMs: 500, everyMs: 10_000, timeoutMs: 2_000 };
+const check = { everyMs: 10_000, timeoutMs: 2_000 };
 
 /** The ID of the tenant with this name, if there is one. `mayLookUp` limits unauthenticated callers. */
 export function idOf(
@@ -69,11 +74,11 @@ export function idOf(
   name: string,
   mayLookUp?: () => boolean,
 ): TenantId | null | Promise<TenantId | null> {
-  const id = cachedIdOf(env, name);
-  const preparing = mayLookUp ? null : beforeFirstUse(env, name, id);
+  const preparing = mayLookUp ? null : beforeFirstUse(env, name);
   if (preparing) return preparing.then(() => idOf(env, name));
+  const id = cachedIdOf(env, name);
   if (id !== null || !tenantPattern.test(name)) return id;
-  if (name === defaultTenant) return findDefault(env);
+  if (name === defaultTenant) return shareLookup(env, name, () => findDefault(env));
   if (mayLookUp?.() !== false) return lookUp(env, name);
   const detail = 'too many lookups of unknown tenant names';
   return Promise.reject(new RegistryError(refused('TooManyRequests', false, detail)));
@@ -97,7 +102,7 @@ export function cachedOriginOf(name: string): { id: TenantId; origin: Origin } |
 /** Like `idOf`, but null for an implicit tenant. */
 export async function registeredIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
   if (name === defaultTenant || !tenantPattern.test(name)) return idOf(env, name);
-  await beforeFirstUse(env, name, null);
+  await beforeFirstUse(env, name);
   const { id, isImplicit } = holders().get(name) ?? {};
   return id && !isImplicit && !isDeleted(id) ? id : lookUp(env, name, false);
 }
@@ -105,7 +110,7 @@ export async function registeredIdOf(env: ControlEnv, name: string): Promise<Ten
 /** The ID that serves the callers of `id`: its successor's, if there is one. That group checks their tokens. */
 export function currentIdOf(env: ControlEnv, id: TenantId): TenantId | Promise<TenantId> {
   if (isDefaultId(id)) return idOf(env, defaultTenant) as TenantId | Promise<TenantId>;
-  const preparing = beforeFirstUse(env, id, id);
+  const preparing = beforeFirstUse(env, id);
   if (preparing) return preparing.then(() => currentIdOf(env, id));
   return isDeleted(id) ? findHolder(env, id).then((holder) => holder ?? id) : id;
 }
@@ -115,44 +120,36 @@ export async function nameResolvesTo(env: ControlEnv, name: string, id: TenantId
   if (name === defaultTenant || isDefaultId(id)) return name === defaultTenant && isDefaultId(id);
   // The first tenant of a name has the name as its ID, so no other name can resolve to it.
   if (!tenantPattern.test(name) || (id !== name && tenantPattern.test(id))) return false;
-  await beforeFirstUse(env, name, null);
+  await beforeFirstUse(env, name);
   return cachedIdOf(env, name) === id || (await lookUp(env, name)) === id;
 }
 
 /** Null unless this isolate knows nothing about the tenant, and can find out cheaply. */
-export function beforeFirstUse(env: ControlEnv, name: string, id: TenantId | null) {
+export function beforeFirstUse(env: ControlEnv, name: string) {
   const { isSelfHosted, registryReplicas } = configOf(env);
-  if (isSelfHosted)
-    return !id || hasAdmitted(id) || fates().has(id) || isDefaultId(id) ? null : verify(env, id);
-  if (!registryReplicas || holders().has(name) || !tenantPattern.test(name)) return null;
+  if (isSelfHosted || !registryReplicas || lastLookup(name) || !tenantPattern.test(name))
+    return null;
   return isDeleted(firstIdOf(name)) || !hasNearbyRegistry(env) ? null : learnNearby(env, name);
-}
-
-/** A write to an unreachable group would have an unknown outcome, so it could not be repeated. */
-async function verify(env: ControlEnv, id: TenantId): Promise<void> {
-  const status = await withTimeout(check.afterMs, () => groupStatus(env, id)).catch(() => null);
-  const isComplete = status?.members.every((member) => !('error' in member));
-  // A group without a running member serves nothing, so its caller can wait for the registry to elect a leader.
-  const timeoutMs = status?.members.some(isInitialized) === false ? null : check.timeoutMs;
-  if (!status || !(isComplete || status.leader !== null)) await askRegistry(env, id, id, timeoutMs);
-  else if (isOpen(status) === false) learnClosed(id);
-  if (!fates().has(id)) fates().set(id, { id, atMs: steadyMs() });
 }
 
 /** An outdated record is no worse than a cached ID. Only the registry's leader can report a miss. */
 async function learnNearby(env: ControlEnv, name: string): Promise<void> {
   const read = readNearbyRow(env, tenantKey(name));
   const record = await read.then((row) => row && parseRecord(row)).catch(unlessUnavailable);
-  if (holders().has(name)) return;
-  holders().set(name, {});
+  if (lastLookup(name)) return;
+  setHolder(name, {});
   const isOutdated = record && (isDeleted(firstIdOf(name)) || isDeleted(record.tenant.id));
   if (record?.tenant.state === 'active' && !isOutdated) learnRecord(record);
 }
 
 /** An implicit tenant keeps its name when OPEN_TENANTS is turned off. */
-async function lookUp(env: ControlEnv, name: string, orImplicit = !configOf(env).openTenants) {
+function lookUp(env: ControlEnv, name: string, orImplicit = !configOf(env).openTenants) {
+  return shareLookup(env, `name ${name} ${orImplicit}`, () => readHolder(env, name, orImplicit));
+}
+
+async function readHolder(env: ControlEnv, name: string, orImplicit: boolean) {
   const context = { env, deadline: startDeadline(null, steadyMs()) };
-  const [before, isFree] = [holders().get(name), isDeleted(firstIdOf(name))];
+  const [before, isFree] = [lastLookup(name), isDeleted(firstIdOf(name))];
   // An implicit tenant has no record until it is replaced, so an earlier miss does not mean that it is gone.
   if (isFree && !before?.isFree) forgetMiss(tenantKey(name));
   const others = orImplicit ? [implicitKey(name)] : [];
@@ -167,7 +164,7 @@ async function lookUp(env: ControlEnv, name: string, orImplicit = !configOf(env)
   if (record) return learnRecord(record);
   // An implicit tenant keeps its ID. So does `default`, whose successors are found from there.
   const isKept = name === defaultTenant || (current?.isImplicit && !isFree);
-  if (!isKept) holders().set(name, id ? { id, isImplicit: true } : { isFree });
+  if (!isKept) setHolder(name, id ? { id, isImplicit: true } : { isFree });
   return id;
 }
 
@@ -180,7 +177,7 @@ async function findDefault(env: ControlEnv): Promise<TenantId> {
     const detail = `${defaultTenant} is being replaced; retry the request`;
     throw errors.find(Boolean) ?? new RegistryError(refused('NoLeader', false, detail));
   });
-  if (holders().get(defaultTenant)?.id !== id) holders().set(defaultTenant, { id });
+  if (holders().get(defaultTenant)?.id !== id) setHolder(defaultTenant, { id });
   return learnOpen(id);
 }
 
@@ -189,7 +186,9 @@ export async function findHolder(env: ControlEnv, id: TenantId): Promise<TenantI
   const before = fates().get(id);
   if (before?.id && before.id !== id && !isDeleted(before.id)) return before.id;
   if (before?.id === null && steadyMs() - before.atMs < goneMs) return null;
-  const holder = await follow({ env, deadline: startDeadline(null, steadyMs()) }, id, []);
+  const holder = await shareLookup(env, `successor ${id}`, () =>
+    follow({ env, deadline: startDeadline(null, steadyMs()) }, id, []),
+  );
   if (fates().get(id) === before) fates().set(id, { id: holder, atMs: steadyMs() });
   return holder;
 }
@@ -224,17 +223,17 @@ async function follow(
 }
 
 /** A group that is damaged or down cannot report that it is closed. Another tenant of its name proves it (rule 19). */
-async function askRegistry(env: ControlEnv, id: TenantId, selected: string, ms: number | null) {
-  const context = { env, deadline: startDeadline(ms, steadyMs()) };
-  const readHolder = async () => {
+export async function askRegistry(env: ControlEnv, id: TenantId, selected: string) {
+  const context = { env, deadline: startDeadline(check.timeoutMs, steadyMs()) };
+  const readNamed = async () => {
     const name = (await readRecord(context, deletedKey(id)))?.tenant.name ?? selected;
     return tenantPattern.test(name) ? readRecord(context, tenantKey(name)) : null;
   };
-  const holder = (await readHolder().catch(unlessUnavailable))?.tenant;
+  const holder = (await readNamed().catch(unlessUnavailable))?.tenant;
   if (holder && holder.id !== id && holder.state !== 'creating') learnClosed(id);
 }
 
-type Caller = { readonly env: ControlEnv; readonly tenant: TenantId };
+export type Caller = { readonly env: ControlEnv; readonly tenant: TenantId };
 
 /** Call this after a request has failed with this HTTP status, to find out whether its group is closed. */
 export async function checkForDeletion({ env, tenant }: Caller, by: Selector, status: number) {
@@ -244,31 +243,30 @@ export async function checkForDeletion({ env, tenant }: Caller, by: Selector, st
   if (last && last.id === undefined && steadyMs() - last.atMs < check.everyMs) return;
   fates().set(tenant, { atMs: steadyMs() });
   const name = typeof by === 'string' ? tenant : by.name;
-  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name, check.timeoutMs);
+  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name);
 }
 
-/** Decides about a request whose group is closed. `tenant` is where to repeat it. */
-export async function afterRefusal({ env, tenant: id }: Caller, by: Selector, outcome: Outcome) {
-  let tenant: TenantId | null = id;
-  const find = async (): Promise<Found> => {
-    const name = isDefaultId(id) ? defaultTenant : typeof by === 'string' ? null : by.name;
-    tenant = await (name === null ? findHolder(env, id) : idOf(env, name));
-    if (tenant === null || tenant === id) return tenant ? 'same' : 'none';
-    if (name === null || name === defaultTenant) return 'successor';
-    // The walk is skipped unless it can change the verdict.
-    const matters = outcome.wasAdmitted && outcome.isRepeatable;
-    return matters && (await findHolder(env, id)) === tenant ? 'successor' : 'unrelated';
-  };
-  const found = (await find().catch(unlessUnavailable)) ?? 'unknown';
-  return { verdict: decide(by, found, outcome), tenant: tenant ?? id };
+/** The ID that the tenant was created with. A purged tenant whose record was never read counts as its own origin. */
+export async function originalIdOf(env: ControlEnv, id: TenantId): Promise<TenantId> {
+  const known = originalIds().get(id);
+  if (known) return known;
+  const record = await shareLookup(env, `deleted ${id}`, () =>
+    readRecord({ env, deadline: startDeadline(null, steadyMs()) }, deletedKey(id)),
+  );
+  return record ? originOf(record.tenant).id : id;
 }
 
-/** The error for a refusal that cannot be repeated. A fenced group refuses as a deleted one does (rule 16). */
-export async function confirmedError(caller: Caller, error: EtcdErrorName, by: Selector = 'id') {
-  if (error !== 'TenantDeleted') return error;
-  learnClosed(caller.tenant);
-  const { verdict } = await afterRefusal(caller, by, { isRepeatable: false, wasAdmitted: true });
-  return verdict === 'gone' ? error : 'NoLeader';
+/** A time by which this tenant had the name, or infinity if none is known. */
+export function namedSinceMs(name: string, id: TenantId): number {
+  const holder = holders().get(name);
+  return (holder?.id === id ? holder.sinceMs : undefined) ?? Number.POSITIVE_INFINITY;
+}
+
+const lastLookup = (name: string) => holders().get(name) ?? unknownNames().get(name);
+
+function setHolder(name: string, holder: Holder): void {
+  (holder.id ? unknownNames : holders)().delete(name);
+  (holder.id ? holders : unknownNames)().set(name, holder);
 }
 
 /** Caches this record's tenant as the holder of its name, with its members. */
@@ -281,8 +279,11 @@ export function learnRecord(record: TenantRecord): TenantId {
 }
 
 export function rememberId(tenant: TenantRecord['tenant'], isImplicit = false): TenantId {
-  holders().set(tenant.name, { id: tenant.id, origin: originOf(tenant), isImplicit });
-  return learnOpen(tenant.id);
+  const { id, name, created_at, updated_at = created_at } = tenant;
+  const origin = originOf(tenant);
+  setHolder(name, { id, origin, sinceMs: Date.parse(updated_at), isImplicit });
+  originalIds().set(id, origin.id);
+  return learnOpen(id);
 }
 
 /** The tenant may have been deleted and undeleted. */
@@ -296,7 +297,7 @@ export function learnClosed(id: TenantId): void {
   groupOf(id).isDeleted = true;
 }
 
-function unlessUnavailable(error: unknown): null {
+export function unlessUnavailable(error: unknown): null {
   if (error instanceof RegistryError) return null;
   throw error;
 }

@@ -48,7 +48,7 @@ export async function ownIdOf(
   name: string,
   onCreate = () => {},
 ): Promise<TenantId | null> {
-  const preparing = beforeFirstUse(env, name, null);
+  const preparing = beforeFirstUse(env, name);
   if (preparing) await preparing;
   const cached = cachedIdOf(env, name);
   if (cached !== null || !tenantPattern.test(name)) return cached;

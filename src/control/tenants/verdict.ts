@@ -3,16 +3,19 @@
 /** How a request selects its tenant. An `id` leads to its successors, but a `fixed` ID does not. */
 export type Selector = { readonly name: string } | 'id' | 'fixed';
 
-/** The group that the selector leads to now. `same` is a group that is closed only for a replacement. */
+/**
+ * The group that the selector leads to now. `same` is a group that is closed only for a replacement. For a name,
+ * only a tenant with the same origin is a `successor`.
+ */
 export type Found = 'same' | 'successor' | 'unrelated' | 'none' | 'unknown';
 
 /** A repeated request must be authorized again. With `unavailable`, the client is told to retry. */
 export type Verdict = 'repeat' | 'gone' | 'unavailable';
 
-export interface Outcome {
+interface Outcome {
   /** The request certainly had no effect, and the router still has it. */
   readonly isRepeatable: boolean;
-  /** The group may have admitted the request before it closed, as it does with a waiting lock. */
+  /** The request may have arrived while the closed group had the name, as a waiting lock has. */
   readonly wasAdmitted: boolean;
 }
 

@@ -18,12 +18,8 @@ import {
   AuthUserChangePasswordResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { isDefaultId, type TenantId } from '../../api/member.ts';
-import {
-  afterRefusal,
-  currentIdOf,
-  learnClosed,
-  nameResolvesTo,
-} from '../../control/tenants/names.ts';
+import { currentIdOf, learnClosed, nameResolvesTo } from '../../control/tenants/names.ts';
+import { afterRefusal } from '../../control/tenants/refusal.ts';
 import { anonymous } from '../../group/credentials.ts';
 import { groupOf } from '../../group/group.ts';
 import type { GroupResult } from '../../group/result.ts';
@@ -127,7 +123,7 @@ async function logInByToken(call: GatewayCall, text: string, isFirst = true): Pr
   const op = { case: 'authWhoIs', value: create(AuthWhoIsSchema) } as const;
   const result = await sendPrepared({ ...call, tenant, credentials }, { kind: 'read', op });
   if (!result.ok && result.error === 'TenantDeleted') {
-    const outcome = { isRepeatable: isFirst, wasAdmitted: false };
+    const outcome = { isRepeatable: isFirst };
     const { verdict } = await afterRefusal({ env: call.env, tenant }, 'id', outcome);
     if (verdict === 'repeat') return logInByToken(call, text, false);
     if (verdict === 'unavailable') return namedError('NoLeader');

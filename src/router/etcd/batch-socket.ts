@@ -33,6 +33,8 @@ class BatchSocket {
   private context: SocketContext;
   private readonly serve: ServeOne;
   private calls = 0;
+  private batchesInProgress = 0;
+  private hasLostName = false;
 
   constructor(
     socket: WebSocket,
@@ -60,6 +62,7 @@ class BatchSocket {
     }
     const first = this.calls;
     this.calls += batch.count;
+    this.batchesInProgress += 1;
     for await (const results of batch.groups) {
       const renumbered = results.map((result) => ({
         ...result,
@@ -72,8 +75,14 @@ class BatchSocket {
       else if (receipt !== null) bounded.sendAnyway(receipt);
       batch.release(results);
     }
-    if (!isDeleted(batchCall.tenant)) return;
-    const tenant = await nextTenantOf(batchCall);
-    if (!(tenant instanceof Response)) this.context = { ...this.context, tenant };
+    this.batchesInProgress -= 1;
+    if (isDeleted(batchCall.tenant)) {
+      const tenant = await nextTenantOf(batchCall);
+      if (typeof tenant === 'string') this.context = { ...this.context, tenant };
+      this.hasLostName ||= tenant === null;
+    }
+    // Closing earlier would leave the outcomes of other calls unknown.
+    if (this.hasLostName && this.batchesInProgress === 0)
+      this.client.close('tryAgainLater', 'another tenant has this name now; connect again');
   }
 }

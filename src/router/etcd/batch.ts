@@ -17,7 +17,7 @@ import {
 } from '../../api/wire/batch-messages.ts';
 import { frame } from '../../api/wire/frames.ts';
 import { RegistryError } from '../../control/registry.ts';
-import { afterRefusal } from '../../control/tenants/names.ts';
+import { afterRefusal } from '../../control/tenants/refusal.ts';
 import type { Selector } from '../../control/tenants/verdict.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { rejection, selectionOf } from '../auth/certificates.ts';
@@ -174,7 +174,10 @@ async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<
   }
 }
 
-type Caller = Pick<GatewayCall, 'request' | 'env' | 'tenant' | 'site' | 'credentials'>;
+type Caller = Pick<
+  GatewayCall,
+  'request' | 'env' | 'tenant' | 'site' | 'credentials' | 'unconfirmedSinceMs'
+>;
 
 /** A batch is admitted only once, so its calls may follow a name only if no token selects the tenant. */
 export function batchSelectorOf({ tenant, site, credentials }: Caller): Selector {
@@ -184,11 +187,14 @@ export function batchSelectorOf({ tenant, site, credentials }: Caller): Selector
   return apiToken || needsAuth ? 'id' : { name: site.name };
 }
 
-/** Returns the tenant that serves the caller now that its group is closed, or the error for its calls. */
-export async function nextTenantOf(caller: Caller): Promise<TenantId | Response> {
-  // Each call is a single request, so the group cannot have admitted a call that it has refused.
-  const outcome = { isRepeatable: true, wasAdmitted: false };
-  const { verdict, tenant } = await afterRefusal(caller, batchSelectorOf(caller), outcome);
+/**
+ * Returns the tenant that serves the caller now that its group is closed, or the error for its calls. Returns null
+ * if another customer has the name, so that the caller has to be authorized again.
+ */
+export async function nextTenantOf(caller: Caller): Promise<TenantId | Response | null> {
+  // Each call is a single request, so a refused one has had no effect.
+  const refused = { isRepeatable: true, unconfirmedSinceMs: caller.unconfirmedSinceMs };
+  const { verdict, found, tenant } = await afterRefusal(caller, batchSelectorOf(caller), refused);
   // The next tenant may belong to another customer, so a certificate is checked again.
   const selected = await selectionOf(caller.request, caller.env).catch((error: unknown) => {
     if (!(error instanceof RegistryError)) throw error;
@@ -196,5 +202,6 @@ export async function nextTenantOf(caller: Caller): Promise<TenantId | Response>
   if (typeof selected === 'string')
     return gatewayError(GrpcCode.PermissionDenied, `quorate: ${rejection(selected)}`);
   if (verdict === 'repeat' && (selected === null || selected?.id === tenant)) return tenant;
+  if (found === 'unrelated') return null;
   return namedError(verdict === 'gone' ? 'TenantDeleted' : 'NoLeader');
 }

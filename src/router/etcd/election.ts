@@ -9,7 +9,7 @@ import {
   LeaderResponseSchema,
 } from '../../api/gen/v3election_pb.js';
 import { bytesEqual } from '../../api/util/bytes.ts';
-import { confirmedError } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { keepAliveAfterMs, streamResponse } from '../http/response-stream.ts';
 import { type Caller, RequestFailed, WaitOver, withWatchSession } from '../locks/caller.ts';
 import { type Prefix, prefixOf } from '../locks/keys.ts';

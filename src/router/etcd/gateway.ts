@@ -3,14 +3,15 @@
  * and responds in the client's format. Bodies, codes, messages and headers match recordings of etcd
  * 3.7.
  */
-import { steadyMs } from '../../api/clock.ts';
+import { dateMs, steadyMs } from '../../api/clock.ts';
 import { slotsHere } from '../../api/cluster/node-list.ts';
 import { GrpcCode } from '../../api/errors.ts';
 import { type Methods, type Rpc, rpcAt } from '../../api/etcd/rpcs.ts';
 import { Time } from '../../api/gen/calls_pb.js';
 import { maxMessageBytes } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import { checkForDeletion, confirmedError } from '../../control/tenants/names.ts';
+import { checkForDeletion } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { servedByHeader } from '../../group/call.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
@@ -173,12 +174,21 @@ async function serveSocketMessage(
 
 async function serveBatchRequest(request: Request, context: GatewayContext): Promise<Response> {
   const deadline = startDeadline(null, steadyMs());
+  const unconfirmedSinceMs = dateMs();
   const memory = new RequestMemory(request, deadline);
   try {
     const payload = await readPayload(request, deadline, { memory });
     if (payload instanceof Response) return payload;
     const credentials = credentialsOf(request, context.env, context.site);
-    const batchCall = { ...context, request, credentials, payload, deadline, memory };
+    const batchCall = {
+      ...context,
+      request,
+      credentials,
+      payload,
+      deadline,
+      memory,
+      unconfirmedSinceMs,
+    };
     return memory.finish(await serveBatch(batchCall, serveBatchedCall));
   } finally {
     memory.release();
@@ -212,7 +222,7 @@ async function retryInBatch(rpc: Rpc, { sendInBatch: _, ...call }: GatewayCall, 
   if (!isClosed) return failure;
   if (failure.outcomeUnknown) return namedError('OutcomeUnknown');
   const tenant = await nextTenantOf(call);
-  if (tenant instanceof Response) return tenant;
+  if (tenant === null || tenant instanceof Response) return tenant ?? namedError('NoLeader');
   const next = { ...call, tenant };
   const result = await sendCall(rpc, next, null);
   if (result instanceof Response || result.ok || result.error !== 'TenantDeleted') return result;

@@ -13,7 +13,7 @@ import {
   type LeaseKeepAliveResponse,
   LeaseKeepAliveResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { confirmedError } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { sendToGroup } from '../../group/send.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';

@@ -18,7 +18,7 @@ import {
 } from '../../api/gen/rpc_pb.js';
 import { joinBytes } from '../../api/util/bytes.ts';
 import { isPageable, type PageSizes, pagesOf, type RangePage } from '../../api/wire/range-pages.ts';
-import { confirmedError } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import { prepareRange } from '../../group/prepare.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';

@@ -37,6 +37,8 @@ export interface GatewayCall {
   readonly keepBatch: KeepAlive | null;
   /** Undefined on a socket, and for a call in a batch. */
   readonly memory?: RequestMemory | undefined;
+  /** When the call's batch arrived over HTTP (RefusedRequest). A socket's ID was confirmed at its admission. */
+  readonly unconfirmedSinceMs?: number | undefined;
   /** Sends a call that is part of a batch to the group. */
   readonly sendInBatch?: typeof sendToLeader | undefined;
   /** The timer for the whole call, or for all calls on a socket. Its creator stops it. */

@@ -9,7 +9,7 @@ import { GrpcCode } from '../../api/errors.ts';
 import { type WatchRequest, WatchRequestSchema } from '../../api/gen/rpc_pb.js';
 import { timerMaxMs } from '../../api/limits.ts';
 import type { TenantId } from '../../api/member.ts';
-import { confirmedError } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { type Deadline, parseGrpcTimeout, remainingMs } from '../../group/deadline.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { sharedWatchesMax } from '../../group/watch/shared-connection.ts';

@@ -9,7 +9,7 @@ import {
   type ResponseHeader,
   ResponseHeaderSchema,
 } from '../../api/gen/rpc_pb.js';
-import { confirmedError } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { prepareRange } from '../../group/prepare.ts';
 import type { WatchSession } from '../../group/watch/session.ts';
 import { type Caller, RequestFailed, readWithRetry } from './caller.ts';

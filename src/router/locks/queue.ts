@@ -24,7 +24,7 @@ import {
   type TxnResponse,
   TxnResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { confirmedError } from '../../control/tenants/names.ts';
+import { confirmedError } from '../../control/tenants/refusal.ts';
 import { prepareRange, prepareRead, prepareWrite } from '../../group/prepare.ts';
 import type { WatchSession } from '../../group/watch/session.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../txn-parts.ts';

@@ -43,6 +43,8 @@ test('a name passes from tenant to tenant', { timeout: 300_000 }, async () => {
     ...served.map((kind) => `${kind} ok`),
     ...['create', 'replace', 'undelete', 'delete', 'watch event', 'lock waits'],
     'first request while a node is down',
+    'socket outlives its customer',
+    'connection follows its customer',
   ];
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });

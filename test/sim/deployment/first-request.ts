@@ -1,4 +1,7 @@
-/** A router that has just started serves its first request, whatever has happened to the name's former groups. */
+/**
+ * A router that has just started serves its first request, whatever has happened to the name's former groups. Only if
+ * the request meets a former group that is down may it fail, with a retryable error, and then the retry succeeds.
+ */
 import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
 import { access, keys } from './clients.ts';
 import { during, startNode, stopNode } from './faults.ts';
@@ -21,9 +24,15 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
   if (holder === null || isBusy || needsOperator(run, holder)) return;
   const tokens = ledger.tokens.filter((token) => token.name === name);
   const own = tokens.find(({ issue }) => issue.route.last === holder);
-  const sendEach = async () => {
+  const sendEach = async (down: string[] = []) => {
     for (const request of Object.values(requests).filter(() => run.chance(0.4))) {
-      const { outcome, text } = await sendFirst(run, name, request, run.chance(0.4) ? own : null);
+      const { outcome, text } = await sendFirst(
+        run,
+        name,
+        request,
+        run.chance(0.4) ? own : null,
+        down,
+      );
       if (outcome !== 'ok' && !needsOperator(run, holder))
         throw new Violation(`a router's first request failed: ${text}`);
     }
@@ -38,13 +47,13 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
     run,
     (id) => down.includes(id),
     async () => {
-      await sendEach();
+      await sendEach(down);
       // Only the registry can lead past a group that is down, and a purge deletes its row.
       if (ledger.actions.some(({ text }) => text.includes('purge=1')) || !run.isSmall) return;
       for (const token of tokens) {
         const id = token.issue.route.last;
         if (down.includes(id) || needsOperator(run, id)) continue;
-        const { status, text } = await sendFirst(run, name, requests.get, token);
+        const { status, text } = await sendFirst(run, name, requests.get, token, []);
         if (status >= 500) throw new Violation(`a former token got no final response: ${text}`);
       }
     },
@@ -56,7 +65,7 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
   run.log(`node ${node} stops`);
   run.events.add('first request while a node is down');
   stopNode(run, node);
-  await sendEach();
+  await sendEach(former.filter((id) => !survives(id)));
   startNode(run, node);
 }
 
@@ -65,9 +74,16 @@ async function sendFirst(
   name: string,
   request: (typeof requests)[keyof typeof requests],
   token: Token | null | undefined,
+  down: string[],
 ) {
   const client = { name, site: run.anyRouter(), key: run.random.pick(keys) };
   run.log(`router ${client.site} restarts`);
   run.fleet.crashRouter(client.site);
-  return request(run, { ...client, token: token ?? undefined }) ?? requests.put(run, client);
+  const send = () =>
+    request(run, { ...client, token: token ?? undefined }) ?? requests.put(run, client);
+  const first = await send();
+  if (first.status < 503 || !down.some((id) => first.route.called.has(id))) return first;
+  // The router asks the registry in the background.
+  await run.fleet.sleep(5_000);
+  return send();
 }

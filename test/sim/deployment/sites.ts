@@ -56,7 +56,7 @@ import type { Founding, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import { createRouter } from '../../../src/router/app.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
+import type { RouterEnv, RouterOptions } from '../../../src/router/env.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';
@@ -92,6 +92,8 @@ export class Route {
   readonly called = new Set<string>();
   /** The last group that was sent a client's request, which is the one that served it. */
   last = '';
+  /** Each group that took over as `last` from another one. */
+  readonly moves: string[] = [];
   /** The group that was sent a snapshot. */
   restored = '';
   /** The group whose slots were wiped. */
@@ -100,7 +102,10 @@ export class Route {
   add(id: string, url: string): void {
     if (id === systemTenant) return;
     this.called.add(id);
-    if (url.startsWith(memberPaths.client) || url === memberPaths.watch) this.last = id;
+    if (url.startsWith(memberPaths.client) || url === memberPaths.watch) {
+      if (this.last && this.last !== id) this.moves.push(id);
+      this.last = id;
+    }
     if (url.startsWith(memberPaths.restore)) this.restored = id;
     if (url.startsWith(memberPaths.wipe)) this.wiped = id;
   }
@@ -252,8 +257,13 @@ export class Sites extends Deployment {
   }
 
   /** Returns null if the router crashes first. */
-  serve(site: number, request: Request, route: Route): Promise<Response | null> {
-    return this.inRouter(site, async (env) => app.fetch(request, env), route);
+  serve(
+    site: number,
+    request: Request,
+    route: Route,
+    options?: RouterOptions,
+  ): Promise<Response | null> {
+    return this.inRouter(site, async (env) => app.fetch(request, env, undefined, options), route);
   }
 
   async inRouter<T>(

@@ -5,7 +5,7 @@
  */
 
 import { oldDateProblem } from '../../../api/config.ts';
-import { confirmedError } from '../../../control/tenants/names.ts';
+import { confirmedError } from '../../../control/tenants/refusal.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import { prefers } from '../../http/accept.ts';

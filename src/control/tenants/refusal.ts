@@ -1,0 +1,89 @@
+/**
+ * Finds out what has become of a request's tenant once its group has refused the request or has failed
+ * (docs/decisions/names.md#finding-a-group). A request never moves from one customer to another.
+ */
+import { create } from '@bufbuild/protobuf';
+import { steadyMs } from '../../api/clock.ts';
+import type { EtcdErrorName } from '../../api/errors.ts';
+import { RangeRequestSchema } from '../../api/gen/rpc_pb.js';
+import { defaultTenant, isDefaultId, type TenantId } from '../../api/member.ts';
+import { operator } from '../../group/credentials.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { isDeleted } from '../../group/group.ts';
+import { sendToGroup } from '../../group/send.ts';
+import type { ControlEnv } from '../env.ts';
+import {
+  askRegistry,
+  type Caller,
+  findHolder,
+  idOf,
+  learnClosed,
+  namedSinceMs,
+  originalIdOf,
+  unlessUnavailable,
+} from './names.ts';
+import { shareLookup } from './shared-lookup.ts';
+import { decide, type Found, type Selector } from './verdict.ts';
+
+export interface RefusedRequest {
+  /** The request certainly had no effect, and the router still has it. */
+  readonly isRepeatable: boolean;
+  /**
+   * When the request was authorized, by `dateMs`. Its ID may have been outdated even then. Omit this if the
+   * group may have admitted the request, because the request then belongs to that group's customer.
+   */
+  readonly unconfirmedSinceMs?: number | undefined;
+}
+
+/** Decides about a request whose group is closed. `tenant` is where to repeat it. */
+export async function afterRefusal(
+  { env, tenant: id }: Caller,
+  by: Selector,
+  { isRepeatable, unconfirmedSinceMs = Number.NEGATIVE_INFINITY }: RefusedRequest,
+) {
+  let tenant: TenantId | null = id;
+  let wasAdmitted = true;
+  const find = async (): Promise<Found> => {
+    const name = isDefaultId(id) ? defaultTenant : typeof by === 'string' ? null : by.name;
+    tenant = await (name === null ? findHolder(env, id) : idOf(env, name));
+    if (tenant === null || tenant === id) return tenant ? 'same' : 'none';
+    if (name === null || name === defaultTenant) return 'successor';
+    // A request that is older than the name's tenant was meant for an earlier one.
+    wasAdmitted = unconfirmedSinceMs < namedSinceMs(name, tenant);
+    // The origins are compared only if that can change the verdict.
+    if (!(wasAdmitted && isRepeatable)) return 'unrelated';
+    const [before, after] = await Promise.all([id, tenant].map((each) => originalIdOf(env, each)));
+    return before === after ? 'successor' : 'unrelated';
+  };
+  const found = (await find().catch(unlessUnavailable)) ?? 'unknown';
+  const verdict = decide(by, found, { isRepeatable, wasAdmitted });
+  return { verdict, found, tenant: tenant ?? id };
+}
+
+/** The error for a refusal that cannot be repeated. A fenced group refuses as a deleted one does (rule 16). */
+export async function confirmedError(caller: Caller, error: EtcdErrorName, by: Selector = 'id') {
+  if (error !== 'TenantDeleted') return error;
+  learnClosed(caller.tenant);
+  const { verdict } = await afterRefusal(caller, by, { isRepeatable: false });
+  return verdict === 'gone' ? error : 'NoLeader';
+}
+
+const confirmationMs = 1_000;
+
+/**
+ * Like `idOf`, but it checks that a cached ID still has the name. A socket with a former customer's ID
+ * would reach that customer after an undeletion. Throws RegistryError.
+ */
+export async function confirmedIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
+  const tenant = await idOf(env, name);
+  if (tenant === null || name === defaultTenant) return tenant;
+  await shareLookup(env, `open ${tenant}`, async () => {
+    const value = create(RangeRequestSchema, { key: Uint8Array.of(0), countOnly: true });
+    const op = { case: 'range', value } as const;
+    const deadline = startDeadline(confirmationMs, steadyMs());
+    const read = { env, tenant, kind: 'read', op, credentials: operator, deadline } as const;
+    const { ok } = await sendToGroup({ ...read, isFollowUp: true });
+    if (!ok && !isDeleted(tenant)) await askRegistry(env, tenant, name);
+  });
+  return idOf(env, name);
+}
