@@ -23,6 +23,8 @@ export function createSemaphore(runningMax: number, waitingMax: number, emit: Ev
   /** The waiting calls that go first. */
   const urgent = new Set<Permit>();
   /** How long the last successful call took. */
+  let lastMs = 0;
+  /** The shorter time of a queued call and the call before it, because a stall delays only one of them. */
   let callMs = 0;
 
   /** Passes the permit to the call that has waited longest. */
@@ -50,6 +52,7 @@ export function createSemaphore(runningMax: number, waitingMax: number, emit: Ev
   ) => {
     const permit: Permit = {};
     let wakeByTimer = () => {};
+    let previousMs = 0;
     if (isWorker) {
       reclaim();
       permit.beat = heartbeat(() =>
@@ -86,10 +89,12 @@ export function createSemaphore(runningMax: number, waitingMax: number, emit: Ev
             message: 'the call timed out in the queue; raise `concurrency`',
             retryable: true,
           });
+        previousMs = lastMs;
       }
       const sentMs = nowMs();
       const result = await work(permit);
-      callMs = nowMs() - sentMs;
+      lastMs = nowMs() - sentMs;
+      callMs = Math.min(previousMs, lastMs);
       return result;
     } finally {
       permit.beat?.stop();

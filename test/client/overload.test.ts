@@ -47,6 +47,34 @@ it('sends a release before the queued calls, even if the queue is full', async (
   expect([await released, paths[1]]).toEqual(['done', '/v1/leases/7']);
 });
 
+/** Returns the outcomes of `count` puts at once, if a request that is sent at `atMs` takes `callMs(atMs)`. */
+async function outcomesOf(count: number, callMs: (atMs: number) => number) {
+  const sinceMs = Date.now();
+  const fetch = async () => {
+    await new Promise((resolve) => setTimeout(resolve, callMs(Date.now() - sinceMs)));
+    return Response.json({
+      key: 'a',
+      revision: 2,
+      mod_revision: 2,
+      create_revision: 2,
+      version: 1,
+      created: true,
+    });
+  };
+  const db = connect({ fetch }, { concurrency: 4, timeout: '8s', attemptTimeout: '8s' });
+  const codes = Promise.all(Array.from({ length: count }, () => codeOf(db.put('a', ''))));
+  await vi.advanceTimersByTimeAsync(9_000);
+  return [...new Set(await codes)];
+}
+
+it.each([4_300, 7_800])('sends its whole queue after a stall of %i ms', async (stallMs) => {
+  expect(await outcomesOf(20, (atMs) => Math.max(10, stallMs - atMs))).toEqual(['done']);
+});
+
+it.each([300, 1_400, 3_000])('sends no call too late if each takes %i ms', async (callMs) => {
+  expect(await outcomesOf(120, () => callMs)).toEqual(['done', 'queue-full']);
+});
+
 it('tries each node once, and then waits for Retry-After', async () => {
   vi.stubGlobal('fetch', serve);
   const code = codeOf(connect(['http://a.example', 'http://b.example']).put('a', ''));
