@@ -11,22 +11,41 @@ const renewEveryMs = 1_000;
 /** A reader that takes no piece for this long is cut off. A router may wait for memory until its deadline. */
 const stalledMsMax = maxRequestTimeoutMs;
 
+const encoder = new TextEncoder();
+
+/** A generator yields the text in parts, so that it never exists as a whole. */
+export type LargeBody = Uint8Array | string | Generator<string>;
+
 /** `signal` reports that the reader has disconnected. */
 export function sendCounted(
-  body: Uint8Array,
+  body: LargeBody,
   stage: 'replies' | 'responses',
   signal: AbortSignal | undefined,
 ): ReadableStream<Uint8Array> {
-  // The pieces are copies, so that each one is freed once it has been sent.
-  const pieces: Uint8Array[] = [];
-  for (let at = 0; at < body.length; at += pieceBytes) pieces.push(body.slice(at, at + pieceBytes));
-  const { readable, writable } = streamOfLength(body.length);
+  const pieces = [...piecesOf(body)];
+  const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  const { readable, writable } = streamOfLength(length);
   const share = new RenewedShare(stage, renewEveryMs);
-  void write(pieces, body.length, writable.getWriter(), share, signal);
+  void write(pieces, length, writable.getWriter(), share, signal);
   // If the caller disconnects before the response is sent, the runtime drops the response without
   // canceling its stream.
   signal?.addEventListener('abort', () => void readable.cancel().catch(() => {}));
   return readable;
+}
+
+/** The pieces are copies, so that each one is freed once it has been sent. */
+function* piecesOf(body: LargeBody): Generator<Uint8Array> {
+  if (typeof body === 'string')
+    for (let at = 0, end = 0; at < body.length; at = end) {
+      end = at + pieceBytes;
+      // The two halves of a surrogate pair must be encoded together.
+      if ((body.codePointAt(end - 1) ?? 0) > 0xffff) end -= 1;
+      const bytes = encoder.encode(body.slice(at, end));
+      yield* bytes.length > pieceBytes ? piecesOf(bytes) : [bytes];
+    }
+  else if (ArrayBuffer.isView(body))
+    for (let at = 0; at < body.length; at += pieceBytes) yield body.slice(at, at + pieceBytes);
+  else for (const part of body) yield* piecesOf(part);
 }
 
 function streamOfLength(length: number): TransformStream<Uint8Array, Uint8Array> {

@@ -4,7 +4,7 @@
  * response holds nothing.
  */
 
-import { largeReplyBytes, sendCounted } from '../../api/memory/send.ts';
+import { type LargeBody, largeReplyBytes, sendCounted } from '../../api/memory/send.ts';
 import { Reservation, Share } from '../../api/memory/share.ts';
 import { keepShape } from '../../api/util/keep-shape.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
@@ -57,12 +57,11 @@ export class RequestMemory {
    * Streams the response to a large reply at once, so `finish` does not have to read it back. Returns null if the
    * caller can send an ordinary response.
    */
-  streamIfLarge(body: string | Uint8Array<ArrayBuffer>, init: ResponseInit): Response | null {
+  streamIfLarge(body: LargeBody, init: ResponseInit): Response | null {
     if (this.reply === null || this.request.method === 'HEAD') return null;
     this.reply.release();
     this.reply = null;
-    const bytes = typeof body === 'string' ? new TextEncoder().encode(body) : body;
-    return new Response(sendCounted(bytes, 'responses', this.request.signal), init);
+    return new Response(sendCounted(body, 'responses', this.request.signal), init);
   }
 
   /** Releases everything. A large response is then counted until the client has read it. */
