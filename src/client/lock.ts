@@ -11,7 +11,7 @@ import { keepRenewing, type Renew, type Renewal, revokeLease, stopRenewing } fro
 import { releaseMaxMs, type Turn, whenFirst } from './queue.ts';
 import { matchesShape } from './shape.ts';
 import { cancellable, type Duration, msOf, nowMs, secondsOf } from './time.ts';
-import { stayAlive } from './wait-until.ts';
+import { outlive, stayAlive } from './wait-until.ts';
 import { warnOnce } from './warn.ts';
 
 export interface LockOptions {
@@ -128,7 +128,7 @@ export class Lock extends FencedKeys {
    * });
    */
   async release(): Promise<void> {
-    await this.free(stopRenewing(this.renewal, releaseMaxMs)).catch(() => {});
+    await outlive(this.calls, this.free(stopRenewing(this.renewal, releaseMaxMs))).catch(() => {});
     this.onReleased();
   }
 }

@@ -2,6 +2,7 @@
  * Waits in a lock's queue as etcd's clients do, with a key under the lock's name. The creator of the
  * oldest such key holds the lock. In a Worker, a waiter asks the service to delete its key if it disconnects,
  * because a canceled request cannot do that. If it is still alive, it queues again and no longer asks.
+ * Whenever the service would not delete the key, `waitUntil` keeps the request running instead.
  */
 import type { Calls } from './calls.ts';
 import { abortedBy, deadline, within } from './deadline.ts';
@@ -50,8 +51,13 @@ export async function whenFirst<T>(
   let [hasLease, hasQueued, isUncertain] = [false, false, false];
   let inFlight: Promise<unknown> | undefined;
   let mayVanish = isWorker();
+  let end: (() => void) | undefined;
+  const keepAlive = (isNeeded: boolean) => {
+    if (!isNeeded) end?.();
+    end = isNeeded ? (end ?? stayAlive(calls)) : undefined;
+  };
   for (let failures = 1; ; failures++) {
-    const end = stayAlive(calls);
+    keepAlive(true);
     const sinceMs = nowMs();
     const queue = untilMs - sinceMs > waitMinMs;
     try {
@@ -66,14 +72,14 @@ export async function whenFirst<T>(
       hasQueued ||= !token;
       const turn = token
         ? { token, ...lease }
-        : await waitInQueue(calls, contender, lease, untilMs, signal, end, mayVanish);
+        : await waitInQueue(calls, contender, lease, untilMs, signal, keepAlive, mayVanish);
       // Otherwise a proxy that cuts long responses would send this waiter to the back forever.
       if (turn === 'removed') mayVanish = false;
-      else if (turn && !signal?.aborted) return await outlive(calls, hold(turn));
+      else if (turn && !signal?.aborted) return await hold(turn);
       if (!queue && !signal?.aborted) throw lockHeld(null);
       // The next request follows soon, because nothing renews the lease until then.
       failures = Math.min(failures, 3);
-      await outlive(calls, pause(Math.min(backoffMs(failures), untilMs - nowMs()), signal));
+      await pause(Math.min(backoffMs(failures), untilMs - nowMs()), signal);
     } catch (error) {
       const failure = error instanceof QuorateError ? error : undefined;
       isUncertain ||= failure?.outcome === 'unknown' || !!inFlight;
@@ -91,7 +97,7 @@ export async function whenFirst<T>(
       }
       await pause(Math.min(backoffMs(failures), limitMs - nowMs()), signal);
     } finally {
-      end();
+      keepAlive(false);
     }
   }
 }
@@ -118,7 +124,7 @@ function leave(
 
 /**
  * Returns `removed` if the key is gone, and nothing if the wait ends without the lock for another reason.
- * Calls `onWatching` once the service would notice a disconnect.
+ * Turns `keepAlive` off only while the service would notice a disconnect.
  */
 async function waitInQueue(
   calls: Calls,
@@ -126,7 +132,7 @@ async function waitInQueue(
   { ttlMs, sinceMs }: Omit<Turn, 'token'>,
   untilMs: number,
   outer: AbortSignal | undefined,
-  onWatching: () => void,
+  keepAlive: (isNeeded: boolean) => void,
   mayVanish: boolean,
 ): Promise<Turn | 'removed' | undefined> {
   const { name, lease } = contender;
@@ -160,14 +166,16 @@ async function waitInQueue(
     const ahead = new Set(earlier.map(({ key }) => key));
     const range = { prefix, from: revision + 1, only: 'delete', signal } as const;
     const prefer = mayVanish ? `lock-lease=${lease}, lock-waiter=${token}` : '';
+    const hooks = { prefer, seen: () => keepAlive(!mayVanish), lost: () => keepAlive(true) };
     // Deletions arrive in order, so a client whose key outlasts all older ones needs no confirmation.
     if (ahead.size > 0)
-      for await (const { events } of watch(calls, range, { prefer, seen: onWatching })) {
+      for await (const { events } of watch(calls, range, hooks)) {
         if (events.some(({ key }) => key === keyOf(contender))) return 'removed';
         for (const { key } of events) ahead.delete(key);
         if (ahead.size === 0) break;
       }
     if (ahead.size > 0) return undefined;
+    keepAlive(true);
     if (nowMs() - sinceMs > ageMaxMs(ttlMs))
       await renew({ single: true, options: { signal, timeout: `${ttlMs / 3}ms` } });
     return { token, ttlMs, sinceMs };
@@ -175,6 +183,7 @@ async function waitInQueue(
     // A client that cannot watch keeps repeating its request, which reports any lasting error.
     if (!(error instanceof QuorateError)) throw error;
   } finally {
+    keepAlive(true);
     stop.abort();
     renewal.stop();
   }

@@ -13,7 +13,7 @@ import { type MaybeTyped, type Schema, validate } from './schema.ts';
 import { parse } from './shape.ts';
 import { after, childOf, type Duration, msOf, nowMs, pause } from './time.ts';
 import { itemOf, warnIfAltered } from './typed.ts';
-import { stayAlive, unattendedMs } from './wait-until.ts';
+import { outlive, unattendedMs } from './wait-until.ts';
 import { warnOnce } from './warn.ts';
 import { watch } from './watch.ts';
 
@@ -82,14 +82,9 @@ export async function remember(calls: Calls, key: Key, work: Work<unknown>, opti
     if (item && stateOf(item).done !== rejected) return resultOf(item, schema);
     if (calls.settings.binding && nowMs() - sinceMs > longWaitMs) await pause(unattendedMs, signal);
     const claim = new Claim(calls, key, claimTtl);
-    const end = stayAlive(calls);
-    try {
-      ({ item, revision } = await claim.take(item, signal));
-      if (item && stateOf(item).claim === claim.id)
-        return await run(claim, item, work, { ...options, claimTtl, timeout });
-    } finally {
-      end();
-    }
+    ({ item, revision } = await outlive(calls, claim.take(item, signal)));
+    if (item && stateOf(item).claim === claim.id)
+      return outlive(calls, run(claim, item, work, { ...options, claimTtl, timeout }));
   }
 }
 

@@ -24,8 +24,8 @@ export function outlive<T>(calls: Calls, work: Promise<T>): Promise<T> {
 }
 
 /**
- * Keeps the request running until the returned function is called. A client cannot tell that its request
- * has finished, so it leaves a gap after each extension, in which the runtime ends such a request.
+ * Keeps a lock's request running until the returned function is called. A client cannot tell that its
+ * request has finished, so it leaves a gap after each extension, in which the runtime ends such a request.
  */
 export function stayAlive(calls: Calls): () => void {
   const stop = new AbortController();

@@ -81,6 +81,16 @@ export const refused: Responder = () => {
 
 export const hang: Responder = () => new Promise(() => {});
 
+/** While `pending` is empty, the runtime could cancel the request. */
+export function requestContext() {
+  const pending = new Set<Promise<unknown>>();
+  const waitUntil = (work: Promise<unknown>) => {
+    pending.add(work);
+    void work.then(() => pending.delete(work));
+  };
+  return { pending, waitUntil };
+}
+
 export function fakeTime(): void {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] });
 }

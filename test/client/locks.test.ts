@@ -6,7 +6,7 @@ import { anonymous } from '../../src/group/credentials.ts';
 import { WatchSession } from '../../src/group/watch/session.ts';
 import { attachmentOf } from '../../src/node-do/watch/attachments.ts';
 import { createRouter } from '../../src/router/app.ts';
-import { fakeService, fakeTime, json, problem } from './fake.ts';
+import { fakeService, fakeTime, json, pass, problem, requestContext, settled } from './fake.ts';
 import { inProcess, type TestConnection } from './in-process.ts';
 import { intercepted, losing } from './intercept.ts';
 
@@ -403,6 +403,41 @@ test('a held lock lets the runtime end a finished request every 30 s', async () 
   await vi.advanceTimersByTimeAsync(1_000);
   expect([pending, vi.getTimerCount()]).toEqual([0, 0]);
 });
+
+test.each(['nothing', 'watch', 'renewal'])(
+  'waitUntil covers a waiter whenever its watch does not (lost: %s)',
+  async (lost) => {
+    inWorker();
+    fakeTime();
+    onTestFinished(() => void vi.useRealTimers());
+    const service = inProcess();
+    const { pending, waitUntil } = requestContext();
+    const holder = service.db.heldLock(await settled(service.db.acquireLock('l')));
+    let renewals = 0;
+    const slowly = async (request: string, send: () => Promise<Response>) => {
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      if (lost === 'renewal' && request.endsWith('/keepalive') && ++renewals === 1)
+        throw new Error('Network connection lost.');
+      return send();
+    };
+    const isWatched = () =>
+      service.group.sizes?.watches === 1 &&
+      service.group.wires.slice(-1).some(({ end }) => attachmentOf(end)?.watches[0]?.watch?.waiter);
+    const onDone = vi.fn();
+    void intercepted(service, slowly, { waitUntil })
+      .withLock('l', () => 'held')
+      .then(onDone);
+    for (let ms = 0; onDone.mock.calls.length === 0; ms += 20) {
+      expect(pending.size > 0 || isWatched(), `after ${ms} ms`).toBe(true);
+      if (ms === 1_000) expect(pending.size).toBe(0);
+      if (ms === 1_000 && lost === 'watch') service.cut();
+      if (ms === 4_000) void holder.release();
+      await pass(20);
+    }
+    await pass(20);
+    expect([pending.size, await settled(owners(service.db))]).toEqual([0, []]);
+  },
+);
 
 test('locks are released behind a gateway that does not forward /v1/leases', async () => {
   const service = inProcess();

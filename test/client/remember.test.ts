@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { describe, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest';
 import { type Client, type RememberOptions, ResultNotStored } from '../../src/client/index.ts';
 import { releasedClient } from '../support/released-client.ts';
-import { fakeTime, pass, problem, settled } from './fake.ts';
+import { fakeTime, pass, problem, requestContext, settled } from './fake.ts';
 import { inProcess } from './in-process.ts';
 import { intercepted, losing } from './intercept.ts';
 
@@ -109,6 +109,22 @@ test('the claim is renewed while the work runs', async () => {
   }
   first.resolve('kept');
   expect(await settled(first.result)).toBe('kept');
+});
+
+test('one unbroken waitUntil covers long work', async () => {
+  fakeTime();
+  onTestFinished(() => void vi.useRealTimers());
+  const { pending, waitUntil } = requestContext();
+  const db = intercepted(inProcess(), (_, send) => send(), { waitUntil });
+  const first = await settled(begin(db, { claimTtl: '1h' }));
+  for (let ms = 0; ms < 35_000; ms += 250) {
+    await pass(250);
+    expect(pending.size).toBe(1);
+  }
+  first.resolve('kept');
+  expect(await settled(first.result)).toBe('kept');
+  await pass(10);
+  expect(pending.size).toBe(0);
 });
 
 test('a signal ends the wait, but not the work', async () => {

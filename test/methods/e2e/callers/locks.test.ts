@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { atEachCall, faultKinds, type Rig, startRig } from '../../../support/callers/rig.ts';
+import type { Report } from '../../../support/callers/types.ts';
 import { waits } from '../../../support/waits.ts';
 import type { Trace } from './lock-programs.ts';
 
@@ -115,6 +116,26 @@ describe.each(['store', 'binding'] as const)('via %s', (via) => {
     expect((await traceOf(name)).owners).toEqual(['patient']);
   });
 });
+
+it.concurrent.each(['store', 'binding'] as const)(
+  'via %s, a waiter that disconnects at any call leaves no key',
+  async (via) => {
+    await atEachCall('disconnect', async (fault) => {
+      const name = randomUUID();
+      const holder = await hold(name);
+      const onEnd = vi.fn((report: Report) => report);
+      const args = { name, ttl: '30s', isKept: via === 'binding' };
+      const visit = rig.run('lock', args, { via, fault }).then(onEnd);
+      await vi.waitUntil(async () => onEnd.mock.lastCall || (await queueOf(name))[1], waits.job);
+      // A lease that is older than a second is renewed between the watch and the work.
+      await setTimeout(1_100);
+      await holder.release();
+      // After 30 s, the key would expire anyway.
+      await vi.waitFor(async () => expect(await queueOf(name)).toEqual([]), 25_000);
+      return visit;
+    });
+  },
+);
 
 it('with openStore, a long wait ends abandoned requests, and the others keep their order', async () => {
   const [name, key] = [randomUUID(), randomUUID()];
