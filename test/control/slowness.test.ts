@@ -166,6 +166,26 @@ describe('rule 25: leadership does not move back and forth', () => {
     expect(fleet.acme.leader()).toBe(home);
   });
 
+  test.each([720, 1_200])("if the home region's links take %i ms more in bursts", async (ms) => {
+    const fleet = await SlowFleet.create(1, { regions });
+    const [home, since] = [fleet.acme.leader() as number, fleet.world.now];
+    const isBurst = () => (fleet.world.now - since) % 14_000 < 7_000;
+    fleet.roundTripMs = 150;
+    const end = fleet.slowDown('roundTrip', ms, (slot) => slot === home && isBurst());
+    await fleet.load(20, 1);
+    // The home region may withstand some bursts. Once it is deposed, it must not lead again.
+    const leaders: unknown[] = [];
+    await fleet.load(50, 1, () => {
+      const leader = fleet.acme.leader();
+      if (leader && leader !== leaders.at(-1)) leaders.push(leader);
+      return fleet.client().put('key', 'value');
+    });
+    expect(leaders.slice(1)).not.toContain(home);
+    end();
+    await fleet.load(30, 0.5);
+    expect(fleet.acme.leader()).toBe(home);
+  });
+
   test.each(['home region', 'preferred leader'])('if the slow %s sleeps in between', async (by) => {
     const isHome = by === 'home region';
     const vars = isHome ? {} : { PREFERRED_LEADERS: '1' };
@@ -230,6 +250,17 @@ test('the status and the metrics name a slow disk and a slow link', async () => 
   expect(await metrics()).toMatch(/^quorate_member_slow_link_seconds\{.*\} 0\.[5-8]/m);
 });
 
+test('the status does not blame the disk if only some commits are slow, as on a starved node', async () => {
+  const fleet = await SlowFleet.create(1);
+  for (const ms of [150, 5, 150]) {
+    fleet.commitMs = () => ms;
+    await fleet.load(1, 1);
+  }
+  const status = await fleet.world.settle(fleet.request('GET', '/t/acme/v1/status'));
+  expect(status?.json.members[0].commitMs).toBeGreaterThan(100);
+  expect(status?.json.members[0].slow).toBeUndefined();
+});
+
 test('a group becomes idle after a slow period', async () => {
   const fleet = await SlowFleet.create(1);
   fleet.commitMs = () => 1_000;
@@ -260,6 +291,40 @@ describe('rule 25: adapting does no harm', () => {
     fleet.commitMs = () => 5;
     await fleet.load(60, 1);
     expect(await fleet.failoverMs('drop')).toBeLessThan(1_800);
+  });
+
+  test.each([
+    { kind: 'commit', slots: [1], isBusy: true, limitMs: 1_800 },
+    { kind: 'commit', slots: [2], isBusy: true, limitMs: 1_800 },
+    { kind: 'commit', slots: [2], isBusy: false, limitMs: 5_000 },
+    { kind: 'start', slots: [2, 3], isBusy: true, limitMs: 1_800 },
+    { kind: 'roundTrip', slots: [2, 3], isBusy: true, limitMs: 1_800 },
+  ] as const)(
+    'failover takes less than $limitMs ms after one stalled $kind of the members $slots',
+    async ({ kind, slots, isBusy, limitMs }) => {
+      const fleet = await SlowFleet.create(1);
+      if (kind === 'start') {
+        await fleet.world.pass(40_000);
+        fleet.acme.evictIdle();
+      }
+      const end = fleet.slowDown(kind, 3_000, (slot) => slots.some((each) => each === slot));
+      void fleet.timed(() => fleet.client().put('key', 'value'));
+      await fleet.world.pass(100);
+      end();
+      await fleet.world.pass(3_200);
+      if (isBusy) await fleet.load(1);
+      expect(await fleet.failoverMs('drop')).toBeLessThan(limitMs);
+    },
+  );
+
+  test('leadership returns at once to a distant home region that was unreachable', async () => {
+    const fleet = await SlowFleet.create(1, { regions });
+    const home = fleet.acme.leader();
+    fleet.slowDown('roundTrip', 450, (slot) => slot === home);
+    await fleet.failoverMs('drop');
+    fleet.acme.drop = () => false;
+    await fleet.load(10, 1);
+    expect(fleet.acme.leader()).toBe(home);
   });
 
   test('a long partition does not delay the writes after it', async () => {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { Slowness, slackMaxMs } from '../../src/node-do/peers/slowness.ts';
+import type { MemberId } from '../../src/raft/types.ts';
 
 function measured() {
   const clock = { now: 0 };
@@ -35,6 +36,38 @@ test('repeated slowness is remembered for 20 seconds', () => {
   expect(slowness.slackMs).toBe(2_000);
   clock.now += 1_000;
   expect(slowness.slackMs).toBe(0);
+});
+
+test('a fast measurement ends a single stall, but not repeated slowness', () => {
+  const { slowness, roundTrip } = measured();
+  roundTrip(1_000);
+  roundTrip(20);
+  expect(slowness.slackMs).toBe(0);
+  roundTrip(1_000);
+  roundTrip(20);
+  expect(slowness.slackMs).toBe(2_000);
+});
+
+test.each([
+  [400, 5_000],
+  [5_000, 400],
+])('delays of %i and %i ms do not count as a repeated long one', (...delays) => {
+  const { slowness, roundTrip } = measured();
+  for (const ms of [...delays, 20]) roundTrip(ms);
+  expect(slowness.slackMs).toBeLessThanOrEqual(1_600);
+});
+
+test('a peer counts as slower for 20 seconds after its second late reply, but not after one stall', () => {
+  const { clock, slowness } = measured();
+  const peer = 'peer' as MemberId;
+  slowness.recordLateReply(peer, 1_200);
+  slowness.recordLateReply(peer, 1_100);
+  expect(slowness.isSlower(peer)).toBe(false);
+  clock.now += 14_000;
+  slowness.recordLateReply(peer, 1_200);
+  expect(slowness.isSlower(peer)).toBe(true);
+  clock.now += 20_000;
+  expect(slowness.isSlower(peer)).toBe(false);
 });
 
 test('a commit counts before it ends, up to the maximum', () => {

@@ -16,6 +16,8 @@ export const regressions: readonly {
   readonly hasDeadlines?: true;
   /** The same for slow commits, starts and round trips among the other faults. */
   readonly hasSlowdowns?: true;
+  /** The same for counters in transactions. */
+  readonly hasCountersInTransactions?: true;
 }[] = [
   { seed: 2, found: 'a batch that the core had no room for was offered again without a pause' },
   { seed: 11, found: 'an answer in a protocol that this code does not know was listened to' },
@@ -350,5 +352,11 @@ export const regressions: readonly {
     seed: 1000000123111,
     found: 'an election that needed two terms counted as two changes of leader (oracle)',
     hasSlowdowns: true,
+  },
+  {
+    seed: 1000000073395,
+    found: 'leadership returned to a preferred leader between two bursts on its slow link',
+    hasSlowdowns: true,
+    hasCountersInTransactions: true,
   },
 ];

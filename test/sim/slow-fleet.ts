@@ -4,6 +4,7 @@ import { type ConnectOptions, connect } from '../../src/client/index.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import type { Cluster, ClusterOptions } from './cluster.ts';
 import { Fleet } from './fleet.ts';
+import type { SlowKind } from './slowdowns.ts';
 
 interface Outcome {
   readonly sentAt: number;
@@ -51,6 +52,17 @@ export class SlowFleet extends Fleet {
 
   get acme(): Cluster {
     return this.group('acme');
+  }
+
+  /** Slows down some members of `acme`. Returns a function that ends the slowdown. */
+  slowDown(kind: SlowKind, ms: number, affects: (slot: number) => boolean): () => void {
+    const { acme } = this;
+    const usual = acme.slowMs;
+    acme.slowMs = (its, ...slots) =>
+      its === kind && slots.some(affects) ? ms : usual(its, ...slots);
+    return () => {
+      acme.slowMs = usual;
+    };
   }
 
   get term(): number {

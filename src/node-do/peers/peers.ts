@@ -337,6 +337,7 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
             this.finishCall(peer, peer.isResponsive, isPatient);
             return this.flushAll();
           }
+          this.slowness.recordMiss(id, calledAt);
           const blockedMs = transfer ? link.failed(transfer) : 0;
           if (transfer) peer.transfers -= 1;
           // The core retransmits these, in a size that suits the link.
@@ -370,27 +371,41 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
     const { id, roundTripMs } = peer;
     if (roundTripMs < slowRoundTripMs) {
       peer.slowCalls = 0;
+      if (slowness.slackMs > 0 && this.hasFastQuorum) slowness.recordRoundTrip(roundTripMs);
       return;
     }
     const commitsMs = (slowness.commitMs ?? 0) + (slowness.commitMsOf(id) ?? 0);
     // A message may wait for two commits at each end.
     peer.slowCalls = roundTripMs - 2 * commitsMs < slowRoundTripMs ? 0 : peer.slowCalls + 1;
+    // A peer that has always been this distant may still lead.
+    const hasSlowedDown = peer.slowCalls > 1 && roundTripMs >= peer.quickestMs + slowRoundTripMs;
     if (this.isNeeded(peer, Math.max(slowRoundTripMs, roundTripMs / 2)))
       slowness.recordRoundTrip(roundTripMs);
+    else if (hasSlowedDown || roundTripMs >= callTimeoutMs)
+      slowness.recordLateReply(id, roundTripMs);
+  }
+
+  private get hasFastQuorum(): boolean {
+    return this.promptVoters(slowRoundTripMs) >= this.events.group().repliesNeeded;
   }
 
   /** Whether this peer is a voter, and too few other voters reply within `withinMs` to form a quorum. */
   private isNeeded(peer: Peer, withinMs: number): boolean {
-    const { isVoter, otherVoters, repliesNeeded } = this.events.group();
-    if (!isVoter(peer.id)) return false;
+    const { isVoter, repliesNeeded } = this.events.group();
+    return isVoter(peer.id) && this.promptVoters(withinMs, peer) < repliesNeeded;
+  }
+
+  /** Counts the other voters that reply within `withinMs`. */
+  private promptVoters(withinMs: number, except?: Peer): number {
+    const { isVoter, otherVoters } = this.events.group();
     const now = this.platform.now();
-    let prompt = otherVoters - 1;
+    let prompt = otherVoters - (except ? 1 : 0);
     for (const other of this.peers.values()) {
       const tookMs = Math.max(other.roundTripMs, other.calls > 0 ? now - other.waitingSince : 0);
       const isLate = !other.isResponsive || other.isAbsent || tookMs >= withinMs;
-      if (other !== peer && isLate && isVoter(other.id)) prompt -= 1;
+      if (other !== except && isLate && isVoter(other.id)) prompt -= 1;
     }
-    return prompt < repliesNeeded;
+    return prompt;
   }
 
   /**

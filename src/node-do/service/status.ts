@@ -191,11 +191,14 @@ function roundTripsOf({ core, peers }: ObservedMember) {
   });
 }
 
-function slownessOf({ peers }: ObservedMember): Pick<MemberStatus, 'commitMs' | 'slowLinks'> {
-  const { commitMs } = peers.slowness;
+function slownessOf({
+  peers,
+}: ObservedMember): Pick<MemberStatus, 'commitMs' | 'fastestCommitMs' | 'slowLinks'> {
+  const { commitMs, fastestCommitMs } = peers.slowness;
   const slowLinks = peers.slowLinks.map(([id, ms]) => ({ place: slotOf(id), ms: Math.round(ms) }));
   return {
     ...(commitMs !== null && { commitMs: Math.round(commitMs) }),
+    ...(fastestCommitMs !== null && { fastestCommitMs: Math.round(fastestCommitMs) }),
     ...(slowLinks.length > 0 && { slowLinks }),
   };
 }

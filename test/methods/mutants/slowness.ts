@@ -18,10 +18,17 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'the slack never falls',
-    within: 'Delay.at',
-    find: 'now < this.until',
+    within: 'Delay.repeatedAt',
+    find: 'now < this.repeatedUntil',
     replace: 'true',
     foundBy: 'failover is fast again a minute after a slow period',
+  },
+  {
+    bug: 'a stall outlasts the next fast commit',
+    within: 'Delay.add',
+    find: 'this.stallUntil = Number.NEGATIVE_INFINITY',
+    replace: 'return',
+    foundBy: 'a fast measurement ends a single stall',
   },
   {
     bug: 'a member without a commit time counts as fast',

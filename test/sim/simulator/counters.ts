@@ -42,8 +42,10 @@ export class Counters {
     // With this salt, the seeds that were in regressions.ts before counters existed run as they
     // did.
     const draw = new Random(seed + 0xc000_17ed).next();
-    const isRegression = regressions.some((regression) => regression.seed === seed);
-    this.areInTransactions = draw >= 3 / 4 && !isRegression;
+    const regression = regressions.find((item) => item.seed === seed);
+    this.areInTransactions = regression
+      ? (regression.hasCountersInTransactions ?? false)
+      : draw >= 3 / 4;
     this.areUsed = draw < 1 / 8 || this.areInTransactions;
   }
 

@@ -28,7 +28,7 @@ import { becomesIdle, passCatchingUp, writeSomething, writeWithinMs } from './re
 import type { Simulation } from './simulation.ts';
 import type { Instance } from './slot.ts';
 import { catchesUpOverSlowLink } from './slow-link.ts';
-import { progressesWhileSlow } from './slowness.ts';
+import { failsOverAfterStall, progressesWhileSlow } from './slowness.ts';
 import { checkHistories } from './verdict.ts';
 import { watchFailsOver } from './watch-failover.ts';
 
@@ -98,6 +98,7 @@ export function recover(simulation: Simulation): boolean {
   const haveCaughtUp = () => areEqual(simulation);
   if (!survivesFullDisks(simulation, client, haveCaughtUp)) return false;
   if (!progressesWhileSlow(simulation, client, members(simulation))) return false;
+  if (!failsOverAfterStall(simulation, client, members(simulation))) return false;
   finalRead(simulation, client);
   const { groups, leases, locks, watcher, writes } = simulation;
   // A recovery loses whatever the survivor lacked, so a lease's grant or expiry may have been

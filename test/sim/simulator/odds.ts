@@ -42,6 +42,8 @@ export interface Odds {
   readonly slowdowns: number;
   /** They are slow at the end, and the group has to keep serving. */
   readonly slowProgress: number;
+  /** One sync stalls at the end, and then the leader fails. */
+  readonly stalledSync: number;
   /** Some storages refuse writes for hours at the end. */
   readonly longRefusal: number;
   /** Some disks are full for hours at the end. */
@@ -78,6 +80,7 @@ const usual: Odds = {
   slowLink: 1 / 6,
   slowdowns: 1 / 3,
   slowProgress: 1 / 3,
+  stalledSync: 1 / 3,
   longRefusal: 1 / 4,
   fullDisks: 1 / 4,
 };
@@ -112,6 +115,7 @@ const harsh: Odds = {
   slowLink: 1 / 4,
   slowdowns: 1 / 3,
   slowProgress: 1 / 2,
+  stalledSync: 1 / 2,
   longRefusal: 1 / 2,
   fullDisks: 1 / 2,
 };

@@ -44,6 +44,7 @@ const expected = [
   'rest with a broken link',
   'slow links among other faults',
   'caught up over a slow link',
+  'failover after a stalled sync',
   ...slowKinds.map((kind) => `slow among other faults: ${kind}`),
   ...[...slowKinds, ...slowScopes].map((kind) => `progress while slow: ${kind}`),
   'snapshots installed',

@@ -1,6 +1,7 @@
 /**
  * Slows down one member, a region or all members. Among the other faults, slowdowns go far beyond the
- * bounds and test safety. Afterwards, one within the bounds tests progress.
+ * bounds and test safety. Afterwards, one within the bounds tests progress, and a single stall
+ * tests failover.
  */
 import { get, put } from '../../../src/cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
@@ -9,6 +10,7 @@ import { Random } from '../../support/random.ts';
 import { regressions } from '../regressions.ts';
 import { describeSlowdown, drawSlowdown, isSteady, slowScopes } from '../slowdowns.ts';
 import type { Client } from './clients.ts';
+import { firstClient } from './network.ts';
 import { oddsOf } from './odds.ts';
 import { groupOf } from './oracle.ts';
 import { slotsMax } from './plan.ts';
@@ -20,6 +22,12 @@ const adaptsWithinMs = 30_000;
 const checkedMs = 40_000;
 const timeoutMs = 10_000;
 const pauseMs = 500;
+/** A sync of this length causes the maximum slack of 10 s. */
+const stallMs = 3_000;
+/** Members have forgotten any earlier slowness after this time. */
+const forgottenAfterMs = 20_000;
+/** Below the maximum slack, but enough for the 4 s that a stall may count and for split votes between continents. */
+const electsWithinMs = 9_000;
 
 /** A region is every third slot. */
 function scopeOf(scope: (typeof slowScopes)[number], slot: number): (other: number) => boolean {
@@ -97,6 +105,58 @@ export function progressesWhileSlow(
   simulation.count(`progress while slow: ${slowdown.kind}`);
   simulation.count(`progress while slow: ${scope}`);
   return becomesIdle(simulation, 'a group that was slow');
+}
+
+/** One sync of a follower stalls. The leader then becomes unreachable, with or without a write in between. */
+export function failsOverAfterStall(
+  simulation: Simulation,
+  client: Client,
+  members: readonly MemberId[],
+): boolean {
+  const { network, plan, slowdowns, world } = simulation;
+  const random = new Random(plan.shape.seed * 73 + 1);
+  if (random.next() >= oddsOf(plan.shape.seed).stalledSync) return true;
+  if (!simulation.pass(forgottenAfterMs)) return false;
+  if (!writeSomething(simulation, client) || !becomesIdle(simulation, 'everybody')) return false;
+  const leader = simulation.leaderSlot;
+  if (leader === null || !simulation.hasQuorumWithout((id) => slotOf(id) === leader)) return true;
+  const others = members.map(slotOf).filter((slot) => slot !== leader);
+  const stalled = random.pick(others);
+  simulation.trace(() => `*** one sync of ${stalled} stalls`);
+  let endsAt = Number.POSITIVE_INFINITY;
+  const end = slowdowns.add({ kind: 'commit', ms: stallMs, burstMs: 0 }, (slot) => {
+    if (slot !== stalled) return false;
+    endsAt = world.now + stallMs;
+    end();
+    return true;
+  });
+  if (!writeSomething(simulation, client)) return false;
+  simulation.pass(stallMs, () => Number.isFinite(endsAt));
+  end();
+  // A sleeping learner gets no entry.
+  if (!Number.isFinite(endsAt)) return simulation.violation === null;
+  if (!simulation.pass(Math.max(0, endsAt - world.now) + pauseMs)) return false;
+  if (random.next() < 0.5 && !writeSomething(simulation, client)) return false;
+  if (simulation.leaderSlot !== leader) return true;
+
+  simulation.trace(() => `*** the leader is cut off: ${leader}`);
+  for (const other of [...others, firstClient + client.number]) {
+    network.cut(leader, other);
+    network.cut(other, leader);
+  }
+  const term = highestTerm(simulation);
+  const isElected = () => simulation.oracle.leadersAfter(term) > 0;
+  client.cacheSlots(others);
+  let isRead = false;
+  void client.record(get('z'), 'router', 0, undefined, timeoutMs).then(() => {
+    isRead = true;
+  });
+  simulation.pass(electsWithinMs, isElected);
+  if (!isElected())
+    simulation.fail(`liveness: failover takes over ${electsWithinMs} ms after one stalled sync`);
+  simulation.count('failover after a stalled sync');
+  network.healAll();
+  return simulation.pass(2 * timeoutMs, () => isRead) && writeSomething(simulation, client);
 }
 
 function highestTerm({ slots }: Simulation): number {

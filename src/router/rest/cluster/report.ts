@@ -165,10 +165,10 @@ function withLag(
 
 /** A slow member still works, so this is separate from its health. */
 function slowPartOf(
-  { place, commitMs = 0 }: MemberStatus,
+  { place, commitMs = 0, fastestCommitMs = commitMs }: MemberStatus,
   leader: MemberStatus | null,
 ): Slow | null {
-  if (commitMs >= slowCommitMs) return 'disk';
+  if (fastestCommitMs >= slowCommitMs) return 'disk';
   return leader?.slowLinks?.some((link) => link.place === place) ? 'link' : null;
 }
 
