@@ -14,6 +14,7 @@ import { defaultTenant, type TenantId, tenantPattern, tenantRule } from './api/m
 import type { SettingName } from './api/settings.ts';
 import { namespaceIdOf } from './api/stubs.ts';
 import { perTick } from './api/util/per-tick.ts';
+import { neverFounding } from './control/tenants/by-id.ts';
 import { cachedIdOf, idOf, registeredIdOf } from './control/tenants/names.ts';
 import { ownIdOf, unlessCreating } from './control/tenants/own.ts';
 import { serveAdmin } from './router/admin/table.ts';
@@ -24,12 +25,14 @@ import {
   checkStoreOptions,
   encodeOptions,
   optionsOf,
+  tenantIdIn,
   tenantText,
   toKey64,
   valueBody,
 } from './router/http/store-arguments.ts';
 import { serveRest } from './router/rest/serve.ts';
 import { problem } from './router/routing/problems.ts';
+import { tenantAt } from './router/site-tenant.ts';
 import { Attempt } from './router/successor.ts';
 import { catchRegistryError, restCalls } from './router/surfaces.ts';
 
@@ -247,6 +250,12 @@ export interface OwnStore extends Store {
   fetch(url: string, init?: RequestInit): Promise<Response>;
 }
 
+/** Selects a tenant without a lookup in the registry. It never creates a tenant. */
+export interface TenantById {
+  /** The `id` that creating the tenant returned. Take it from your own records, never from a request. */
+  readonly id: string;
+}
+
 export interface StoreOptions {
   /**
    * With false, calls fail with `tenant-not-found` unless the tenant has been created before, and
@@ -314,13 +323,21 @@ const canBatch = typeof runtime.waitUntil === 'function' && hasCrossRequestPromi
 const cacheOwner = perIsolate(() => ({}));
 
 /**
- * Opens a tenant's store with the permissions of the deployment's API token. Your code must
- * authorize its own callers.
+ * Opens a tenant's store, by its name or as `{ id }`, with the permissions of the deployment's API token.
+ * Your code must authorize its own callers.
  */
-export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions): OwnStore {
+export function openStore(
+  env: QuorateEnv,
+  name?: string | TenantById,
+  given?: StoreOptions,
+): OwnStore {
   const options = optionsOf('openStore', given);
   checkStoreOptions(options);
-  const { create = true, batch = false } = options;
+  const storeId = tenantIdIn(name);
+  const { create: mayCreate = true, batch = false } = options;
+  const create = mayCreate && storeId === undefined;
+  if (options.create && !create)
+    warnOnce('openStore() ignores create, because an ID never creates a tenant');
   const tenant = create && name === undefined ? defaultTenant : tenantText(name);
   const onCreate = () => {
     if (options.create === undefined && !configOf(storeEnv).openTenants) warnOfCreation(tenant);
@@ -332,8 +349,8 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
   const sharedLookUp = perTick<TenantId | null>();
   configureClock(configOf(storeEnv));
 
-  const envFor = (request: Request, init?: RequestInit) =>
-    init?.cf ? trustedEnv(storeEnv, request) : storeEnv;
+  const envFor = (request: Request, init?: RequestInit, base = storeEnv) =>
+    init?.cf ? trustedEnv(base, request) : base;
 
   async function serveOwn(
     url: string,
@@ -342,15 +359,21 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
     const request = ownRequest(url, init);
     const site = {
       name: tenant,
+      ...(storeId !== undefined && { id: storeId }),
       path: rawPath(url),
       query: rawQuery(url),
       base: '',
       namedBy: 'path',
     } as const;
-    const located = envFor(request, init);
+    const located = envFor(
+      request,
+      init,
+      storeId === undefined ? storeEnv : neverFounding(storeEnv),
+    );
     const lookUp = () =>
       create ? ownIdOf(located, tenant, onCreate) : registeredIdOf(located, tenant);
     const findId = () => {
+      if (storeId !== undefined) return Promise.resolve(tenantAt(located, site, request));
       const id = sharedLookUp(lookUp);
       // Only the client library sets `attemptMs`. Other callers would not retry.
       if (!init?.attemptMs || !create || cachedIdOf(located, tenant)) return id;
@@ -374,7 +397,7 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
     const located = envFor(request, init);
     if (site.namedBy === null)
       return catchRegistryError(restCalls, serveAdmin(request, located, site, unshared));
-    if (!tenantPattern.test(site.name)) return restCalls.noSuchTenant(site.name);
+    if (!tenantPattern.test(site.name)) return restCalls.noSuchTenant(site);
     return send(request, site, located, async () => idOf(located, site.name), false);
   }
 
@@ -391,6 +414,7 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
     const keepBatch = site.path.startsWith('/v1/watch') ? null : keepGoing;
     const options = { isEmbedded: true, batchesPerTick, ignoresRevision };
     const serve = (id: TenantId | null) => {
+      if (id === null && site.id !== undefined) return restCalls.noSuchTenant(site);
       if (id === null) {
         const detail = site.name
           ? `tenant ${site.name} does not exist`
@@ -457,10 +481,11 @@ export function openStore(env: QuorateEnv, name?: string, given?: StoreOptions):
         JSON.stringify(txn),
       ) as Promise<TxnAnswer>,
   };
+  const selection = storeId === undefined ? `${create}/${tenant}` : `id/${storeId}`;
   // The client library reads these. They are not enumerable, so a copy of the store, such as one that
   // is passed to another Worker, reaches only its own tenant.
   return Object.defineProperties(store, {
-    cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(storeEnv)}/${create}/${tenant}`] },
+    cacheKey: { get: () => [cacheOwner(), `${namespaceIdOf(storeEnv)}/${selection}`] },
     deployment: { value: { fetch: asRemote(serveDeployment) } },
     waitUntil: { value: keepGoing },
   });

@@ -12,7 +12,8 @@ import { DiskDoor as Disk } from './node-do/storage/disk-entrypoint.ts';
 import { PeerDoor as Door } from './node-entrypoint.ts';
 import { refuseTunnel } from './router/app.ts';
 import { fetchHandlerAt } from './router/entry.ts';
-import type { QuorateEnv } from './store.ts';
+import { tenantIdIn } from './router/http/store-arguments.ts';
+import type { QuorateEnv, TenantById } from './store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
 export * from './store.ts';
@@ -49,17 +50,22 @@ export function serviceAt(prefix: string): Service {
 }
 
 export interface TenantService {
-  fetch(tenant: string, ...request: Parameters<Service['fetch']>): Response | Promise<Response>;
+  fetch(
+    tenant: string | TenantById,
+    ...request: Parameters<Service['fetch']>
+  ): Response | Promise<Response>;
 }
 
 /**
  * Serves the HTTP API of one tenant under a path, without a token. Your code must authenticate the caller
- * and choose the tenant. The request can reach neither another tenant nor `/admin`.
+ * and choose the tenant, by its name or as `{ id }`. The request can reach neither another tenant nor `/admin`.
  */
 export function tenantServiceAt(prefix: string): TenantService {
   const serve = fetchHandlerAt(prefix);
   return {
     fetch(tenant, request, env, ctx) {
+      const id = tenantIdIn(tenant);
+      if (id !== undefined) return serve(request, env, ctx, { onlyTenant: { id } });
       if (typeof tenant !== 'string' || !tenantPattern.test(tenant))
         throw new TypeError(`invalid tenant name ${JSON.stringify(tenant)}: ${tenantRule}`);
       return serve(request, env, ctx, { onlyTenant: tenant });

@@ -203,7 +203,10 @@ export function forgetMiss(key: string): void {
 }
 
 /** Reads all keys in one request, so a row that moves between them is found. */
-async function readFirstOf(context: ControlContext, keys: readonly string[]): Promise<Row | null> {
+export async function readFirstOf(
+  context: ControlContext,
+  keys: readonly string[],
+): Promise<Row | null> {
   const success = keys.map((key) => ({
     request: { case: 'requestRange' as const, value: { key: encoder.encode(key) } },
   }));

@@ -4,7 +4,7 @@ import { joinedNodes, type ListEnv, nodeList } from '../api/cluster/node-list.ts
 import type { NodesEnv } from '../api/cluster/nodes.ts';
 import { configOf } from '../api/config.ts';
 import type { Failure, Server } from '../api/gen/member_pb.js';
-import { isDefaultId, systemTenant } from '../api/member.ts';
+import { isDefaultId, systemTenant, type TenantId } from '../api/member.ts';
 import type { SubrequestEnv } from '../api/subrequests.ts';
 import type { OtlpEnv } from '../api/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
@@ -14,6 +14,8 @@ export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
   readonly routerRegion?: RouterRegion | undefined;
   /** The trace of the request that this env serves, if it is traced or may be logged. */
   readonly trace?: RequestTracer;
+  /** If present, a client call can create a group only if this returns true (post.ts). */
+  mayFound?(env: GroupEnv, tenant: TenantId): Promise<boolean>;
 }
 
 /** Options of one request. Only an entry point sets them, never a header or a variable. */

@@ -30,6 +30,8 @@ export interface Group {
   searcher: { readonly request: object; readonly atMs: number } | null;
   /** Where the members are (layout.ts). Null until a read needs it or a reply names replicas. */
   layout: Layout | null;
+  /** The ID is known to be a tenant's. Only requests that must not create a tenant use this (post.ts). */
+  exists: boolean;
   /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
   /** Since this entry was created, a request has succeeded or has had an unknown outcome. This is not a hint. */
@@ -123,6 +125,7 @@ export function groupOf(tenant: TenantId): Group {
     failedStarts: new Map(),
     searcher: null,
     layout: null,
+    exists: false,
     isDeleted: false,
     hasAdmitted: false,
     setupAdvice: '',

@@ -1,9 +1,10 @@
 /** One HTTP call to a member's object. */
 
 import { steadyMs } from '../api/clock.ts';
+import { NotSent } from '../api/cluster/nodes.ts';
 import { configOf } from '../api/config.ts';
 import { hintOf, hintsHeader } from '../api/location-hints.ts';
-import { memberPaths, type TenantId } from '../api/member.ts';
+import { isDefaultId, memberPaths, systemTenant, type TenantId } from '../api/member.ts';
 import { Reservation } from '../api/memory/share.ts';
 import { hintsOfSlot, type SlotHints } from '../api/spread.ts';
 import { type MemberStub, stubOf } from '../api/stubs.ts';
@@ -16,8 +17,10 @@ import {
   postMessage,
   sizeHeader,
   timeoutHeader,
+  UnknownPath,
 } from '../api/wire/short-messages.ts';
 import type { GroupEnv } from './env.ts';
+import { groupOf } from './group.ts';
 
 /** Identifies the member in a slot. */
 export interface Address {
@@ -95,7 +98,36 @@ export async function postRequests(
   return splitReplies(await post(to, memberPaths.clients, joinRequests(requests)));
 }
 
-async function post(to: Address, path: string, body: Uint8Array): Promise<Uint8Array> {
+/** The request was not sent, because it would have created a tenant. */
+export class NoSuchTenant extends Error {}
+export const noSuchTenantDetail = 'or no tenant has had this ID';
+
+/** Only slot 1 creates a group. The registry and `default` are created on first use, whoever calls. */
+function post(to: Address, path: string, body: Uint8Array): Promise<Uint8Array> {
+  const { env, tenant, slot } = to;
+  const isGuarded = env.mayFound && slot === 1 && tenant !== systemTenant && !isDefaultId(tenant);
+  return (isGuarded && !groupOf(tenant).exists ? postIfFounded : postAlways)(to, path, body);
+}
+
+async function postIfFounded(to: Address, path: string, body: Uint8Array): Promise<Uint8Array> {
+  const { env, tenant } = to;
+  const { clients, clientsIfFounded, ifFounded } = memberPaths;
+  try {
+    const reply = await postAlways(to, path === clients ? clientsIfFounded : ifFounded, body);
+    groupOf(tenant).exists = true;
+    return reply;
+  } catch (error) {
+    if (!(error instanceof UnknownPath)) throw error;
+  }
+  // The slot has no member, but the group may have moved.
+  const isTenant = await env.mayFound?.(env, tenant).catch((cause: Error) => {
+    throw new NotSent(cause.message, { cause });
+  });
+  if (!isTenant) throw new NoSuchTenant();
+  return postAlways(to, path, body);
+}
+
+async function postAlways(to: Address, path: string, body: Uint8Array): Promise<Uint8Array> {
   const { env, tenant, slot, memoryWait } = to;
   const hints = hintsFor(env, tenant, slot);
   const headers: Record<string, string> = hints.list ? { [hintsHeader]: hints.list } : {};

@@ -23,6 +23,7 @@ import { pingAfterMs } from './hedge-timer.ts';
 import { learnFromReply } from './layout.ts';
 import { sendToNearby, viaOf } from './nearby-reads.ts';
 import type { Via } from './nearest.ts';
+import { noSuchTenantDetail } from './post.ts';
 import { isRateLimited, recordRateLimit, rejectAfterDelay } from './rate.ts';
 import { RequestTimer } from './request-timer.ts';
 import {
@@ -125,7 +126,9 @@ export async function sendToGroup(
   learnFromReply(group, result.servedBy);
   group.hasAdmitted ||= (result.ok || result.outcomeUnknown) && !isAboutMembers(request);
   if (result.ok) return result;
-  if (result.error === 'TenantDeleted') group.isDeleted = true;
+  // An ID that was never used may still become an implicit tenant's.
+  if (result.error === 'TenantDeleted' && result.detail !== noSuchTenantDetail)
+    group.isDeleted = true;
   if (counted !== null) recordRateLimit(group, result, counted);
   return request.env.DATA_FILES ? attributeToFullDisk(request, result) : result;
 }

@@ -37,7 +37,10 @@ export class Dispatcher {
 
   /** `path` is the request's `memberPathOf`. This is not async, so that gets and puts need no extra promise. */
   respond(path: string, request: Request): Promise<Response> {
-    if (path === memberPaths.clients)
+    if (
+      path === memberPaths.clients ||
+      (path === memberPaths.clientsIfFounded && this.slot.isRunning)
+    )
       return serveClientCall(request, this.platform, this.onClients);
     if (path === memberPaths.client || (path === memberPaths.ifFounded && this.slot.isRunning))
       return serveClientCall(request, this.platform, this.onClient);

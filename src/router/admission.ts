@@ -7,9 +7,9 @@
 import { dateMs, steadyMs } from '../api/clock.ts';
 import { configOf } from '../api/config.ts';
 import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../api/member.ts';
+import { tenantOfId } from '../control/tenants/by-id.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';
-import { currentIdOf, findHolder, idOf, nameResolvesTo } from '../control/tenants/names.ts';
-import { confirmedIdOf } from '../control/tenants/refusal.ts';
+import { currentIdOf, findHolder, idOf } from '../control/tenants/names.ts';
 import { startDeadline } from '../group/deadline.ts';
 import type { KeepAlive } from '../group/env.ts';
 import { certificateOf, logRejection, rejection } from './auth/certificates.ts';
@@ -30,7 +30,8 @@ import { type RouterEnv, type RouterOptions, trustedEnv } from './env.ts';
 import type { NamedSite } from './http/path.ts';
 import { redeemTicket, redeemTokenTicket, verifyTicket } from './rest/access/tickets.ts';
 import { type PresentedTicket, ticketOf } from './rest/serve.ts';
-import { catchRegistryError, type Surface, serveNamed } from './surfaces.ts';
+import { isTenantAt, tenantAt } from './site-tenant.ts';
+import { catchRegistryError, type Surface } from './surfaces.ts';
 
 /** The context of a request as it passes through the router. */
 export interface RequestContext {
@@ -133,10 +134,7 @@ function admitCaller(
   if (signedToken !== null)
     return catchRegistryError(surface, admitSignedToken(surface, serve, incoming, signedToken));
   if (isRegistryRepair(incoming)) return serve(incoming, systemTenant);
-  if (isAuthorized(request, env, presented.secret)) {
-    const resolve = needsConfirmedId(incoming) ? confirmedIdOf : idOf;
-    return serveNamed(surface, env, site.name, (tenant) => serve(incoming, tenant), resolve);
-  }
+  if (isAuthorized(request, env, presented.secret)) return serveRequested(surface, serve, incoming);
   if (isLogin(request, site))
     return catchRegistryError(surface, admitLogin(surface, serve, incoming));
   if (ticket !== null)
@@ -148,9 +146,17 @@ function admitCaller(
   return surface.unauthenticated(env, isOperatorToken ? adminOnly : undefined);
 }
 
-/** Other sockets never leave their first group, and their callers may access every tenant. */
-function needsConfirmedId({ request, site }: RequestContext): boolean {
-  return (site.isConfined || site.path.endsWith('/batch')) && request.headers.has('upgrade');
+/** Serves the tenant that the site selects, to a caller who may access it. */
+export function serveRequested(
+  surface: Surface,
+  serve: Serve,
+  incoming: RequestContext,
+): Response | Promise<Response> {
+  const { request, env, site } = incoming;
+  const serveAs = (tenant: TenantId | null) =>
+    tenant === null ? surface.noSuchTenant(site) : serve(incoming, tenant);
+  const id = tenantAt(env, site, request);
+  return id instanceof Promise ? catchRegistryError(surface, id.then(serveAs)) : serveAs(id);
 }
 
 /** These paths can resolve a CORRUPT alarm or a lost quorum. None of them gives access to keys, which include secrets. */
@@ -191,18 +197,18 @@ async function admitJwt(
   if (surface.authorizesItself) return serve(incoming, systemTenant);
   if (principal.kind === 'operator')
     return principal.scope === 'operator'
-      ? serveNamed(surface, env, site.name, (tenant) => serve(incoming, tenant))
+      ? serveRequested(surface, serve, incoming)
       : surface.unauthenticated(env, adminOnly);
   if (!surface.takesTokens)
     return surface.unauthenticated(env, reject('this path needs the scope "operator"').reason);
   // The provider may name a tenant that does not exist, and a request would create it.
   const name = site.namedBy === null ? principal.tenant : site.name;
-  const tenant = await idOf(env, name);
+  const tenant = await (site.id === undefined ? idOf(env, name) : tenantOfId(env, site.id));
   // A grant for `default` stays valid after `default` is replaced.
   const isGranted = tenant !== null && isDefaultId(tenant) && isDefaultId(principal.tenant);
   if (isGranted || tenant === principal.tenant) return serve(incoming, tenant);
   // The ID may come from an outdated record.
-  if (tenant !== null && (await nameResolvesTo(env, name, principal.tenant as TenantId)))
+  if (tenant !== null && (await isTenantAt(env, { ...site, name }, principal.tenant as TenantId)))
     return serve(incoming, principal.tenant as TenantId);
   const reason = `it is for the tenant ID "${principal.tenant}", which is not the ID of the requested tenant or does not exist`;
   return surface.unauthenticated(env, reject(reason).reason);
@@ -217,7 +223,7 @@ async function admitLogin(
   const { request, env, site } = incoming;
   const client = clientAddressOf(request, env);
   const tenant = await idOf(env, site.name, () => takeLookupAttempt(site.name, client));
-  return tenant === null ? surface.noSuchTenant(site.name) : serve(incoming, tenant);
+  return tenant === null ? surface.noSuchTenant(site) : serve(incoming, tenant);
 }
 
 /** A ticket that was issued with API_TOKEN counts as API_TOKEN for a single request. */
@@ -278,7 +284,7 @@ function expiryOf({ kind, text }: PresentedSignedToken): string | undefined {
  */
 export async function verifiedClaims(
   env: RouterEnv,
-  { name, namedBy }: NamedSite,
+  site: NamedSite,
   { kind, text }: PresentedSignedToken,
   keepGoing?: KeepAlive,
 ): Promise<Claims | null> {
@@ -290,13 +296,14 @@ export async function verifiedClaims(
   const isBound = claims.identity !== undefined && !isDefaultId(claims.tenant);
   const current = isBound ? claims.tenant : currentIdOf(env, claims.tenant);
   const tenant = current instanceof Promise ? await current : current;
-  if (namedBy === null || (await nameResolvesTo(env, name, tenant)))
+  if (site.namedBy === null || (await isTenantAt(env, site, tenant)))
     return tenant === claims.tenant ? claims : { ...claims, tenant };
   // An isolate that resolved the name directly has not learned of the replacement from the old
   // group.
-  if (isBound || (tenantPattern.test(tenant) && tenant !== name)) return null;
+  if (isBound || (site.id === undefined && tenantPattern.test(tenant) && tenant !== site.name))
+    return null;
   const successor = (await findHolder(env, tenant)) ?? tenant;
-  const isNamed = successor !== tenant && (await nameResolvesTo(env, name, successor));
+  const isNamed = successor !== tenant && (await isTenantAt(env, site, successor));
   return isNamed ? { ...claims, tenant: successor } : null;
 }
 

@@ -9,6 +9,7 @@ import { Hono } from 'hono';
 import { configOf, perEnv, withConfig } from '../api/config.ts';
 import { GrpcCode } from '../api/errors.ts';
 import { configureMemory } from '../api/memory/budget.ts';
+import { neverFounding } from '../control/tenants/by-id.ts';
 import { countRequest } from '../group/counters.ts';
 import type { RequestContext } from './admission.ts';
 import { isAuthorized } from './auth/gate.ts';
@@ -50,7 +51,8 @@ export function createRouter(prefix = '') {
       return rejectInvalid(request);
     const { onlyTenant } = options;
     const given = onlyTenant === undefined ? (own as RouterEnv) : openEnvOf(own as RouterEnv);
-    const env = locatedEnv(given, request, () => isAuthorized(request, given));
+    const located = locatedEnv(given, request, () => isAuthorized(request, given));
+    const env = typeof onlyTenant === 'object' ? neverFounding(located) : located;
     configureMemory(configOf(env).memoryBudgetBytes);
     const site =
       onlyTenant === undefined

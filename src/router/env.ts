@@ -4,6 +4,7 @@ import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts'
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive, RequestOptions } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';
+import type { OnlyTenant } from './http/path.ts';
 
 export interface RouterEnv extends ControlEnv {
   /**
@@ -19,7 +20,7 @@ export interface RouterEnv extends ControlEnv {
 
 export interface RouterOptions extends RequestOptions {
   /** Admits any caller, but only to this tenant. The application has authenticated the caller. */
-  readonly onlyTenant?: string | undefined;
+  readonly onlyTenant?: OnlyTenant | undefined;
 }
 
 /** The options of one request, and the runtime's controls over its lifetime. */

@@ -19,10 +19,10 @@ import { type NamedSite, selectorOf } from './http/path.ts';
 import type { Surface } from './surfaces.ts';
 
 /** Copies are not counted in the memory budget, so a larger body is not copied. */
-const copiedBytesMax = 64 * 1024;
+export const copiedBytesMax = 64 * 1024;
 
 type Repeat = (request: Request) => Response | Promise<Response>;
-type Site = Pick<NamedSite, 'name' | 'namedBy' | 'path'>;
+type Site = Pick<NamedSite, 'name' | 'id' | 'namedBy' | 'path'>;
 
 /** One attempt to serve a request. */
 export class Attempt {

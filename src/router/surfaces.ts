@@ -4,12 +4,12 @@
  */
 import { configOf } from '../api/config.ts';
 import { GrpcCode } from '../api/errors.ts';
-import { type TenantId, tenantPattern, tenantRule } from '../api/member.ts';
+import { tenantPattern, tenantRule } from '../api/member.ts';
 import { RegistryError } from '../control/registry.ts';
-import { idOf } from '../control/tenants/names.ts';
 import type { RouterEnv } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';
 import { preflight } from './etcd/headers.ts';
+import type { Site } from './http/path.ts';
 import { restPreflight, withCors } from './rest/cors.ts';
 import { problem } from './routing/problems.ts';
 
@@ -29,7 +29,7 @@ export interface Surface {
   /** `reason` is why the client's token was rejected, if that is known. */
   readonly unauthenticated: (env: RouterEnv, reason?: string) => Response;
   readonly denied: (reason: string) => Response;
-  readonly noSuchTenant: (tenant: string) => Response;
+  readonly noSuchTenant: (site: Pick<Site, 'name' | 'id'>) => Response;
   /** The response if the registry could not be reached to look up the tenant. */
   readonly registryUnavailable: (fault: RegistryError) => Response;
 }
@@ -51,9 +51,9 @@ export const etcdSurface: Surface = {
     return response;
   },
   denied: (reason) => gatewayError(GrpcCode.PermissionDenied, `quorate: ${reason}`),
-  noSuchTenant: (tenant) =>
-    tenantPattern.test(tenant)
-      ? gatewayError(GrpcCode.NotFound, `quorate: tenant "${tenant}" not found`)
+  noSuchTenant: ({ id, name: tenant }) =>
+    id !== undefined || tenantPattern.test(tenant)
+      ? gatewayError(GrpcCode.NotFound, `quorate: tenant "${id ?? tenant}" not found`)
       : gatewayError(
           GrpcCode.InvalidArgument,
           `quorate: invalid tenant name "${tenant}": ${tenantRule}`,
@@ -79,10 +79,16 @@ const restSurface: Surface = {
     );
   },
   denied: (reason) => problem('permission-denied', reason),
-  noSuchTenant: (tenant) =>
-    tenantPattern.test(tenant)
-      ? problem('tenant-not-found', `tenant ${tenant} does not exist`)
-      : problem('bad-request', `invalid tenant name "${tenant}": ${tenantRule}`),
+  noSuchTenant: ({ id, name }) => {
+    if (id !== undefined)
+      return problem(
+        'tenant-not-found',
+        id ? `no tenant has the ID ${id}` : 'the ID of the tenant is missing or malformed',
+      );
+    return tenantPattern.test(name)
+      ? problem('tenant-not-found', `tenant ${name} does not exist`)
+      : problem('bad-request', `invalid tenant name "${name}": ${tenantRule}`);
+  },
   registryUnavailable: ({ message, refused }) =>
     problem(refused.error === 'Misconfigured' ? 'misconfigured' : 'not-ready', message),
 };
@@ -90,20 +96,6 @@ const restSurface: Surface = {
 export const etcdCalls: Surface = { ...etcdSurface, takesTokens: true };
 export const restCalls: Surface = { ...restSurface, takesTokens: true };
 export const adminCalls: Surface = { ...restSurface, authorizesItself: true };
-
-/** Serves the tenant that the name resolves to, or returns an error response. */
-export function serveNamed(
-  surface: Surface,
-  env: RouterEnv,
-  name: string,
-  serve: (tenant: TenantId) => Response | Promise<Response>,
-  resolve = idOf,
-): Response | Promise<Response> {
-  const serveAs = (tenant: TenantId | null) =>
-    tenant === null ? surface.noSuchTenant(name) : serve(tenant);
-  const id = resolve(env, name);
-  return id instanceof Promise ? catchRegistryError(surface, id.then(serveAs)) : serveAs(id);
-}
 
 /** Awaits the response, and converts a RegistryError into the API's error response. */
 export async function catchRegistryError(

@@ -26,6 +26,9 @@ export class NoMemory extends Error {
   override readonly name = 'NoMemory';
 }
 
+/** The member does not serve the path, and has not read the call. */
+export class UnknownPath extends Error {}
+
 /** Returns the member's reply. Throws if there is none, with the error of `stub.fetch` if that failed. */
 export async function postMessage(
   stub: MemberStub,
@@ -46,7 +49,8 @@ export async function postMessage(
   const error = await statusError(response);
   if (response.status === noMemoryStatus && response.headers.has(messageHeader))
     throw new NoMemory('the member has no memory for the request');
-  throw error;
+  const isUnknownPath = response.status === 404 && response.headers.has(messageHeader);
+  throw isUnknownPath ? new UnknownPath(error.message) : error;
 }
 
 /** Also disposes of the body, because an unread response keeps the member's object in memory. */

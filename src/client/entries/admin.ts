@@ -18,6 +18,8 @@ export interface Tenant {
   readonly name: string;
   /** Unlike the name, the ID is never reused. */
   readonly id: string;
+  /** The ID that the tenant was created with, if that may differ from `id`. It stays valid for `openStore`. */
+  readonly origin?: { readonly id: string } | undefined;
   /** Increases with each change of the settings. */
   readonly revision: number;
   readonly state: 'creating' | 'active' | 'suspended' | 'deleted' | 'purging';

@@ -22,6 +22,7 @@ import {
   tenantKey,
 } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
+import { formerIdRows } from '../rows/former-id.ts';
 import { deletedKey, purgedKey, retiredKey, serializeRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import type { Restore } from '../rows/restore.ts';
@@ -42,7 +43,7 @@ import { openFile, secretsIn } from './source.ts';
 
 type Writes = Pick<RegistryChange, 'unchanged' | 'put'> & Partial<Pick<RegistryChange, 'drop'>>;
 
-/** Each item takes up to three of the 128 operations that a transaction may have. */
+/** Each item takes up to four of the 128 operations that a transaction may have. */
 const itemsPerCommit = 25;
 const noWrites: Writes = { unchanged: [], put: [] };
 
@@ -165,7 +166,11 @@ async function entryWrites(
   return {
     unchanged: [guard, [tenantKey(name), 0n]],
     drop,
-    put: [...put, [tenantKey(name), serializeRecord(placeholderOf(context.env, record))]],
+    put: [
+      ...put,
+      [tenantKey(name), serializeRecord(placeholderOf(context.env, record))],
+      ...formerIdRows(record.tenant),
+    ],
   };
 }
 

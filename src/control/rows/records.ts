@@ -14,6 +14,7 @@ import {
   scanRows,
   tenantKey,
 } from '../registry.ts';
+import { formerIdRows } from './former-id.ts';
 import {
   deletedKey,
   firstRunDelayMs,
@@ -67,6 +68,7 @@ export async function writeRecord(
       [to, serializeRecord(after)],
       ...(next === null ? [] : [[next, tenant.name] as const]),
       ...(isPurge && mayHaveBackups ? [[purgedKey(tenant.name, tenant.id), ''] as const] : []),
+      ...formerIdRows(tenant),
       ...put,
     ],
     drop: [...(from === to ? [] : [from]), ...jobKeys(former), ...new Set([...adopted, ...drop])],
@@ -83,7 +85,12 @@ export async function dropRecord(
 ): Promise<void> {
   const key = keyOf(tenant);
   const drop = [key, ...jobKeys(due), ...others];
-  await commit(context, { unchanged: [[key, modRevision], ...unchanged], put, drop, ...more });
+  await commit(context, {
+    unchanged: [[key, modRevision], ...unchanged],
+    put: [...formerIdRows(tenant), ...put],
+    drop,
+    ...more,
+  });
 }
 
 const jobKeys = (due: string | null) => (due === null ? [] : [due, failureKey(due)]);

@@ -34,6 +34,7 @@ import {
   readRowWithMissCache,
   tenantKey,
 } from '../registry.ts';
+import { readFormerId } from '../rows/former-id.ts';
 import {
   deletedKey,
   membersOfRecord,
@@ -226,7 +227,7 @@ async function follow(
 export async function askRegistry(env: ControlEnv, id: TenantId, selected: string) {
   const context = { env, deadline: startDeadline(check.timeoutMs, steadyMs()) };
   const readNamed = async () => {
-    const name = (await readRecord(context, deletedKey(id)))?.tenant.name ?? selected;
+    const name = (await readFormerId(context, id))?.name ?? selected;
     return tenantPattern.test(name) ? readRecord(context, tenantKey(name)) : null;
   };
   const holder = (await readNamed().catch(unlessUnavailable))?.tenant;
@@ -242,18 +243,18 @@ export async function checkForDeletion({ env, tenant }: Caller, by: Selector, st
   const last = fates().get(tenant);
   if (last && last.id === undefined && steadyMs() - last.atMs < check.everyMs) return;
   fates().set(tenant, { atMs: steadyMs() });
-  const name = typeof by === 'string' ? tenant : by.name;
+  const name = typeof by === 'string' ? tenant : 'name' in by ? by.name : by.id;
   await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name);
 }
 
-/** The ID that the tenant was created with. A purged tenant whose record was never read counts as its own origin. */
+/** The ID that the tenant was created with. An unknown tenant counts as its own origin. */
 export async function originalIdOf(env: ControlEnv, id: TenantId): Promise<TenantId> {
   const known = originalIds().get(id);
   if (known) return known;
-  const record = await shareLookup(env, `deleted ${id}`, () =>
-    readRecord({ env, deadline: startDeadline(null, steadyMs()) }, deletedKey(id)),
+  const former = await shareLookup(env, `former ${id}`, () =>
+    readFormerId({ env, deadline: startDeadline(null, steadyMs()) }, id),
   );
-  return record ? originOf(record.tenant).id : id;
+  return former?.origin.id ?? id;
 }
 
 /** A time by which this tenant had the name, or infinity if none is known. */

@@ -12,6 +12,7 @@ import { startDeadline } from '../../group/deadline.ts';
 import { isDeleted } from '../../group/group.ts';
 import { sendToGroup } from '../../group/send.ts';
 import type { ControlEnv } from '../env.ts';
+import { tenantOfId } from './by-id.ts';
 import {
   askRegistry,
   type Caller,
@@ -23,7 +24,7 @@ import {
   unlessUnavailable,
 } from './names.ts';
 import { shareLookup } from './shared-lookup.ts';
-import { decide, type Found, type Selector } from './verdict.ts';
+import { decide, type Found, type Requested, type Selector } from './verdict.ts';
 
 export interface RefusedRequest {
   /** The request certainly had no effect, and the router still has it. */
@@ -44,12 +45,12 @@ export async function afterRefusal(
   let tenant: TenantId | null = id;
   let wasAdmitted = true;
   const find = async (): Promise<Found> => {
-    const name = isDefaultId(id) ? defaultTenant : typeof by === 'string' ? null : by.name;
-    tenant = await (name === null ? findHolder(env, id) : idOf(env, name));
+    const requested = isDefaultId(id) ? { name: defaultTenant } : by;
+    tenant = await (typeof requested === 'string' ? findHolder(env, id) : resolve(env, requested));
     if (tenant === null || tenant === id) return tenant ? 'same' : 'none';
-    if (name === null || name === defaultTenant) return 'successor';
+    if (typeof requested === 'string' || 'id' in requested || isDefaultId(id)) return 'successor';
     // A request that is older than the name's tenant was meant for an earlier one.
-    wasAdmitted = unconfirmedSinceMs < namedSinceMs(name, tenant);
+    wasAdmitted = unconfirmedSinceMs < namedSinceMs(requested.name, tenant);
     // The origins are compared only if that can change the verdict.
     if (!(wasAdmitted && isRepeatable)) return 'unrelated';
     const [before, after] = await Promise.all([id, tenant].map((each) => originalIdOf(env, each)));
@@ -71,19 +72,23 @@ export async function confirmedError(caller: Caller, error: EtcdErrorName, by: S
 const confirmationMs = 1_000;
 
 /**
- * Like `idOf`, but it checks that a cached ID still has the name. A socket with a former customer's ID
+ * Resolves a name or an ID, and checks that a cached ID still has the name. A socket with a former customer's ID
  * would reach that customer after an undeletion. Throws RegistryError.
  */
-export async function confirmedIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
-  const tenant = await idOf(env, name);
-  if (tenant === null || name === defaultTenant) return tenant;
+export async function confirmedIdOf(env: ControlEnv, by: Requested): Promise<TenantId | null> {
+  const tenant = await resolve(env, by);
+  if (tenant === null || isDefaultId(tenant)) return tenant;
   await shareLookup(env, `open ${tenant}`, async () => {
     const value = create(RangeRequestSchema, { key: Uint8Array.of(0), countOnly: true });
     const op = { case: 'range', value } as const;
     const deadline = startDeadline(confirmationMs, steadyMs());
     const read = { env, tenant, kind: 'read', op, credentials: operator, deadline } as const;
     const { ok } = await sendToGroup({ ...read, isFollowUp: true });
-    if (!ok && !isDeleted(tenant)) await askRegistry(env, tenant, name);
+    if (!ok && !isDeleted(tenant)) await askRegistry(env, tenant, 'name' in by ? by.name : by.id);
   });
-  return idOf(env, name);
+  return resolve(env, by);
+}
+
+function resolve(env: ControlEnv, by: Requested) {
+  return 'name' in by ? idOf(env, by.name) : tenantOfId(env, by.id);
 }

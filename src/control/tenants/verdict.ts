@@ -1,7 +1,10 @@
 /** Decides what happens to a request whose group is closed (docs/decisions/names.md#finding-a-group). */
 
-/** How a request selects its tenant. An `id` leads to its successors, but a `fixed` ID does not. */
-export type Selector = { readonly name: string } | 'id' | 'fixed';
+/** A name, or an ID that leads to the tenants with its origin (by-id.ts). */
+export type Requested = { readonly name: string } | { readonly id: string };
+
+/** How a request selects its tenant. A token's `id` leads to its successors, but a `fixed` ID does not. */
+export type Selector = Requested | 'id' | 'fixed';
 
 /**
  * The group that the selector leads to now. `same` is a group that is closed only for a replacement. For a name,

@@ -15,6 +15,7 @@ import { defaultTenant, systemTenant, type TenantId, tenantPattern } from '../..
 import { ownerOf } from '../../backup/saved.ts';
 import { readRow } from '../../control/registry.ts';
 import { hasData } from '../../control/restore/vacate.ts';
+import { readFormerId } from '../../control/rows/former-id.ts';
 import {
   deletedKey,
   envFor,
@@ -171,12 +172,14 @@ export async function restoreBackup(
   });
 }
 
-/** A tenant that is restored from its own backup accepts the client certificates that it had. */
+/** A tenant that is restored from its own backup keeps its origin, which certificates and stored IDs name. */
 async function originOfBackup(call: Call, name: string, backup: string): Promise<Origin | null> {
   const owner = ownerOf(backup);
   if (owner?.name !== name) return null;
   const deleted = await readRecord(call, deletedKey(owner.id));
-  return originOf(deleted?.tenant ?? { name, id: owner.id as TenantId });
+  if (deleted) return originOf(deleted.tenant);
+  const id = owner.id as TenantId;
+  return (await readFormerId(call, id))?.origin ?? originOf({ name, id });
 }
 
 /**

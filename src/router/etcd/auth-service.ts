@@ -2,6 +2,7 @@
  * The calls of etcd's auth service that contain a password. The password is hashed or compared
  * here, and never leaves the router.
  */
+
 import { create, type DescMessage, fromBinary, type MessageInitShape } from '@bufbuild/protobuf';
 import {
   AuthBeginSchema,
@@ -18,7 +19,7 @@ import {
   AuthUserChangePasswordResponseSchema,
 } from '../../api/gen/rpc_pb.js';
 import { isDefaultId, type TenantId } from '../../api/member.ts';
-import { currentIdOf, learnClosed, nameResolvesTo } from '../../control/tenants/names.ts';
+import { currentIdOf, learnClosed } from '../../control/tenants/names.ts';
 import { afterRefusal } from '../../control/tenants/refusal.ts';
 import { anonymous } from '../../group/credentials.ts';
 import { groupOf } from '../../group/group.ts';
@@ -49,6 +50,7 @@ import {
 import { hashPassword, verifyPassword } from '../auth/passwords.ts';
 import { hashOfToken, parseToken, signToken } from '../auth/token-format.ts';
 import { keyAgeMsMax, signingKey, verifyToken } from '../auth/token-keys.ts';
+import { isTenantAt } from '../site-tenant.ts';
 import { namedError } from './errors.ts';
 import { prepareAuthChange } from './prepare.ts';
 import { type GatewayCall, readRequest, respond, respondEncoded } from './request.ts';
@@ -144,7 +146,7 @@ async function logInByJwt(call: GatewayCall, jwt: string): Promise<Response> {
 
 /** A login without a tenant's name may be for any tenant. The call's ID may be a guess, or outdated. */
 async function isRequested({ env, site, tenant }: GatewayCall, id: TenantId): Promise<boolean> {
-  return id === tenant || isDefaultId(tenant) || nameResolvesTo(env, site.name, id);
+  return id === tenant || isDefaultId(tenant) || isTenantAt(env, site, id);
 }
 
 function withToken(call: GatewayCall, token: string): Response {

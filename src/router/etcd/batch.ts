@@ -184,7 +184,8 @@ export function batchSelectorOf({ tenant, site, credentials }: Caller): Selector
   const { apiToken, needsAuth, isCertified } = credentials;
   // No member checks a grant from the identity provider, so the grant is valid for one tenant ID only.
   if (apiToken?.identity && !isCertified && !isDefaultId(tenant)) return 'fixed';
-  return apiToken || needsAuth ? 'id' : { name: site.name };
+  if (apiToken || needsAuth) return 'id';
+  return site.id === undefined ? { name: site.name } : { id: site.id };
 }
 
 /**

@@ -42,7 +42,9 @@ export function addRestRoutes(route: AddRoute): void {
     const { request, env, site } = incoming;
     const pending = serveRest(request, env, tenant, site, runtimeOf(incoming));
     if (site.path !== '/v1/members' || request.method !== 'PUT') return pending;
-    return pending.then((response) => recordMembership(env, site.name, tenant, response));
+    return pending.then((response) =>
+      recordMembership(env, site.id ?? site.name, tenant, response),
+    );
   };
   const restoreAdmitted: Serve = async (incoming, tenant) => {
     const { request, env, site } = incoming;

@@ -16,14 +16,15 @@ export function addPages(route: AddRoute, root: string, notFound: PlainHandler):
   const serve = (name: PageName) => (incoming: RequestContext, file: string) => {
     const { request, env, site } = incoming;
     if (site.namedBy === 'path') return redirectTo(name)(incoming);
-    const tenant = site.namedBy === 'host' ? site.name : undefined;
+    const tenant = site.namedBy === 'host' ? (site.id ?? site.name) : undefined;
     return servePage(name, request, file, { tenant, console: configOf(env).hasConsole });
   };
   const pageHandler =
     (name: PageName, handler: (incoming: RequestContext, file: string) => Response): Handler =>
     (incoming, param) => {
       const isServed = name === 'docs' || configOf(incoming.env).hasConsole;
-      if (!isServed || !tenantPattern.test(incoming.site.name)) return notFound(incoming);
+      if (!isServed || !(incoming.site.id || tenantPattern.test(incoming.site.name)))
+        return notFound(incoming);
       const response = handler(incoming, param('file') ?? '');
       countRequest('open', response.status);
       return response;

@@ -4,7 +4,7 @@ import { warnOfLostData } from '../../control/backups/round.ts';
 import { cachedIdOf, checkForDeletion } from '../../control/tenants/names.ts';
 import { anonymous, type Credentials } from '../../group/credentials.ts';
 import { isDeleted } from '../../group/group.ts';
-import { admit, type RequestContext, verifiedClaims } from '../admission.ts';
+import { admit, type RequestContext, serveRequested, verifiedClaims } from '../admission.ts';
 import { certificateOf } from '../auth/certificates.ts';
 import { credentialsOf } from '../auth/credentials.ts';
 import { isAuthorized } from '../auth/gate.ts';
@@ -12,7 +12,7 @@ import { tokenOf } from '../auth/token-format.ts';
 import { type Probe, serveHealth, serveLivez, serveReadyz, serveVersion } from '../health.ts';
 import { selectorOf } from '../http/path.ts';
 import { serveOpenApi, serveTenantSchema } from '../openapi/serve.ts';
-import { catchRegistryError, etcdCalls, etcdSurface, serveNamed } from '../surfaces.ts';
+import { catchRegistryError, etcdCalls, etcdSurface } from '../surfaces.ts';
 
 import { type AddRoute, unauthenticated } from './handler.ts';
 
@@ -43,7 +43,7 @@ export function addPublicRoutes(route: AddRoute): void {
         if (configOf(env).openDefault) return runProbe(null, null);
       }
       if (isAuthorized(request, env))
-        return serveNamed(etcdSurface, env, site.name, (tenant) => runProbe(tenant, anonymous));
+        return serveRequested(etcdSurface, (_, tenant) => runProbe(tenant, anonymous), incoming);
       const token = tokenOf(presented);
       // An unauthenticated probe must not wake any member, including the registry's.
       const probeAnonymously = () => runProbe(cachedIdOf(env, site.name), null);

@@ -6,6 +6,8 @@ import { subdomainOf } from './host.ts';
 export interface Site {
   /** The tenant's name, which is not its id. */
   readonly name: string;
+  /** Set if the application has selected the tenant by its ID. The name is then empty. */
+  readonly id?: string;
   /**
    * The percent-encoded path after the tenant prefix, such as `/v1/kv/greeting`. Empty if the URL
    * is outside the router's mount path.
@@ -45,15 +47,20 @@ export function siteOf(url: string, prefix: string, domain: string | undefined):
   return { name, namedBy: 'path', path: `/${rest.join('/')}`, query, base: `${prefix}/t/${name}` };
 }
 
+/** A tenant's name, or its ID. */
+export type OnlyTenant = string | { readonly id: string };
+
 /**
  * Confines a site to one tenant, as if the request had come to that tenant's own host. A path that names
  * another tenant then matches no route.
  */
-export function confinedSite(url: string, prefix: string, name: string): NamedSite {
+export function confinedSite(url: string, prefix: string, tenant: OnlyTenant): NamedSite {
   const site = siteOf(url, prefix, undefined);
-  if (site.namedBy === 'path' && site.name === name) return { ...site, isConfined: true };
+  const selected = typeof tenant === 'string' ? { name: tenant } : { name: '', id: tenant.id };
+  if (site.namedBy === 'path' && site.name === (selected.id ?? selected.name))
+    return { ...site, ...selected, isConfined: true };
   const path = site.namedBy === null ? site.path : '';
-  return { name, namedBy: 'host', path, query: site.query, base: prefix, isConfined: true };
+  return { ...selected, namedBy: 'host', path, query: site.query, base: prefix, isConfined: true };
 }
 
 /**
@@ -95,6 +102,10 @@ export function percentEncoded(text: string): string {
 }
 
 /** Returns the selector of the request's tenant. Without a name, the caller's credentials have selected an ID. */
-export function selectorOf({ name, namedBy }: Pick<NamedSite, 'name' | 'namedBy'>): Selector {
-  return namedBy === null ? 'id' : { name };
+export function selectorOf({
+  name,
+  id,
+  namedBy,
+}: Pick<NamedSite, 'name' | 'id' | 'namedBy'>): Selector {
+  return namedBy === null ? 'id' : id === undefined ? { name } : { id };
 }

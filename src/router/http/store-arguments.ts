@@ -1,6 +1,7 @@
 /** Checks and encodes the arguments of the embedded store (store.ts), which JavaScript callers pass without a compiler. */
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { warnOnce } from '../../api/config.ts';
+import { isTenantId } from '../../api/member.ts';
 
 const tagOf = (value: unknown) => ({}).toString.call(value).slice(8, -1);
 
@@ -28,6 +29,13 @@ export function tenantText(given: unknown): string {
   const isObject = typeof given === 'object' && given !== null && !Array.isArray(given);
   const hasText = isObject && typeof given.toString === 'function' && !hasNoText(given);
   return isInteger || hasText ? String(given) : '';
+}
+
+/** Returns undefined unless the argument has the form `{ id }`. A malformed ID becomes the empty one, which no tenant has. */
+export function tenantIdIn(given: unknown): string | undefined {
+  if (tagOf(given) !== 'Object' || tenantText(given) !== '') return undefined;
+  const id = tenantText((given as { id?: unknown }).id);
+  return isTenantId(id) ? id : '';
 }
 
 export function checkStoreOptions(options: object): void {

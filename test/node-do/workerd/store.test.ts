@@ -332,6 +332,31 @@ it('warns of a token that it will not check', async () => {
   expect(await warningsOf(() => admin.tenants.get('a'))).toContain('serviceAt');
 });
 
+it('opens a store by its ID, which stays with its customer', async () => {
+  const { tenants } = connectAdmin(openStore(env));
+  const { id } = await tenants.create('by-id');
+  const db = connect(openStore(env, { id }));
+  await Promise.all([db.put('a', 1), db.put('b', 2)]);
+  expect((await openStore(env, 'by-id').get('b'))?.value).toBe('2');
+  expect(await db.withLock('job', () => db.me())).toMatchObject({ tenant: 'by-id' });
+  await tenants.delete('by-id');
+  const next = await tenants.create('by-id');
+  await expect(db.get('a')).rejects.toMatchObject({ code: 'tenant-not-found' });
+  expect(await openStore(env, next).get('a')).toBeNull();
+  const cacheKeys = [id, { id }].map(
+    (given) => Reflect.get(openStore(env, given, { create: false }), 'cacheKey')[1],
+  );
+  expect(new Set(cacheKeys).size).toBe(2);
+});
+
+it.each([undefined, null, '', 'No ID', '_system', 'unused'])(
+  'the ID %j opens nothing',
+  async (id) => {
+    const refused = { code: 'tenant-not-found', outcome: 'not-applied' };
+    await expect(openStore(env, { id } as never).put('a', '')).rejects.toMatchObject(refused);
+  },
+);
+
 it.each([1042, 1042n, { toString: () => '1042' }])('the ID %o is a name', async (given) => {
   await connectAdmin(openStore(env)).tenants.create('1042');
   await openStore(env, '1042').put('plan', 'gold');

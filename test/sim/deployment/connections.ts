@@ -1,6 +1,5 @@
 /** Connections that stay open while their tenant's name changes hands. None may call another customer's group. */
 import { defaultTenant } from '../../../src/api/member.ts';
-import { originOf } from '../../../src/control/rows/record.ts';
 import { Connection, connectionKinds } from '../connections.ts';
 import { type Run, Violation } from './run.ts';
 import { Route } from './sites.ts';
@@ -26,16 +25,20 @@ export class OpenConnections {
   /** Opens a batch socket and one other connection. Neither has a credential that a tenant checks. */
   async add(): Promise<void> {
     const { run, name } = this;
-    const { holder } = run.ledger.current(name);
+    const { holder, record } = run.ledger.current(name);
     if (holder === null || name === defaultTenant) return;
+    const origin = run.ledger.originOf(name, holder);
     const titles = Object.keys(connectionKinds) as (keyof typeof connectionKinds)[];
     for (const title of ['batch socket', run.random.pick(titles)] as const) {
       const [site, route] = [run.anyRouter(), new Route()];
-      const onlyTenant = run.chance(0.6) ? name : undefined;
-      const text = run.log(`router ${site}: a ${title} to ${holder}, confined to ${onlyTenant}`);
+      const selected = record && run.chance(0.4) ? { id: origin } : name;
+      const onlyTenant = run.chance(0.7) ? selected : undefined;
+      const text = run.log(
+        `router ${site}: a ${title} to ${holder}, confined to ${JSON.stringify(onlyTenant)}`,
+      );
       const connection = new Connection(
         connectionKinds[title],
-        `/t/${name}`,
+        onlyTenant ? '' : `/t/${name}`,
         onlyTenant ? {} : { authorization: 'Bearer secret' },
         (request) => run.fleet.serve(site, request, route, { onlyTenant }),
       );
@@ -43,7 +46,7 @@ export class OpenConnections {
       if (run.chance(0.5)) connection.use();
       // A job may have passed the name on meanwhile.
       if (run.ledger.current(name).holder !== holder) connection.close();
-      else this.open.push({ connection, text, route, origin: this.originOf(holder) });
+      else this.open.push({ connection, text, route, origin });
       route.moves.length = 0;
     }
   }
@@ -52,7 +55,7 @@ export class OpenConnections {
     const { run, name } = this;
     const { holder } = run.ledger.current(name);
     for (const { connection, origin } of this.open) {
-      if (connection.socket?.isOpen && holder && this.originOf(holder) !== origin)
+      if (connection.socket?.isOpen && holder && run.ledger.originOf(name, holder) !== origin)
         run.events.add('socket outlives its customer');
       connection.use();
     }
@@ -63,7 +66,7 @@ export class OpenConnections {
   check(): void {
     for (const { text, route, origin } of this.open)
       for (const id of route.moves) {
-        if (this.originOf(id) !== origin)
+        if (this.run.ledger.originOf(this.name, id) !== origin)
           throw new Violation(`a connection has reached ${id}, another customer: ${text}`);
         this.run.events.add('connection follows its customer');
       }
@@ -71,12 +74,5 @@ export class OpenConnections {
 
   close(): void {
     for (const { connection } of this.open) connection.close();
-  }
-
-  private originOf(id: string): string {
-    const state = this.run.ledger
-      .statesOf(this.name)
-      .find(({ record }) => record?.tenant.id === id);
-    return state?.record ? originOf(state.record.tenant).id : id;
   }
 }

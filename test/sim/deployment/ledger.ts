@@ -7,7 +7,12 @@ import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
 import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
 import type { Version } from '../../../src/cli/linearizability/history.ts';
 import { tenantKey } from '../../../src/control/registry.ts';
-import { parseRecord, retiredKey, type TenantRecord } from '../../../src/control/rows/record.ts';
+import {
+  originOf,
+  parseRecord,
+  retiredKey,
+  type TenantRecord,
+} from '../../../src/control/rows/record.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { type Route, runningMemberOf, type Sites } from './sites.ts';
@@ -47,6 +52,8 @@ export interface Access extends Exchange {
   readonly token?: Token | undefined;
   /** A session's reads are not linearizable. */
   readonly session?: number;
+  /** The origin by which the client has selected the tenant. */
+  readonly storeId?: string;
   readonly isLogin?: true;
 }
 
@@ -117,6 +124,12 @@ export class Ledger {
         this.statesOf(name).flatMap(({ holder, record }) => record?.tenant.id ?? holder ?? []),
       ),
     ];
+  }
+
+  /** The ID that this tenant's customer began with. */
+  originOf(name: string, id: string): string {
+    const state = this.statesOf(name).findLast(({ record }) => record?.tenant.id === id);
+    return state?.record ? originOf(state.record.tenant).id : id;
   }
 
   /** The successful accesses that this group has served. */

@@ -1,5 +1,5 @@
 /**
- * Clients that use batches, etcd's gateway, watches, logins and locks. Each response is translated into that of a
+ * Clients that use tenants' IDs, batches, etcd's gateway, watches, logins and locks. Each response is translated into that of a
  * plain get or put, so the same checks apply.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
@@ -31,6 +31,8 @@ export const protocols = {
   'batched put': (run, client) => callEtcd(run, client, true, String(run.uniqueNumber())),
   'etcd get': (run, client) => callEtcd(run, client, false),
   'etcd put': (run, client) => callEtcd(run, client, false, String(run.uniqueNumber())),
+  'get by ID': (run, client) => callById(run, client),
+  'put by ID': (run, client) => callById(run, client, String(run.uniqueNumber())),
   watch,
   login: (run, client) => (client.token ? logIn(run, client, client.token) : null),
 } satisfies Record<string, (run: Run, client: Client) => Promise<Access> | null>;
@@ -93,6 +95,28 @@ async function callEtcd(run: Run, client: Client, isBatch: boolean, written?: st
   const access = { ...(await send(run, client, target, init, translate)), written };
   run.ledger.accesses.push(access);
   return access;
+}
+
+/** A client with a token stands for the customer who got that token, and any other for the name's latest customer. */
+function callById(run: Run, { name, site, key, token }: Client, written?: string) {
+  const { ledger } = run;
+  const registered = ledger
+    .statesOf(name)
+    .filter(({ record }) => record?.tenant.state === 'active');
+  const state =
+    registered.find(({ holder }) => holder === token?.issue.route.last) ?? registered.at(-1);
+  if (!state?.holder || name === defaultTenant) return null;
+  const storeId = ledger.originOf(name, state.holder);
+  const init = written
+    ? { method: 'PUT', body: written, headers: { 'content-length': String(written.length) } }
+    : { method: 'GET', headers: { accept: 'application/json' } };
+  const sent = run.exchange(`https://quorate/v1/kv/${key}`, init, site, undefined, storeId);
+  return sent.then(({ exchange }) => {
+    const access = { ...exchange, name, key, written, storeId };
+    run.events.add(`ID ${exchange.outcome}`);
+    ledger.accesses.push(access);
+    return access;
+  });
 }
 
 /** Waits briefly for the key's next change, which counts as a read that is not linearizable. */

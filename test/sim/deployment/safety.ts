@@ -260,6 +260,8 @@ function checkAdmission(ledger: Ledger, access: Access): void {
   const { name, token, route, text, invoked, completed } = access;
   if (!ledger.idsOf(name).includes(route.last))
     throw new Violation(`a request reached a tenant with another name: ${text}`);
+  if (access.storeId && ledger.originOf(name, route.last) !== access.storeId)
+    throw new Violation(`an ID opened another customer's store: ${text}`);
   let id: string | undefined = route.last;
   while (id !== undefined && id !== token?.issue.route.last) id = backupOf(ledger, id)?.id;
   if (token && (id === undefined || token.name !== name))
@@ -282,12 +284,13 @@ function checkAdmission(ledger: Ledger, access: Access): void {
 /** Clients do not retry after these errors, so they must be true. */
 function checkRefusal(
   ledger: Ledger,
-  { name, token, json, text, invoked, completed }: Access,
+  { name, token, storeId, json, text, invoked, completed }: Access,
 ): void {
   if (json.code !== 'tenant-not-found' && json.code !== 'unauthenticated') return;
   const states = statesBetween(ledger, name, invoked.ms - missCachedMs, completed);
   const isTrueIn = (state: NameState) =>
     state.holder === null ||
+    (storeId && ledger.originOf(name, state.holder) !== storeId) ||
     (token && (state.holder !== token.issue.route.last || isReopening(ledger, name, state)));
   if (!states.some(isTrueIn))
     throw new Violation(`a client of an existing tenant got ${json.code}: ${text}`);

@@ -102,7 +102,8 @@ export class Route {
   add(id: string, url: string): void {
     if (id === systemTenant) return;
     this.called.add(id);
-    if (url.startsWith(memberPaths.client) || url === memberPaths.watch) {
+    const { client, ifFounded, watch } = memberPaths;
+    if ([client, ifFounded, watch].some((path) => url.startsWith(path))) {
       if (this.last && this.last !== id) this.moves.push(id);
       this.last = id;
     }

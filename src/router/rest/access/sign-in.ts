@@ -8,11 +8,11 @@
 
 import * as v from 'valibot';
 import { dateMs } from '../../../api/clock.ts';
-import { nameResolvesTo } from '../../../control/tenants/names.ts';
 import { operator } from '../../../group/credentials.ts';
 import { verifyToken } from '../../auth/token-keys.ts';
 import { type Call, json } from '../../routing/call.ts';
 import { isRefusal, Refusal } from '../../routing/problems.ts';
+import { isTenantAt } from '../../site-tenant.ts';
 import { issueToken, revoke, tokenJson } from './tokens.ts';
 
 export const signInBody = v.strictObject({ link: v.string() });
@@ -29,8 +29,7 @@ export async function signIn(
   if (claims === null) throw refused;
   const { tenant } = claims;
   // The call's ID may be a guess, or outdated.
-  if (tenant !== call.tenant && !(await nameResolvesTo(call.env, call.site.name, tenant)))
-    throw refused;
+  if (tenant !== call.tenant && !(await isTenantAt(call.env, call.site, tenant))) throw refused;
   const asOperator = { ...call, tenant, credentials: operator };
   const used = await revoke(asOperator, claims.tokenId).catch((error: unknown) => {
     throw isRefusal(error, 'token-not-found') ? refused : error;

@@ -1,0 +1,127 @@
+/**
+ * Finds the group for an ID that an application has stored (docs/decisions/names.md#opening-a-tenant-by-its-id).
+ * The ID leads to its own group, and later to the tenant with the same origin. It never creates a tenant.
+ */
+import { steadyMs } from '../../api/clock.ts';
+import { perEnv, withConfig } from '../../api/config.ts';
+import { perIsolate } from '../../api/isolate.ts';
+import { foundingSlots } from '../../api/limits.ts';
+import {
+  defaultTenant,
+  isDefaultId,
+  isTenantId,
+  type TenantId,
+  withMetrics,
+} from '../../api/member.ts';
+import { RecentMap } from '../../api/util/recent-map.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import { groupSize } from '../../group/env.ts';
+import { groupOf, isDeleted } from '../../group/group.ts';
+import { refused } from '../../group/result.ts';
+import {
+  groupStatus,
+  hasDeletionTombstone,
+  isInitialized,
+  isOpen,
+  memberStatus,
+  newestOf,
+  replacedBy,
+} from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+import { type ControlContext, RegistryError, readRow } from '../registry.ts';
+import { type FormerId, readFormerId } from '../rows/former-id.ts';
+import { readAnyRecord } from '../rows/implicit.ts';
+import { originOf } from '../rows/record.ts';
+import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import { findHolder, idOf, learnClosed, learnOpen, learnRecord, notCreatedError } from './names.ts';
+import { shareLookup } from './shared-lookup.ts';
+
+/** The name that an ID has had, and its origin if that is known. */
+type Lead = Pick<FormerId, 'name'> & Partial<FormerId>;
+
+const replacements = perIsolate(() => new RecentMap<TenantId, TenantId>(10_000));
+
+/**
+ * The group that serves the ID's tenant, or null if there is none. With `mayGuess`, the result need not exist, so
+ * the caller must send only client calls, with the env of `neverFounding`. Throws RegistryError.
+ */
+export function tenantOfId(
+  env: ControlEnv,
+  id: string,
+  mayGuess = false,
+): TenantId | null | Promise<TenantId | null> {
+  if (!isTenantId(id)) return null;
+  if (isDefaultId(id)) return idOf(env, defaultTenant);
+  const last = replacements().get(id) ?? id;
+  const { exists, isDeleted: isClosed } = groupOf(last);
+  if (!isClosed && (exists || mayGuess)) return last;
+  return shareLookup(env, `id ${id}`, async () => {
+    const isFound = !isDeleted(last) && (await hasOpenGroup(env, last));
+    const tenant = isFound ? last : await findByOrigin(env, id);
+    if (tenant === null) return null;
+    if (tenant !== last) {
+      // Another group has the name, so this one is closed (rule 19).
+      learnClosed(last);
+      replacements().set(id, tenant);
+    }
+    groupOf(tenant).exists = true;
+    return tenant;
+  });
+}
+
+const mayFound = async (env: ControlEnv, id: TenantId) => (await tenantOfId(env, id)) === id;
+
+/** Returns an env whose client calls create no group for an ID that has no tenant (group/post.ts). */
+export const neverFounding = perEnv((env: ControlEnv) => ({
+  ...withConfig(env, {}),
+  mayFound,
+})) as <Env extends ControlEnv>(env: Env) => Env;
+
+/** The first founding member that responds decides, so that a distant or silent one causes no delay. */
+async function hasOpenGroup(env: ControlEnv, id: TenantId): Promise<boolean> {
+  const views = foundingSlots.slice(0, groupSize(env)).map(async (slot) => {
+    const status = await memberStatus(env, id, slot, {});
+    const isWitness = isInitialized(status) || hasDeletionTombstone(status);
+    return isWitness ? !status.isDeleted : Promise.reject(status);
+  });
+  // The group may have moved.
+  return Promise.any(views).catch(async () => isOpen(await groupStatus(env, id)) === true);
+}
+
+async function findByOrigin(env: ControlEnv, id: TenantId): Promise<TenantId | null> {
+  const context = { env, deadline: startDeadline(null, steadyMs()) };
+  const former =
+    (await readFormerId(context, id)) ??
+    (await readUnrestored(context, id)) ??
+    (await askGroups(env, id));
+  if (former === null || former === 'open') return former && learnOpen(id);
+  const record = await readAnyRecord(context, former.name);
+  if (record === null) return null;
+  const { tenant } = record;
+  if (tenant.id !== id && ![id, former.origin?.id].includes(originOf(tenant).id)) return null;
+  if (tenant.state === 'creating') throw await notCreatedError(context, record);
+  return learnRecord(record);
+}
+
+/** A tenant that waits for a restore has no group yet. */
+async function readUnrestored(context: ControlContext, id: TenantId): Promise<Lead | null> {
+  const restored = await readRow(context, tenantRestoreKey(id));
+  return restored && { name: parseOrFailed(restored).name };
+}
+
+/** Also finds the name of a tenant that version 0.7.0 has replaced and purged, which left no row. */
+async function askGroups(env: ControlEnv, id: TenantId): Promise<Lead | 'open' | null> {
+  const status = await groupStatus(env, id);
+  if (isOpen(status)) return 'open';
+  if (replacedBy(status)) {
+    const holder = await findHolder(env, id);
+    if (holder === null) return null;
+    const name = newestOf(await groupStatus(env, holder, { [withMetrics]: '1' }))?.metrics?.name;
+    if (name) return { name };
+  } else {
+    const isUnused = status.members.every((slot) => 'born' in slot && !slot.born);
+    if (isUnused || status.members.some(hasDeletionTombstone)) return null;
+  }
+  const detail = 'the tenant is unavailable or is being replaced; retry the request';
+  throw new RegistryError(refused('NoLeader', false, detail), id);
+}
