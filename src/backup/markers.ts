@@ -5,14 +5,18 @@
  *
  * A restore would otherwise bring back a tenant that was purged after the registry's backup, or one that it
  * knows only by its own backups. A marker names the Raft group, because a later deployment may use the same directory for other data.
+ *
+ * A `kept` marker has the time of a purge, and the origin of the successor that had the name then. It shows that
+ * the purge did not erase that customer. Versions up to 0.7.0 ignore it.
  */
 import type { File, Files } from './files.ts';
-import type { Backup, BackupId } from './saved.ts';
+import { type Backup, type BackupId, folderOf } from './saved.ts';
 
 export const markerFolder = '_deleted';
 
-type Fate = 'deleted' | 'purged';
+type Fate = 'deleted' | 'purged' | 'kept';
 type Moment = Pick<BackupId, 'group' | 'atMs'>;
+type Marker = Moment & { readonly folder: string; readonly fate: Fate };
 
 export function writeMarker(
   files: Files,
@@ -24,30 +28,46 @@ export function writeMarker(
   return files.write(name, new TextEncoder().encode(`${fate}\n`));
 }
 
-const pattern = /^[^/]+\/(.+)\.g([\da-f]*)\.(\d+)\.(deleted|purged)$/;
+const pattern = /^[^/]+\/(.+)\.g([\da-f]*)\.(\d+)\.(deleted|purged|kept)$/;
+const nameIn = (folder: string) => folder.replace(/\..*/, '');
 
 /** The deletions that had been recorded at a given time, and all purges, because an erasure applies to older backups too. */
 export class Markers {
-  private readonly byFolder = new Map<string, (Moment & { readonly fate: Fate })[]>();
+  private readonly byName = new Map<string, Marker[]>();
 
   constructor(listing: readonly File[], untilMs: number) {
     for (const { name } of listing) {
       const [, folder, group, at, fate] = pattern.exec(name) ?? [];
       if (folder === undefined || (fate === 'deleted' && Number(at) > untilMs)) continue;
-      const marker = { group, atMs: Number(at), fate: fate as Fate };
-      this.byFolder.set(folder, [...(this.byFolder.get(folder) ?? []), marker]);
+      const marker = { folder, group, atMs: Number(at), fate: fate as Fate };
+      this.byName.set(nameIn(folder), [...(this.byName.get(nameIn(folder)) ?? []), marker]);
     }
   }
 
-  purgesIn(folder: string): Moment[] {
-    return (this.byFolder.get(folder) ?? []).filter(({ fate }) => fate === 'purged');
+  /** The purges of all tenants that have had this name. */
+  purgesOf(name: string): Marker[] {
+    return (this.byName.get(name) ?? []).filter(({ fate }) => fate === 'purged');
+  }
+
+  lastKeptMs(origin: { readonly name: string; readonly id: string }, beforeMs: number): number {
+    const kept = this.inFolder(folderOf(origin)).filter(
+      ({ fate, atMs }) => fate === 'kept' && atMs < beforeMs,
+    );
+    return Math.max(...kept.map(({ atMs }) => atMs));
   }
 
   /** A tenant's fate after its newest backup. A backup after a deletion means that it was undeleted. */
-  fateAfter({ name, group, atMs }: Backup): Fate | 'unknown' {
-    const all = this.byFolder.get(name.slice(0, name.indexOf('/'))) ?? [];
-    const own = all.filter((marker) => group === undefined || marker.group === group);
+  fateAfter({ name, group, atMs }: Backup, untilMs = Infinity): 'deleted' | 'purged' | 'unknown' {
+    const own = this.inFolder(name.slice(0, name.indexOf('/'))).filter(
+      (marker) => marker.atMs <= untilMs && (group === undefined || marker.group === group),
+    );
     if (own.some(({ fate }) => fate === 'purged')) return 'purged';
-    return own.some((marker) => marker.atMs >= atMs) ? 'deleted' : 'unknown';
+    return own.some((marker) => marker.fate === 'deleted' && marker.atMs >= atMs)
+      ? 'deleted'
+      : 'unknown';
+  }
+
+  private inFolder(folder: string): Marker[] {
+    return (this.byName.get(nameIn(folder)) ?? []).filter((marker) => marker.folder === folder);
   }
 }

@@ -8,8 +8,9 @@ import { reasonOf } from '../../backup/files.ts';
 import { writeMarker } from '../../backup/markers.ts';
 import { folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
-import { type ControlContext, readRow } from '../registry.ts';
-import type { Tenant, TenantRecord } from '../rows/record.ts';
+import { type ControlContext, readRow, tenantKey } from '../registry.ts';
+import { originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
+import { readRecord } from '../rows/records.ts';
 import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import type { TenantRef } from './save.ts';
 import {
@@ -53,12 +54,18 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
     context.env,
   );
   const last = statuses.find((status) => status.id === id && status.last)?.last;
-  if (last === undefined) return;
-  const moment = { group: last.group, atMs: dateMs() };
+  // A successor needs a marker even without a backup, because its predecessors' backups are the same customer's.
+  if (last === undefined && (tenant.replaced === undefined || isScratchId(id))) return;
+  // The time is read before the holder, so that the holder's own purge gets a later one.
+  const atMs = dateMs();
   try {
-    await withTimeout(markerMs, () =>
-      writeMarker(destination.open(), folderOf(tenant), moment, 'purged'),
-    );
+    await withTimeout(markerMs, async () => {
+      const files = destination.open();
+      await writeMarker(files, folderOf(tenant), { group: last?.group, atMs }, 'purged');
+      const holder = (await readRecord(context, tenantKey(name)))?.tenant;
+      if (holder?.replaced)
+        await writeMarker(files, folderOf({ name, id: originOf(holder).id }), { atMs }, 'kept');
+    });
   } catch (error) {
     console.error(`the backups of ${name} could not be marked as purged: ${reasonOf(error)}`);
   }

@@ -123,7 +123,8 @@ export async function purgedUnrestoredNote(
     if (name === defaultTenant || (origin && origin.deployment === source.deployment)) return false;
     if (await readRow(context, purgedKey(name, origin?.id ?? id))) return true;
     // A tenant that an earlier run has begun to restore was revived by that run.
-    const isMarked = !(state && 'entry' in state) && (await wasPurged?.(entry));
+    const isRevived = state && 'entry' in state && !entry.isSuperseded;
+    const isMarked = !isRevived && (await wasPurged?.(entry));
     // If a successor still runs here, only the tenant's former data was purged.
     if (isMarked && [null, id].includes(await survivorOf(context, id))) return true;
     if (!row || state?.step !== 'ended' || state.result !== 'skipped') return false;

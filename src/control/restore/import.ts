@@ -152,14 +152,13 @@ async function entryWrites(
   const put = [[key, serializeTenantRestore(next)] as const];
   const drop = revives?.includes(name) ? [purgedKey(name, id)] : [];
   const writes = { unchanged: [guard], put, drop };
-  if (note) return writes;
   if (entry.isSuperseded) {
     const present = await readRecord(context, tenantKey(name));
     if (!present || !isPlaceholder(present) || present.tenant.id !== id) return writes;
     const unchanged = [guard, [tenantKey(name), present.modRevision] as const];
     return { ...writes, unchanged, drop: [...drop, tenantKey(name)] };
   }
-  if (record === undefined || isDeletedEntry(entry)) return writes;
+  if (note || record === undefined || isDeletedEntry(entry)) return writes;
   const keys = [tenantKey(name), deletedKey(id)];
   const rows = await Promise.all(keys.map((item) => readRow(context, item)));
   if (rows.some((row) => row !== null)) return writes;

@@ -1,36 +1,102 @@
-/** The purges that the destination has recorded since the registry's backup (backup/markers.ts). */
-import { jurisdictionOf } from '../../api/jurisdiction.ts';
+/**
+ * The purges that the destination has recorded since the registry's backup (backup/markers.ts). A marker does
+ * not show whether the purge erased a customer, or only data that a successor with the same origin had replaced.
+ */
+import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
+import type { Files } from '../../backup/files.ts';
 import { Markers, markerFolder } from '../../backup/markers.ts';
 import { folderOf } from '../../backup/saved.ts';
+import { isUnreadable } from '../backups/deployment.ts';
+import { listRegistryBackups, readBatches } from '../backups/registry-file.ts';
 import { configuredDestination, listWithin } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
+import { hasServed, originOf } from '../rows/record.ts';
 import type { RestoreSource } from '../rows/restore.ts';
+import { isDeletedEntry } from './records.ts';
 
 const listMs = 20_000;
 
-/** Whether a tenant in the registry's backup was purged later. Throws StorageError. */
+/** Whether a later purge forbids restoring a tenant in the registry's backup. Throws StorageError. */
 export type WasPurged = (entry: BackupEntry) => Promise<boolean>;
 
 /** The result lists each destination once. */
 export function purgesSince(env: ControlEnv, source: RestoreSource): WasPurged {
-  const { backupMs = Infinity, sharedFromMs, untilMs } = source;
-  const listed = new Map<string | null, Promise<Markers>>();
+  const { backupMs = Infinity, sharedFromMs } = source;
+  const listed = new Map<string | null, Promise<Purges>>();
   return async (entry) => {
     const jurisdiction = jurisdictionOf(entry.id);
     const destination = configuredDestination(env, jurisdiction);
     if (backupMs === Infinity || destination === 'none') return false;
-    const markers =
-      listed.get(jurisdiction) ??
-      listWithin(listMs, () => destination.open().list(markerFolder)).then(
-        (listing) => new Markers(listing, untilMs),
-      );
-    listed.set(jurisdiction, markers);
-    return (await markers).purgesIn(folderOf(entry)).some(
-      ({ group, atMs }) =>
+    const purges = listed.get(jurisdiction) ?? readPurges(destination.open(), jurisdiction, source);
+    listed.set(jurisdiction, purges);
+    const { markers, hasLivingSuccessor } = await purges;
+    const isMarked = markers.purgesOf(entry.name).some(
+      ({ folder, group, atMs }) =>
+        folder === folderOf(entry) &&
         // A tenant that is listed in spite of an older marker has been revived.
         atMs >= backupMs &&
         (atMs < sharedFromMs || entry.selectors.some((selector) => selector.group === group)),
     );
+    return isMarked && (isDeletedEntry(entry) || !(await hasLivingSuccessor(entry)));
   };
+}
+
+export interface Purges {
+  readonly markers: Markers;
+  /** Whether the destination shows that a purged tenant's last successor was not purged. Throws StorageError. */
+  hasLivingSuccessor(entry: BackupEntry): Promise<boolean>;
+}
+
+/** Throws StorageError. */
+export async function readPurges(
+  files: Files,
+  jurisdiction: Jurisdiction | null,
+  source: RestoreSource,
+): Promise<Purges> {
+  const markers = new Markers(
+    await listWithin(listMs, () => files.list(markerFolder)),
+    source.untilMs,
+  );
+  let registry: ReturnType<typeof readLastRegistry> | undefined;
+
+  /** Reads the newest intact backup, whatever time is being restored. Keeps only names with purges. */
+  async function readLastRegistry() {
+    for (const backup of await listRegistryBackups(files, jurisdiction)) {
+      if (backup.group !== source.deployment) continue;
+      try {
+        const kept: BackupEntry[] = [];
+        for await (const { entries = [] } of readBatches(files, backup))
+          kept.push(...entries.filter(({ name }) => markers.purgesOf(name).length > 0));
+        return { savedMs: backup.atMs, byName: Map.groupBy(kept, ({ name }) => name) };
+      } catch (error) {
+        if (!isUnreadable(error)) throw error;
+      }
+    }
+    return null;
+  }
+
+  async function hasLivingSuccessor(entry: BackupEntry): Promise<boolean> {
+    const { name } = entry;
+    const origin = originOf(entry.record?.tenant ?? entry).id;
+    registry ??= readLastRegistry();
+    const { savedMs = 0, byName } = (await registry) ?? {};
+    const listed = byName?.get(name) ?? [];
+    const last = listed.find(
+      ({ record }) =>
+        record &&
+        hasServed(record) &&
+        !record.tenant.replaced_by &&
+        originOf(record.tenant).id === origin,
+    );
+    const purges = markers.purgesOf(name);
+    const keptMs = markers.lastKeptMs({ name, id: origin }, source.sharedFromMs);
+    if (purges.every(({ atMs }) => atMs <= keptMs)) return last !== undefined || keptMs >= savedMs;
+    // Versions up to 0.7.0 write no `kept` marker, and do not mark the purge of a tenant without a backup.
+    if (last === undefined || last.id === entry.id || last.newest === null) return false;
+    const others = [entry, ...listed].filter((other) => other !== last).map(folderOf);
+    return purges.every(({ folder, atMs }) => atMs < savedMs || others.includes(folder));
+  }
+
+  return { markers, hasLivingSuccessor };
 }

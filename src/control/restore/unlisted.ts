@@ -11,7 +11,6 @@ import { jurisdictionNames } from '../../api/jurisdiction.ts';
 import { defaultTenant } from '../../api/member.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
 import type { File, Files } from '../../backup/files.ts';
-import { Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
 import type { RegistryBatch } from '../backups/registry-file.ts';
 import { configuredDestination, listWithin } from '../backups/storage.ts';
@@ -19,6 +18,7 @@ import type { ControlEnv } from '../env.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { Tenant } from '../rows/record.ts';
 import type { RestoreSource, Search, SearchPosition } from '../rows/restore.ts';
+import { type Purges, readPurges } from './purges.ts';
 import { defaultRecord, isDeletedEntry } from './records.ts';
 
 const listMs = 20_000;
@@ -71,18 +71,21 @@ export class UnlistedTenants {
     for (const [index, { jurisdiction, fromMs }] of searchesOf(this.source).entries()) {
       const destination = configuredDestination(this.env, jurisdiction);
       if (index < from[0] || destination === 'none') continue;
-      const listing = await listWithin(listMs, () => destination.open().list(markerFolder));
-      const markers = new Markers(listing, this.source.untilMs);
+      const purges = await readPurges(destination.open(), jurisdiction, this.source);
       for (let after: string | null = index === from[0] ? from[1] : ''; after !== null; ) {
         const page = await pageOfBackups(destination.open(), after);
         after = page.next;
         const position: SearchPosition = after === null ? [index + 1, ''] : [index, after];
-        yield { entries: this.entriesOf(page.backups, fromMs, markers), position };
+        yield { entries: await this.entriesOf(page.backups, fromMs, purges), position };
       }
     }
   }
 
-  private entriesOf(backups: readonly Backup[], fromMs: number, markers: Markers): BackupEntry[] {
+  private async entriesOf(
+    backups: readonly Backup[],
+    fromMs: number,
+    { markers, hasLivingSuccessor }: Purges,
+  ): Promise<BackupEntry[]> {
     const { source } = this;
     const hasRegistry = source.deployment !== undefined;
     const untilMs = Math.min(source.untilMs, source.sharedFromMs - 1);
@@ -101,7 +104,13 @@ export class UnlistedTenants {
       const marked: BackupEntry =
         hasRegistry && entry.record ? { ...entry, isUnlisted: true } : entry;
       const fate = markers.fateAfter(backup);
-      if (fate === 'deleted' || (fate === 'purged' && !this.revives.includes(name))) {
+      const wasServing =
+        !names.has(name) && markers.fateAfter(backup, source.untilMs) === 'unknown';
+      const staysPurged =
+        fate === 'purged' &&
+        !this.revives.includes(name) &&
+        !(wasServing && (await hasLivingSuccessor(entry)));
+      if (fate === 'deleted' || staysPurged) {
         // A deleted `default` would have to name its successor, which is unknown.
         if (fate === 'deleted' && name !== defaultTenant) found.set(id, this.asDeleted(marked));
         continue;
