@@ -88,7 +88,10 @@ export interface Txn<Step = Operation, Comparison = Compare> {
   readonly all_or_nothing?: boolean | undefined;
 }
 
-export type AnyTxn = Txn<Operation | IncrementOperation | TouchOperation, Compare | RangeCompare>;
+export type AnyTxn<Comparison = Compare | RangeCompare> = Txn<
+  Operation | IncrementOperation | TouchOperation,
+  Comparison
+>;
 
 /** The result of one operation. */
 export type TxnResult =

@@ -6,7 +6,7 @@
  *   git worktree add --detach ../released v0.6.0 && (cd ../released && npm install)
  *   npx node test/methods/e2e/released/make-code.ts ../released 0.6.0
  */
-import { readdirSync, readFileSync } from 'node:fs';
+import { globSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type BuildOptions, build } from 'esbuild';
 import { workerBuild } from '../../../../scripts/build-worker.ts';
@@ -21,6 +21,21 @@ async function bundle(contents: string, options: BuildOptions = {}): Promise<str
   const source = { absWorkingDir: release, stdin: { contents, resolveDir: release } };
   const built = await build({ ...workerBuild, ...source, minify: true, ...options });
   return built.outputFiles?.[0]?.text ?? '';
+}
+
+/** The published declarations, and programs that use them (test/client/released-types.test.ts). */
+function types(): string {
+  const read = (cwd: string, ...patterns: string[]) =>
+    Object.fromEntries(
+      globSync(patterns, { cwd })
+        .sort()
+        .map((path) => [path, readFileSync(join(cwd, path), 'utf8')]),
+    );
+  const tests = '{type-checks,in-process,intercept,fake,{keys,values,rate-limit,remember}.test}';
+  return JSON.stringify({
+    declarations: read(join(release, 'dist'), '**/*.d.ts'),
+    programs: read(release, 'examples/{*,*/*}.ts', `test/client/${tests}.ts`),
+  });
 }
 
 const entries = readdirSync(join(release, 'src/client/entries')).map((file) => `entries/${file}`);
@@ -38,10 +53,11 @@ const parts: Record<string, () => string | Promise<string>> = {
       ignoreAnnotations: true,
     }),
   readme: () => workerInReadme(readFileSync(join(release, 'README.md'), 'utf8')),
+  types,
 };
 
 for (const name of chosen.length > 0 ? chosen : Object.keys(parts)) {
   const text = await parts[name]?.();
   if (!text) throw new Error(`The release has no part "${name}"`);
-  writeRecording(`${name}-${version}.${name === 'readme' ? 'ts' : 'js'}`, text);
+  writeRecording(`${name}-${version}.${{ readme: 'ts', types: 'json' }[name] ?? 'js'}`, text);
 }

@@ -1,0 +1,122 @@
+// @module-tag long
+/**
+ * The type tests and examples of a release compile against today's declarations. They are recorded without
+ * the server's code, which a few of them import. So an error counts only if it does not also occur with the
+ * release's own declarations.
+ */
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { releasedText, releases } from '../support/released-worker.ts';
+
+type Files = Record<string, string>;
+
+const root = join(import.meta.dirname, '../..');
+let scratch: string;
+
+function tsc(cwd: string, ...args: string[]): string[] {
+  const program = join(root, 'node_modules/typescript/bin/tsc');
+  const { stdout } = spawnSync(process.execPath, [program, ...args], { cwd, encoding: 'utf8' });
+  return stdout.split('\n').filter((line) => line.includes('error TS'));
+}
+
+function write(directory: string, files: Files): void {
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), text);
+  }
+}
+
+// dist/ may be outdated, or another test may be replacing it.
+beforeAll(() => {
+  scratch = mkdtempSync(join(tmpdir(), 'quorate-types-'));
+  symlinkSync(join(root, 'node_modules'), join(scratch, 'node_modules'), 'junction');
+  const emit = (project: string, to: string) =>
+    expect(tsc(root, '-p', project, '--noCheck', '--outDir', join(scratch, to))).toEqual([]);
+  emit('scripts/types.json', 'today');
+  emit('scripts/types-client.json', 'today/client');
+});
+afterAll(() => rmSync(scratch, { recursive: true }));
+
+/**
+ * Code that derives its types from the client's, as a wrapper does. Version 0.6.0 needs no `Exclude`, but no
+ * type of `ttl` both suits `put` and accepts the function that 0.7.0 does.
+ */
+const derived: Files = {
+  '0.6.0': `
+    export const keys: Key[] = comparisons.map(({ key }) => key);
+    export const same: readonly Compare[] = comparisons;
+    export const put = (ttl: Exclude<RememberOptions['ttl'], Function>) => db.put('a', '', { ttl });`,
+  '0.7.0': `
+    export const ofKeys: Compare[] = comparisons.flatMap((each) => ('key' in each ? [each] : []));
+    export const ofRange = (prefix: Key) => txn({ compare: [{ prefix, target: 'version', value: 0 }] });
+    export const options: RememberOptions = { ttl: (result) => (result ? '1h' : '1m') };`,
+};
+
+const programFor = (version: string) => `
+  import type { Client, Compare, Key, RememberOptions } from 'quorate/client';
+  declare const db: Client;
+  declare const comparisons: NonNullable<Parameters<Client['txn']>[0]['compare']>;
+  export const txn = (...args: Parameters<Client['txn']>) => db.txn(...args);
+  export const wrapper: Pick<Client, 'txn'> = { txn: db.txn.bind(db) };
+  export const response: Awaited<ReturnType<Client['txn']>> = await txn({ compare: comparisons });
+  // @ts-expect-error: a comparison needs a key or a range.
+  await db.txn({ compare: [{ target: 'version', value: 0 }] });
+  ${derived[version] ?? ''}`;
+
+/** A module that imports each name that an entry point of the release exports. */
+function importsOf(declarations: Files): string {
+  const entry = /^(worker|testing\/index|client\/index|client\/entries\/.*)\.d\.ts$/;
+  const exported =
+    /^export (?:(?:type )?\{([^}]*)\}|(?:declare )?(?:const|function|class|interface|type) (\w+))/gm;
+  return Object.entries(declarations)
+    .filter(([path]) => entry.test(path))
+    .flatMap(([path, text]) =>
+      [...text.matchAll(exported)]
+        .flatMap(([, list, name]) => name ?? list?.match(/\w+(?=\s*(,|$))/g) ?? [])
+        .map((name) => [name, path.replace('.d.ts', '.js')]),
+    )
+    .map(([name, path], at) => `import type { ${name} as _${at} } from './src/${path}';`)
+    .join('\n');
+}
+
+const config = {
+  extends: join(root, 'tsconfig.json'),
+  compilerOptions: {
+    incremental: false,
+    noUnusedLocals: false,
+    paths: {
+      'quorate/worker': ['./src/worker.d.ts'],
+      'quorate/client': ['./src/client/index.d.ts'],
+      'quorate/client/*': ['./src/client/entries/*.d.ts'],
+      'quorate-client': ['./src/client/index.d.ts'],
+    },
+  },
+  include: ['*.ts', 'examples', 'test'],
+};
+
+test.each(releases.slice(1))('programs that compile with %s still compile', (version) => {
+  const { declarations, programs } = JSON.parse(releasedText(`types-${version}.json`));
+  const directory = join(scratch, version);
+  write(directory, {
+    ...programs,
+    'tsconfig.json': JSON.stringify(config),
+    'derived.ts': programFor(version),
+    'imports.ts': importsOf(declarations),
+    'canary.ts': "export const wrong: import('quorate/client').Key = true;",
+  });
+  write(join(directory, 'src'), declarations);
+  const known = tsc(directory);
+  const isSelfContained = /^(\w+|examples\/.*\/worker|test\/client\/type-checks)\.ts/;
+  const canary = [expect.stringMatching(/^canary/)];
+  expect(known.filter((line) => isSelfContained.test(line))).toEqual(canary);
+
+  rmSync(join(directory, 'src'), { recursive: true });
+  const published = Object.keys(declarations).filter((path) => !path.startsWith('client/'));
+  for (const path of ['client', ...published])
+    cpSync(join(scratch, 'today', path), join(directory, 'src', path), { recursive: true });
+  const isNew = (line: string) => isSelfContained.test(line) || !known.includes(line);
+  expect(tsc(directory).filter(isNew)).toEqual(canary);
+});
