@@ -44,10 +44,8 @@ import { transact } from './transaction/run.ts';
 import type { Transaction } from './transaction/types.ts';
 import {
   type AnyTxn,
-  type Compare,
   hasWrites,
   type IncrementResult,
-  type RangeCompare,
   resultOf,
   type Txn,
   type TxnResponse,
@@ -428,16 +426,14 @@ export class Keys {
    * });
    */
   txn(txn: Txn, options?: TxnOptions): Promise<TxnResponse<TxnResult>>;
-  // biome-ignore-start lint/suspicious/noExplicitAny: no other type both has a `key` and accepts a range.
   /**
    * A transaction can also contain increments, touches and comparisons of ranges. Don't set `Derived`.
    * It leaves the comparisons in `Parameters<Client['txn']>` untyped, so that a wrapper can read their `key`.
    */
   txn<Derived extends boolean = false>(
-    txn: AnyTxn<Derived extends true ? any : Compare | RangeCompare>,
+    txn: AnyTxn<Derived>,
     options?: TxnOptions,
   ): Promise<TxnResponse<TxnResult | IncrementResult>>;
-  // biome-ignore-end lint/suspicious/noExplicitAny: only that overload needs it.
   async txn(
     txn: AnyTxn,
     options: TxnOptions = {},

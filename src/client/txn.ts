@@ -1,4 +1,5 @@
 /** Transactions: the body of `POST /v1/txn`, whose keys and values may also be bytes. */
+// biome-ignore-all lint/suspicious/noExplicitAny: no other type of a comparison both has a `key` and accepts a range.
 import {
   type Counter,
   counterOf,
@@ -88,9 +89,9 @@ export interface Txn<Step = Operation, Comparison = Compare> {
   readonly all_or_nothing?: boolean | undefined;
 }
 
-export type AnyTxn<Comparison = Compare | RangeCompare> = Txn<
+export type AnyTxn<Derived extends boolean = false> = Txn<
   Operation | IncrementOperation | TouchOperation,
-  Comparison
+  Derived extends true ? any : Compare | RangeCompare
 >;
 
 /** The result of one operation. */
