@@ -208,6 +208,12 @@ export const etcdErrors = {
     code: InvalidArgument,
     message: 'quorate: this idempotency key was already used for a different request',
   },
+  /** This copy of the write has had no effect, but an earlier one may have. */
+  ResendTooLate: {
+    code: FailedPrecondition,
+    message:
+      'quorate: the write was not repeated, because the tenant may have forgotten its first attempt; read the key to check',
+  },
   /** The request depends on a deadline, and has had no effect. */
   ClocksDisagree: {
     code: Unavailable,

@@ -5,7 +5,8 @@
  * retry harmless.
  *
  * An unknown outcome is never reported as a failure. Once an attempt may have taken effect, only a
- * response that the service stores under the idempotency key settles the call.
+ * response that the service stores under the idempotency key settles the call. A retry states its age,
+ * because the service does not keep that response forever.
  */
 
 import { abortedBy, deadline, type Limits, startsOver, timedOut, within } from './deadline.ts';
@@ -30,7 +31,7 @@ import { send } from './send.ts';
 import { firstTenant, Session } from './session.ts';
 import { matchesShape, parse, type Shape } from './shape.ts';
 import type { SharedSocket } from './socket-types.ts';
-import { backoffMs, childOf, msOf, nowMs, pause } from './time.ts';
+import { backoffMs, childOf, msOf, nowMs, pause, stopwatch } from './time.ts';
 import { createBreaker, createSemaphore, type Permit } from './traffic.ts';
 
 export type { ApiRequest, Binding, CallOptions } from './request.ts';
@@ -157,6 +158,7 @@ async function retry(
   const { signal, [deadline]: untilMs } = limits;
   /** Whether an earlier attempt may have taken effect. */
   let isUncertain = false;
+  let ageMs: ApiRequest['ageMs'];
   for (let failures = 0; ; ) {
     if (signal?.aborted) throw abortedBy(signal, isUncertain);
     const hasBreaker = (calls.settings.breaker ?? true) && !apiRequest.isFinal;
@@ -172,7 +174,12 @@ async function retry(
       await pause(waitMs, signal);
       continue;
     }
-    const result = await attempt(calls, apiRequest, limits);
+    if (!isUncertain && apiRequest.kind === 'once') ageMs = stopwatch();
+    const result = await attempt(
+      calls,
+      isUncertain ? { ...apiRequest, ageMs } : apiRequest,
+      limits,
+    );
     if (!result.failure) {
       calls.breaker.count(permit, false);
       return result.value;
@@ -240,11 +247,15 @@ async function hedge(
   const controller = childOf(limits.signal);
   const { signal } = controller;
   const attempts: Promise<AttemptResult>[] = [];
+  const resend = request.kind === 'once' ? { ageMs: stopwatch(), ...request } : request;
   let final: AttemptResult | undefined;
   for (let rest = calls.settings.bases; rest.length > 0 && !final; ) {
     const base = bestOf(rest);
     rest = rest.filter((other) => other !== base);
-    const next = attemptAt(calls, base, request, { ...limits, signal }).then((result) => {
+    const next = attemptAt(calls, base, attempts.length > 0 ? resend : request, {
+      ...limits,
+      signal,
+    }).then((result) => {
       if (attempts.length === 1 || !(result.failure && isNodeFailure(result.failure))) {
         final ??= result;
         controller.abort();

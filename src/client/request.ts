@@ -62,6 +62,8 @@ export interface ApiRequest {
   readonly single?: boolean;
   /** Keeps or ends a lock, lease or claim, so it is sent before queued calls, and even while the circuit is open. */
   readonly isFinal?: boolean;
+  /** Returns the time since the first attempt that may have taken effect, if there was one. */
+  readonly ageMs?: (() => number) | undefined;
   /** Called if an attempt has failed, but may have taken effect. */
   readonly onUnknown?: () => void;
   /** If the response is larger than this, it is not read, and the call returns undefined. */

@@ -4,14 +4,16 @@ import type { ApiRequest, Binding, Settings } from './request.ts';
 export async function send(
   { binding, cf, uncached, ignoresRevision }: Settings,
   url: string,
-  { method, headers, body, kind }: ApiRequest,
+  { method, headers, body, kind, ageMs }: ApiRequest,
   signal: AbortSignal,
   attemptMs?: number,
 ): Promise<Response> {
+  const age = ageMs && headers?.['idempotency-key'] && `resend-age=${Math.ceil(ageMs()) / 1_000}`;
+  const resend = age && { prefer: headers?.prefer ? `${headers.prefer}, ${age}` : age };
   const fetchWith = (redirect: 'follow' | 'manual', body: unknown) =>
     (binding ?? (globalThis as Binding)).fetch(url, {
       method,
-      headers: { accept: 'application/json', ...headers },
+      headers: { accept: 'application/json', ...headers, ...resend },
       body,
       signal,
       redirect,

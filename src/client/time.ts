@@ -28,6 +28,12 @@ export const dateOf = (text?: string | null): Date | null => (text ? new Date(te
 /** Returns the monotonic clock in milliseconds. */
 export const nowMs = (): number => performance.now();
 
+/** Returns a function that gives the time since now. A monotonic clock may stop while the device sleeps. */
+export function stopwatch(): () => number {
+  const [steadyMs, dateMs] = [nowMs(), Date.now()];
+  return () => Math.max(nowMs() - steadyMs, Date.now() - dateMs);
+}
+
 const backoffMinMs = 100;
 const backoffMaxMs = 30_000;
 

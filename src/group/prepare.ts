@@ -51,6 +51,8 @@ export interface IdempotencyMark {
   readonly keyHash: Uint8Array;
   readonly requestHash: Uint8Array;
   readonly timeMs: number;
+  /** When the client first sent the write, by `steadyMs`, if this is a resend. */
+  readonly firstSentMs?: number | undefined;
 }
 
 /** The operation to send to the group, or why none is sent. */
@@ -61,6 +63,8 @@ export interface Sendable {
   readonly op: MemberOp;
   /** A write that may be sent again although a member may have accepted an earlier copy. */
   readonly repeatable?: boolean;
+  /** As in IdempotencyMark. */
+  readonly firstSentMs?: number | undefined;
   /** NotCapable from the leader is final, so that the caller has time to send an older command. */
   readonly mayFallBack?: boolean | undefined;
   /**
@@ -206,12 +210,12 @@ export function prepareWrite(
   const isCheck = op.case === 'update' && op.value.allOrNothing === true;
   const plain = { case: 'command', value: bytes } as const;
   if (once === null) return { kind: 'write', op: plain, replyBytesBound, mayFallBack, isCheck };
-  const { keyHash, requestHash, timeMs } = once;
+  const { keyHash, requestHash, timeMs, firstSentMs } = once;
   const value = create(OnceSchema, { keyHash, requestHash, timeMs: BigInt(timeMs), command });
   const marked = create(CommandSchema, { op: { case: 'once', value } });
   const encoded = toBinary(CommandSchema, marked);
   const sent = { case: 'command', value: encoded } as const;
-  return { kind: 'write', op: sent, repeatable: true, replyBytesBound, mayFallBack };
+  return { kind: 'write', op: sent, repeatable: true, firstSentMs, replyBytesBound, mayFallBack };
 }
 
 export function tooLong(messageBytes: number): Unsendable {

@@ -216,13 +216,33 @@ function isOlder(storedAt: number, ageMs: number, time: number): boolean {
   return Math.abs(time - storedAt) >= ageMs;
 }
 
-/** The space that the records take, for the leader's quota check. */
+/** What the leader needs to know about the records before it proposes. */
 export class StoredResponses {
   private readonly store: Store;
   private measured = { state: '', recent: 0, older: 0 };
 
   constructor(store: Store) {
     this.store = store;
+  }
+
+  /** The stored result that the command would have got at this time, if there is one. */
+  resultOf({ keyHash, requestHash }: Once, time: number): CommandResult | null {
+    const [request, storedAt, result] = recordOf(this.store, keyHash);
+    if (!request || time - (storedAt as number) > onceKeptMs) return null;
+    const isSame = compareBytes(request as Uint8Array, requestHash) === 0;
+    return isSame ? decode(result as Uint8Array) : failure('IdempotencyMismatch');
+  }
+
+  /**
+   * Whether no command that was sent since this time has lost its record. Records are evicted in the log's order,
+   * and a command reaches the log within `onceRepeatedMs` of its time.
+   */
+  areCompleteSince(time: number): boolean {
+    const { sql, progress } = this.store;
+    const { onceFirst, onceLast } = progress;
+    if (onceFirst === 1) return true;
+    if (onceFirst > onceLast) return false;
+    return Number(sql.first(selectOldest, onceFirst, 1)?.[0]) + onceRepeatedMs <= time;
   }
 
   /** Whether an eviction would delete a row. That includes rows that were kept for a snapshot. */

@@ -30,6 +30,7 @@ import { mayForgetDefault } from '../upkeep/history-policy.ts';
 import { readInPages } from './reads.ts';
 import { ReplayRules } from './replay-rules.ts';
 import { failure, type Replies } from './replies.ts';
+import { settleResend } from './resends.ts';
 import { type RequestTimings, recordCommandTimings, waitForQuorum } from './timings.ts';
 import { CounterWindows, incrementsIn, onceTag } from './windows.ts';
 import {
@@ -85,6 +86,8 @@ export class WriteService {
     timings: RequestTimings,
   ): Promise<MemberReply> {
     if (!request.mayPropose) return this.replies.redirect(this.platform.slot, true);
+    const firstSentAt =
+      request.resendAgeMs > 0n ? this.platform.now() - Number(request.resendAgeMs) : null;
     const isDated = this.platform.hasOwnClock && received[0] === onceTag;
     const command = isDated ? await this.redated(received, deadline) : received;
     const loginError = needsAuth(credentials) ? await this.refusedLogin(deadline) : null;
@@ -107,6 +110,12 @@ export class WriteService {
       await this.member.mayWriteRules(migrationRulesVersion, deadline);
     const unready = reverts[0] && (await this.gate.prepareRevert(reverts[0], deadline));
     if (unready) return this.refuse(unready);
+    // This comes last, because the gate may have evicted responses to make room.
+    if (firstSentAt !== null) {
+      const resend = { command, credentials, firstSentAt };
+      const settled = await settleResend(this.platform, this.member, resend, deadline);
+      if (settled) return this.replyTo(settled, credentials);
+    }
     const { client, traceparent } = request;
     const proposer = { credentials, client, traceparent };
     const proposed = this.propose(proposer, command, deadline, admitted.response);

@@ -129,6 +129,8 @@ export class Founder {
       rulesVersion: Math.min(state.code.rules, founders.rules),
       fitsByDefault: platform.settings.autoCompaction === null,
       foundersAreWitnesses: true,
+      // The first tenant of a name has the name as its ID, and may be created by a resend.
+      successorMs: platform.tenant.startsWith('_') ? BigInt(platform.wallTime()) : 0n,
     });
     await state.becomeMember(identity, birth).findLeader(0, platform.now() + birthTimeoutMs);
     return null;

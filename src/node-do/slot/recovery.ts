@@ -164,6 +164,7 @@ async function recoverAlone(state: SlotState, member: RunningMember): Promise<st
     givenUp: [...member.birth.givenUp, member.birth.groupId, ...successor.groups],
     givenUpSlots: [...new Set([...member.birth.givenUpSlots, ...former])],
     fitsByDefault: member.birth.fitsByDefault,
+    successorMs: member.birth.successorMs,
   });
   state.platform.transaction(() => {
     if (state.damaged) dropMark(sql);

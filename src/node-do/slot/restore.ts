@@ -350,6 +350,7 @@ function recordRestored(
     founding,
     rulesVersion,
     fitsByDefault,
+    successorMs: BigInt(state.platform.wallTime()),
   });
   saveBirth(sql, birth);
   initializeAfter(sql, index, fromWireConfiguration(birth.founding as Configuration));

@@ -26,7 +26,7 @@ export const everywhere: readonly ProblemCode[] = [
 /** The error codes of any route that accepts the given header or query parameter. */
 const parameterProblems: Readonly<Record<string, readonly ProblemCode[]>> = {
   'if-match': ['precondition-failed'],
-  'idempotency-key': ['idempotency-mismatch'],
+  'idempotency-key': ['idempotency-mismatch', 'resend-too-late'],
   'kv-fence': ['fenced-out'],
   consistency: ['too-stale'],
   at: ['future-revision', 'compacted', 'time-unknown'],

@@ -75,6 +75,11 @@ export const problems = {
     title: 'The idempotency key was used for a different request',
     retryable: false,
   },
+  'resend-too-late': {
+    status: 409,
+    title: 'The outcome of the first attempt is no longer known',
+    retryable: false,
+  },
   'data-corrupt': { status: 500, title: 'Data corruption detected', retryable: false },
   misconfigured: { status: 500, title: 'The Worker is misconfigured', retryable: false },
   'internal-error': { status: 500, title: 'Internal error', retryable: false },
@@ -141,6 +146,7 @@ const codeOf: Readonly<Record<EtcdErrorName, ProblemCode>> = {
   TooManyLeases: 'space-quota',
   AuthTooLarge: 'bad-request',
   IdempotencyMismatch: 'idempotency-mismatch',
+  ResendTooLate: 'resend-too-late',
   TooStale: 'too-stale',
   ClocksDisagree: 'not-ready',
   ClockUnconfirmed: 'not-ready',
@@ -222,7 +228,7 @@ export function problem(code: ProblemCode, detail: string, options: ProblemOptio
   const { status, title } = problems[code];
   const isHeld = status === 507 && detail.includes(heldByResponses);
   const retryable = problems[code].retryable || isHeld;
-  const outcome = options.outcome ?? 'not-applied';
+  const outcome = options.outcome ?? (code === 'resend-too-late' ? 'unknown' : 'not-applied');
   const document = {
     type: typeBase + code,
     title,

@@ -4,7 +4,7 @@
  * compares them (src/kv/commands/once.ts).
  */
 
-import { dateMs } from '../../../api/clock.ts';
+import { dateMs, steadyMs } from '../../../api/clock.ts';
 import { joinBytes } from '../../../api/util/bytes.ts';
 import type { IdempotencyMark } from '../../../group/prepare.ts';
 import { claimedUser } from '../../auth/credentials.ts';
@@ -15,6 +15,9 @@ import { Refusal } from '../../routing/problems.ts';
 const hashBytes = 16;
 /** The key may be quoted, as in the draft, or unquoted, as many clients send it. */
 const keyPattern = /^(?:"([ !#-[\]-~]{1,255})"|([!#-[\]-~]{1,255}))$/;
+/** The seconds since the first attempt. Version 0.7.0 would refuse a parameter, and CORS a new header. */
+const agePattern = /(?:^|,)\s*resend-age\s*=\s*"?(\d+(?:\.\d+)?)/i;
+const ageSecondsMax = 1e9;
 const encoder = new TextEncoder();
 
 /**
@@ -37,7 +40,9 @@ export async function idempotencyMarkOf(
   }
   const bytes = typeof body === 'string' ? encoder.encode(body) : body;
   const user = claimedUser(credentials);
+  const age = agePattern.exec(request.headers.get('prefer') ?? '')?.[1];
   return {
+    firstSentMs: age ? steadyMs() - 1_000 * Math.min(Number(age), ageSecondsMax) : undefined,
     keyHash: await hashOf(encoder.encode(`idempotency ${key}${user === '' ? '' : `\n${user}`}`)),
     requestHash: await hashOf(encoder.encode(`${requestSignature(request, site)}\n`), bytes),
     timeMs: dateMs(),

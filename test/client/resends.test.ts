@@ -1,0 +1,117 @@
+/** Consensus rule 26: a resend is never applied twice, however late it is. */
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { type Client, connect } from '../../src/client/index.ts';
+import { hour, minute } from '../sim/disaster.ts';
+import { evictResponses } from '../sim/evictions.ts';
+import { Fleet } from '../sim/fleet.ts';
+import { beginIsolate } from '../support/isolate.ts';
+
+let fleet: Fleet;
+let db: Client;
+const options = { token: 'secret', timeout: '48h', breaker: false } as const;
+const operator = { authorization: 'Bearer secret' };
+const serve = (url: string, init?: RequestInit) => fleet.stream(new Request(url, init));
+
+beforeEach(async () => {
+  beginIsolate();
+  fleet = new Fleet(1);
+  fleet.world.now = Date.parse('2027-01-01T00:00:00Z');
+  performance.now = Date.now;
+  db = connect({ fetch: serve }, options);
+  await fleet.world.settle(db.put('credits', 100));
+});
+afterEach(() => void Reflect.deleteProperty(performance, 'now'));
+
+const debits = {
+  increment: (client: Client) => client.increment('credits', { by: -10, once: true }),
+  update: (client: Client) => client.update<number>('credits', (credits = 0) => credits - 10),
+  transaction: (client: Client) => client.transaction((tx) => tx.increment('credits', { by: -10 })),
+};
+
+/** The connection breaks at the first idempotent write, until `outage` ends. Returns the outcome and the balance. */
+async function debitAcross(
+  lost: 'request' | 'response',
+  outage: () => Promise<unknown>,
+  debit: (client: Client) => Promise<unknown> = debits.increment,
+) {
+  let state = 'before';
+  const fetch = async (url: string, init: RequestInit = {}) => {
+    if (state === 'before' && new Headers(init.headers).has('idempotency-key')) {
+      state = 'cut';
+      if (lost === 'response') await serve(url, init);
+      void outage().then(() => {
+        state = 'after';
+      });
+    }
+    if (state === 'cut') throw new Error('connection lost');
+    return serve(url, init);
+  };
+  const outcome = await fleet.world.settle(debit(connect({ fetch }, options))).then(
+    () => 'ok',
+    ({ code, outcome, retryable }) => `${code} ${outcome} ${retryable}`,
+  );
+  return [outcome, (await fleet.world.settle(db.get('credits')))?.json()];
+}
+
+const unknown = 'resend-too-late unknown false';
+const wait = () => fleet.sleep(3 * minute);
+const other = () => db.put('other', 1, { once: true });
+const evict = () => evictResponses(fleet.group('default'), () => db.get('credits'));
+
+test.each(Object.entries(debits))('a forgotten %s is not repeated', async (_, debit) => {
+  expect(await debitAcross('response', () => wait().then(evict), debit)).toEqual([unknown, 90]);
+});
+
+test('a newer response does not vouch for a forgotten one', async () => {
+  const outage = () => wait().then(other).then(evict);
+  expect(await debitAcross('response', outage)).toEqual([unknown, 90]);
+});
+
+test.each(['request', 'response'] as const)('a lost %s outlasts a long outage', async (lost) => {
+  expect(await debitAcross(lost, wait)).toEqual(['ok', 90]);
+});
+
+test('a response that is kept beyond its day is replayed', { tags: 'long' }, async () => {
+  expect(await debitAcross('response', () => fleet.sleep(25 * hour))).toEqual(['ok', 90]);
+});
+
+test('evictions before the first attempt do not stop a late resend', async () => {
+  await fleet.world.settle(other().then(wait).then(other).then(evict).then(wait));
+  expect(await debitAcross('request', wait)).toEqual(['ok', 90]);
+});
+
+test('evictions never stop an early resend', async () => {
+  await fleet.world.settle(other().then(wait).then(evict));
+  expect(await debitAcross('request', () => fleet.sleep(10_000))).toEqual(['ok', 90]);
+});
+
+test('a restore that has the write but not its response stops even an early resend', async () => {
+  const restore = async () => {
+    const { revision } = await db.put('later', 1);
+    const saved = await fleet.fetch(`/v1/snapshot?revision=${revision - 1}`, { headers: operator });
+    const init = { method: 'POST', headers: operator, body: saved?.body ?? null };
+    expect((await fleet.fetch('/v1/restore?replace=1', init))?.status).toBe(201);
+  };
+  expect(await debitAcross('response', restore)).toEqual([unknown, 90]);
+});
+
+test('a resend does not reach the next tenant of its name', async () => {
+  const recreate = () => fleet.request('DELETE', '/admin/tenants/default');
+  expect(await debitAcross('response', recreate)).toEqual([unknown, undefined]);
+});
+
+test('a late resend is authorized and compared like any other', async () => {
+  const settle = fleet.world.settle.bind(fleet.world);
+  const { id, token } =
+    (await settle(fleet.request('POST', '/v1/tokens', { scope: 'write' })))?.json ?? {};
+  const headers = {
+    authorization: `Bearer ${token}`,
+    'idempotency-key': 'k',
+    prefer: 'resend-age=600',
+  };
+  const put = async (body: string) =>
+    (await settle(fleet.fetch('/v1/kv/a', { method: 'PUT', headers, body })))?.status;
+  expect([await put('1'), await put('1'), await put('2')]).toEqual([201, 201, 422]);
+  await settle(fleet.request('DELETE', `/v1/tokens/${id}`));
+  expect(await put('1')).toBe(401);
+});
