@@ -19,3 +19,6 @@ export class Conflict extends QuorateError {
     this.revision = item === undefined ? Number(reported ?? 0) : (item?.revision ?? 0);
   }
 }
+
+/** Ends the message of a call that keeps losing to other writers. */
+export const busyAdvice = '. For a busy key, use increment, or let all its writers take a lock';

@@ -3,7 +3,7 @@
  * writes are fenced.
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
-import { Conflict } from './conflict.ts';
+import { busyAdvice, Conflict } from './conflict.ts';
 import {
   type Counter,
   counterOf,
@@ -13,7 +13,8 @@ import {
   wireIncrement,
 } from './counter.ts';
 import { deadline, within } from './deadline.ts';
-import { invalid, isCode, QuorateError } from './errors.ts';
+import { type Failure, invalid, isCode, QuorateError } from './errors.ts';
+import { amended } from './failures.ts';
 import {
   documentOf,
   encodeValue,
@@ -40,6 +41,7 @@ import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import { inSession } from './session-reads.ts';
 import { parse, type Shape } from './shape.ts';
 import { conflictPauseMs, type Duration, nowMs, pause, wireTtl } from './time.ts';
+import { textOf } from './transaction/keys.ts';
 import { transact } from './transaction/run.ts';
 import type { Transaction } from './transaction/types.ts';
 import {
@@ -115,6 +117,8 @@ type TxnOptions = Omit<WriteOptions, 'ifRevision'>;
 
 /** A `Conflict` omits values that are larger than this. */
 const conflictBytesMax = 16_384;
+/** The most time that `update` keeps for its next write. */
+const reserveMsMax = 2_500;
 /** How often a bulk get starts again after a compaction. A full tenant compacts even its last revisions. */
 const compactionsMax = 3;
 /**
@@ -393,21 +397,33 @@ export class Keys {
         body: isText ? JSON.stringify(next) : encodeValue(next, 'the new value'),
       };
     };
-    for (let conflicts = 0; ; ) {
+    let lost: QuorateError | undefined;
+    let reserveMs = 0;
+    // A write that runs out of time has an unknown outcome, so another attempt needs time to spare.
+    const needTime = (ms: number) => {
+      if (lost && nowMs() + ms >= limits[deadline]) throw lost;
+    };
+    for (let conflicts = 1; ; conflicts++) {
       const wire = await this.read(key, limits);
       const item = wire && new Item(wire);
       const { value, body } = await within(limits, edit(item));
       if (body === undefined) return value;
       const options = { ...limits, ifRevision: item?.revision ?? 0 };
+      needTime(reserveMs);
+      const sentMs = nowMs();
       try {
         if (item?.lease && ttl === undefined) await putKeepingLease(this, key, body, options);
         else await this.write(options, { method: 'PUT', path, body, shape: putShape });
         return value;
       } catch (error) {
-        conflicts += 1;
+        if (!isCode(error, 'precondition-failed')) throw error;
+        const details = { ...error.details, key: textOf(key) };
+        const message = `${error.code}: ${details.key} kept changing${busyAdvice}`;
+        lost = new QuorateError(amended(error, { message, details }));
+        // A write that took longer has met an outage, which says nothing about the next one.
+        reserveMs = Math.min(2 * (nowMs() - sentMs), reserveMsMax);
         const waitMs = conflictPauseMs(conflicts);
-        if (!isCode(error, 'precondition-failed') || nowMs() + waitMs >= limits[deadline])
-          throw error;
+        needTime(waitMs + 1.5 * reserveMs);
         await pause(waitMs, signal);
       }
     }
@@ -463,6 +479,7 @@ export class Keys {
       // The service adds two comparisons for a fence.
       countMax: txnOperationsMax - (this.fence['kv-fence'] ? 2 : 0),
       send: this.sendTxn.bind(this),
+      conflict: this.conflict.bind(this),
       mayWrite: (key: Key) => this.mayWrite(key, 'throw'),
     };
     return transact(target, work, options);
@@ -504,10 +521,14 @@ export class Keys {
       return await this.write<T>(options, request);
     } catch (error) {
       if (!isCode(error, 'precondition-failed')) throw error;
-      const limits = { ...options, timeout: '5s' } as const;
-      const current = await this.read(key, limits, conflictBytesMax).catch(() => undefined);
-      throw new Conflict(error, current && new Item(current));
+      throw await this.conflict(key, error, options);
     }
+  }
+
+  private async conflict(key: Key, failure: Failure, options: CallOptions): Promise<Conflict> {
+    const limits = { ...options, timeout: '5s' } as const;
+    const current = await this.read(key, limits, conflictBytesMax).catch(() => undefined);
+    return new Conflict(failure, current && new Item(current));
   }
 
   /**

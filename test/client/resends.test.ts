@@ -85,14 +85,36 @@ test('evictions never stop an early resend', async () => {
   expect(await debitAcross('request', () => fleet.sleep(10_000))).toEqual(['ok', 90]);
 });
 
-test('a restore that has the write but not its response stops even an early resend', async () => {
-  const restore = async () => {
-    const { revision } = await db.put('later', 1);
-    const saved = await fleet.fetch(`/v1/snapshot?revision=${revision - 1}`, { headers: operator });
-    const init = { method: 'POST', headers: operator, body: saved?.body ?? null };
-    expect((await fleet.fetch('/v1/restore?replace=1', init))?.status).toBe(201);
+test('a tenant that was restored meanwhile only replays', async () => {
+  const save = async () => (await fleet.fetch('/v1/snapshot', { headers: operator }))?.body ?? null;
+  const restore = (body: BodyInit | null) =>
+    fleet.fetch('/v1/restore?replace=1', { method: 'POST', headers: operator, body });
+  const earlier = await fleet.world.settle(save());
+  expect(await debitAcross('response', () => save().then(restore))).toEqual(['ok', 90]);
+  expect(await debitAcross('response', () => restore(earlier))).toEqual([unknown, 100]);
+  await fleet.world.pass(1_000);
+  expect(await debitAcross('request', wait)).toEqual(['ok', 90]);
+});
+
+test('a response that is only slightly older does not vouch for the first attempt', async () => {
+  await fleet.world.settle(other().then(wait).then(other).then(evict));
+  await fleet.world.pass(minute);
+  expect(await debitAcross('request', wait)).toEqual([unknown, 100]);
+});
+
+test('a leader without a quorum does not decide from its own state', async () => {
+  const group = fleet.group('default');
+  const outage = async () => {
+    await wait();
+    await db.get('credits');
+    group.drop = ({ from }) => from > 0;
+    void wait().then(() => {
+      group.drop = () => false;
+    });
   };
-  expect(await debitAcross('response', restore)).toEqual([unknown, 90]);
+  const startedMs = Date.now();
+  expect(await debitAcross('response', outage)).toEqual(['ok', 90]);
+  expect(Date.now() - startedMs).toBeGreaterThan(6 * minute);
 });
 
 test('a resend does not reach the next tenant of its name', async () => {

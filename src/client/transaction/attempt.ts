@@ -1,10 +1,11 @@
 /** One run of a transaction's callback. It records the reads, and buffers the writes. */
+import { Conflict } from '../conflict.ts';
 import type { Increment } from '../counter.ts';
 import { invalid } from '../errors.ts';
-import { encodeValue, type Key, type Value, type WireItem } from '../item.ts';
+import { encodeValue, Item, type Key, type Value, type WireItem } from '../item.ts';
 import type { MaybeTyped } from '../schema.ts';
 import { encodeForSchema, encodeTyped, itemOf } from '../typed.ts';
-import { type Reads, tooLarge } from './commit.ts';
+import { keyExists, type Reads, tooLarge } from './commit.ts';
 import {
   boundsOf,
   idOf,
@@ -22,7 +23,7 @@ import { combined, incrementOf, itemAfter, putOf, type Write } from './writes.ts
 const listedMax = 1_000;
 
 export class TransactionAttempt {
-  readonly reads: Reads = { keys: new Map(), ranges: new Map() };
+  readonly reads: Reads = { keys: new Map(), ranges: new Map(), created: new Set() };
   readonly writes = new Map<KeyId, Write>();
   /** The errors that `tx` has thrown. The attempt fails even if the callback has caught them. */
   readonly errors: unknown[] = [];
@@ -52,6 +53,8 @@ export class TransactionAttempt {
         this.reading(options, 'limit schema', (given) => this.list(range, given)),
       put: (key: Key, value: unknown, options?: TransactionPutOptions & MaybeTyped) =>
         this.writing(key, options, 'ttl lease schema', (given) => this.put(key, value, given)),
+      create: (key: Key, value: unknown, options?: TransactionPutOptions & MaybeTyped) =>
+        this.writing(key, options, 'ttl lease schema', (given) => this.create(key, value, given)),
       delete: (key: Key, options?: object) =>
         this.writing(key, options, '', () => ({ type: 'delete' })),
       increment: (key: Key, options?: Increment) =>
@@ -121,6 +124,16 @@ export class TransactionAttempt {
       encodeTyped(schema, key, value).catch((error) => this.errors.push(error)),
     );
     return putOf(encodeForSchema(value, what), options);
+  }
+
+  private create(key: Key, value: unknown, options: TransactionPutOptions & MaybeTyped): Write {
+    const id = idOf(key);
+    const earlier = this.writes.get(id);
+    const item = earlier && itemAfter(id, earlier);
+    if (item) throw new Conflict(keyExists(item), new Item(item));
+    // After this transaction's own delete, the stored key does not matter.
+    if (!earlier) this.reads.created.add(id);
+    return this.put(key, value, options);
   }
 
   private async get(id: KeyId, schema: MaybeTyped['schema']) {

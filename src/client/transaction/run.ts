@@ -3,13 +3,15 @@
  * docs/decisions/serializability.md explains why the result is strictly serializable.
  */
 import type { CallOptions, Calls } from '../calls.ts';
+import { busyAdvice } from '../conflict.ts';
 import { abortedBy, deadline, type Limits, within } from '../deadline.ts';
-import { invalid, isCode, QuorateError } from '../errors.ts';
+import { type Failure, invalid, isCode, QuorateError } from '../errors.ts';
 import type { Key } from '../item.ts';
 import { conflictPauseMs, nowMs, pause } from '../time.ts';
 import type { WireTxnResult } from '../txn.ts';
 import { onlyKnown, TransactionAttempt } from './attempt.ts';
-import { commit } from './commit.ts';
+import { commit, keyExists } from './commit.ts';
+import { idOfItem, keyWithId } from './keys.ts';
 import { Snapshot } from './snapshot.ts';
 import type { Transaction } from './types.ts';
 
@@ -19,6 +21,8 @@ export interface Target {
   /** The most comparisons, and the most writes, in a commit. */
   readonly countMax: number;
   send(txn: object, options: CallOptions & { readonly once: boolean }): Promise<WireTxnResult>;
+  /** Adds the key's current item to the failure. */
+  conflict(key: Key, failure: Failure, limits: Limits): Promise<QuorateError>;
   /** Throws if writing this key is not allowed. */
   mayWrite(key: Key): void;
 }
@@ -81,7 +85,18 @@ async function runOnce<T>(
   isCommitting = true;
   const failed = await commit(snapshot, attempt.reads, attempt.writes, target.countMax);
   if (!failed) return { result };
-  return { conflict: conflictOf(`${failed.key ?? 'a key that it read'} has changed`, failed.key) };
+  if ('existing' in failed)
+    throw await target.conflict(
+      keyWithId(idOfItem(failed.existing)),
+      keyExists(failed.existing),
+      limits,
+    );
+  return {
+    conflict: conflictOf(
+      `${failed.key ?? 'a key that it read'} has changed${busyAdvice}`,
+      failed.key,
+    ),
+  };
 }
 
 function conflictOf(reason: string, key?: string): QuorateError {

@@ -92,6 +92,24 @@ export interface Transaction {
    */
   put(key: Key, value: Value, options?: TransactionPutOptions): void;
 
+  /** With `schema`, the transaction commits only if the value matches. */
+  create<S extends Schema<unknown>>(
+    key: Key,
+    value: InputOf<S>,
+    options: TransactionPutOptions & { readonly schema: S },
+  ): void;
+  /**
+   * Like `put`, for a key that must not exist. It needs no read, because the commit checks that. If
+   * the key exists, the transaction throws `Conflict` with the key in `details.key`, and writes nothing.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   tx.create('orders/17', { item: 'tea' });
+   *   tx.increment('sold/tea');
+   * });
+   */
+  create(key: Key, value: Value, options?: TransactionPutOptions): void;
+
   /**
    * Deletes a key when the transaction commits.
    *

@@ -259,3 +259,47 @@ virtual('a server that returns no tenant ID gets only one request', async () => 
   });
   expect(await old.transaction((tx) => tx.get('paid'))).toBeNull();
 });
+
+virtual('a create takes an expired key for missing, and a replay for its own success', async () => {
+  await db.put('code', 1, { ttl: '2100ms' });
+  await untilOverdue('code');
+  let losses = 1;
+  const lossy = client(async (_, send) => {
+    const response = await send();
+    if (losses-- > 0) throw new Error('connection lost');
+    return response;
+  });
+  await lossy.transaction((tx) => tx.create('code', 2, { ttl: '1h' }));
+  expect(await db.get('code')).toMatchObject({ version: 1, expiresAt: expect.any(Date) });
+});
+
+virtual(
+  'a distant writer is told that it has lost on a busy key, and wins under a lock',
+  async () => {
+    const fetch = async (url: string, init?: RequestInit) => {
+      await fleet.sleep(150);
+      return fleet.stream(new Request(url, init)).finally(() => fleet.sleep(150));
+    };
+    const distant = connect({ fetch }, { token: 'secret' });
+    const add = (keys: Pick<Client, 'update'>, timeoutMs = 5_000) =>
+      keys.update<number>('busy', (count = 0) => count + 1, { timeout: `${timeoutMs}ms` });
+    async function whileBusy<T>(nearby: () => Promise<unknown>, work: Promise<T>): Promise<T> {
+      const done = work.then(() => true);
+      while (!(await Promise.race([done, fleet.sleep(200)]))) await nearby();
+      return work;
+    }
+    const calls = Array.from({ length: 8 }, (_, n) =>
+      add(distant, 2_000 + 90 * n).catch((error) => error),
+    );
+    for (const error of await whileBusy(() => add(db), Promise.all(calls))) {
+      expect(error).toMatchObject({
+        code: 'precondition-failed',
+        outcome: 'not-applied',
+        details: { key: 'busy' },
+      });
+      expect(error.message).toMatch(/busy kept changing.*increment.*lock/);
+    }
+    const inTurn = (writer: Client) => writer.withLock('turn', (lock) => add(lock));
+    expect(await whileBusy(() => inTurn(db), inTurn(distant))).toBeGreaterThan(1);
+  },
+);

@@ -91,16 +91,18 @@ it('the transaction of the README charges each customer once, and never overdraw
         async fetch(request, env) {
           const stores = ['acme', 'globex'].map((name) => connect(openStore(env, name)));
           for (const db of stores) await db.put('credits', 50);
-          await Promise.all(['acme', 'acme', 'globex'].map((name) => pay(env, name, 1, 30)));
+          const paid = await Promise.allSettled(['acme', 'acme', 'globex'].map((name) => pay(env, name, 1, 30)));
+          const repeated = paid.flatMap(({ reason }) => reason?.name ?? []);
           const refusal = await pay(env, 'acme', 2, 30).catch((error) => error.code);
           const nameless = await pay(env, undefined, 3, 30).catch((error) => error.code);
           const credits = await Promise.all(stores.map((db) => db.get('credits')));
-          return Response.json([refusal, nameless, ...credits.map((item) => item.json())]);
+          return Response.json([...repeated, refusal, nameless, ...credits.map((item) => item.json())]);
         },
       };`),
   );
   onTestFinished(() => worker.dispose());
   expect(await (await fetch(await worker.ready)).json()).toEqual([
+    'Conflict',
     'counter-limit',
     'tenant-not-found',
     20,

@@ -202,6 +202,10 @@ async function useBothClients(old: Library, url: string, stage: number): Promise
     const items = await db.getMany(['paid', 'turns']);
     expect(items.map((item) => item?.json())).toEqual([1, turn + 1]);
   }
+  const create = () =>
+    connect(`${url}/t/clients`).transaction((tx) => tx.create(`stages/${stage}`, ''));
+  await create();
+  await expect(create()).rejects.toMatchObject({ name: 'Conflict' });
   const members = new Client(url, 'clients');
   expect(new Set(await members.hashes()).size).toBe(1);
   members.close();

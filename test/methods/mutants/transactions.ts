@@ -152,6 +152,20 @@ const bugs: readonly Mutant[] = [
     replace: 'once: false',
     foundBy: 'only the commit is sent again',
   },
+  {
+    bug: 'the commit does not check that a created key is missing',
+    within: 'TransactionAttempt.create',
+    find: 'if (!earlier)',
+    replace: 'if (false)',
+    foundBy: 'a repeated payment',
+  },
+  {
+    bug: 'a created key is reported although a read has changed',
+    within: 'probeAbsences',
+    find: 'reads.map(compareOf)',
+    replace: '[]',
+    foundBy: 'runs again if a read has changed too',
+  },
 ];
 
 export const transactionMutants: readonly Mutant[] = bugs.map((mutant) => ({

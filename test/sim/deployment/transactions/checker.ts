@@ -16,7 +16,7 @@ export type Step =
       readonly items: readonly (readonly [key: string, value: string])[];
     }
   | {
-      readonly type: 'put';
+      readonly type: 'put' | 'create';
       readonly key: string;
       readonly value: string;
       readonly ttlMs?: number | 'keep' | undefined;
@@ -41,6 +41,8 @@ export interface Attempt {
   readonly revision?: number | undefined;
   /** Whether it has thrown `counter-limit`. */
   readonly isExceeded?: boolean | undefined;
+  /** The key whose `create` has thrown `Conflict`. */
+  readonly existing?: string | undefined;
 }
 
 interface Entry {
@@ -95,7 +97,7 @@ export function checkHistory(history: readonly Attempt[]): void {
 
 /** Returns the state after the attempt, or null if the attempt cannot have run in this state. */
 function apply(attempt: Attempt, before: State): State | null {
-  const { steps, invoked, completed, revision, isExceeded = false } = attempt;
+  const { steps, invoked, completed, revision, existing, isExceeded = false } = attempt;
   const stored = new Map(before);
   const written = new Map<string, Entry | undefined>();
   const seen = new Set<string>();
@@ -112,6 +114,7 @@ function apply(attempt: Attempt, before: State): State | null {
   };
 
   const limits: [key: string, min: number][] = [];
+  let hasFound = false;
   for (const step of steps) {
     if (step.type === 'get') {
       if (!reads(step.key, step.value)) return null;
@@ -134,6 +137,10 @@ function apply(attempt: Attempt, before: State): State | null {
       if (step.min !== undefined) limits.push([step.key, step.min]);
     } else {
       const { key, value, ttlMs = Infinity } = step;
+      // Only the commit checks that the key is missing.
+      if (step.type === 'create' && (revision || isExceeded) && !reads(key, null)) return null;
+      if (step.type === 'create' && key === existing)
+        hasFound ||= reads(key, entryOf(key)?.value ?? '');
       const expiry =
         ttlMs === 'keep'
           ? (entryOf(key)?.expiry ?? never)
@@ -141,6 +148,7 @@ function apply(attempt: Attempt, before: State): State | null {
       written.set(key, { value, expiry });
     }
   }
+  if (existing !== undefined && !hasFound) return null;
   const passesLimit = limits.some(([key, min]) => {
     const [from, to] = [stored, written].map((map) => Number(map.get(key)?.value ?? 0));
     return (to as number) < Math.min(from as number, min);

@@ -72,8 +72,10 @@ export class Program {
       steps.push({ type: 'put', key, value, ttlMs: 'keep' });
     } else {
       const ttlMs = run.random.pick([0, 0, 0, 100, 300, 1_000, 5_000]) || undefined;
-      tx.put(key, value, { ttl: ttlMs === undefined ? undefined : `${ttlMs}ms` });
-      steps.push({ type: 'put', key, value, ttlMs });
+      const type = run.chance(0.25) ? 'create' : 'put';
+      // A `create` after a put throws at once.
+      steps.push({ type, key, value, ttlMs });
+      tx[type](key, value, { ttl: ttlMs === undefined ? undefined : `${ttlMs}ms` });
     }
   }
 

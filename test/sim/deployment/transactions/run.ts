@@ -4,8 +4,16 @@
  * Each attempt that writes also writes a receipt of its own. In the end, the receipts show which attempts have
  * committed, how often and in which order, even if no client has learned it.
  */
-import { type Client, connect, type Item, QuorateError } from '../../../../src/client/index.ts';
+import {
+  type Client,
+  Conflict,
+  connect,
+  type Duration,
+  type Item,
+  QuorateError,
+} from '../../../../src/client/index.ts';
 import { minute } from '../../disaster.ts';
+import { evictResponses } from '../../evictions.ts';
 import { faults } from '../faults.ts';
 import type { Moment } from '../ledger.ts';
 import { patch, pathOf } from '../operations.ts';
@@ -39,6 +47,7 @@ interface Recorded {
   /** What the client was told. A read, and an attempt that was repeated, are `not-applied`. */
   outcome: 'committed' | 'not-applied' | 'unknown';
   isExceeded?: boolean;
+  existing?: string;
 }
 
 /** Returns the kinds of event that occurred. */
@@ -71,6 +80,7 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
   isRunning = false;
   await Promise.all(background);
   await run.finishBackground();
+  await resendLate(run, name, (db) => transact(run, db, recorded, mix, '10m'));
   await fleet.sleep(5 * minute);
 
   const invoked = run.ledger.now();
@@ -86,13 +96,40 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
   return run.events;
 }
 
-/** Sends each request to any router. `lossRate` is the share of responses that are lost. */
-function clientOf(run: Run, name: string, lossRate: number): Client {
+/** Each commit is followed by a long silence. Meanwhile, faults strike, and the tenant may forget its responses. */
+async function resendLate(run: Run, name: string, work: (db: Client) => Promise<void>) {
+  const { fleet, random } = run;
+  const clients = Array.from({ length: 12 }, async () => {
+    await fleet.sleep(random.integer(0, 4 * minute));
+    await work(clientOf(run, name, 0, random.pick([20, 50, 100, 200]) * 1_000));
+  });
+  for (let round = 0; round < 5; round++) {
+    await fleet.sleep(random.integer(0, 2 * minute));
+    if (run.chance(0.3)) run.inBackground(run.draw(disturbances, name));
+    if (run.chance(0.6))
+      await evictResponses(fleet.group(name), () => run.send('GET', `/t/${name}/v1/kv/none`));
+  }
+  await Promise.all(clients);
+  await run.finishBackground();
+}
+
+/**
+ * Sends each request to any router. `lossRate` is the share of responses that are lost. With `outageMs`, the
+ * connection breaks for that long, just before or after the first commit arrives.
+ */
+function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Client {
+  let cutUntilMs = 0;
   const fetch = async (url: string, init: RequestInit) => {
+    if (outageMs > 0 && cutUntilMs === 0 && new Headers(init.headers).has('idempotency-key')) {
+      cutUntilMs = Date.now() + outageMs;
+      if (run.chance(0.7)) run.inBackground(run.exchange(url, { ...init, signal: null }));
+    }
+    if (Date.now() < cutUntilMs) throw new Error('connection lost');
     const sent = run.exchange(url, { ...init, signal: null });
     run.inBackground(sent);
     const { response, body } = await sent;
     if (response === null || run.chance(lossRate)) throw new Error('connection lost');
+    if (cutUntilMs > 0 && outageMs > 90_000 && response.ok) run.events.add('late resend ok');
     if (/follower|learner/.test(response.headers.get('kv-served-by') ?? ''))
       run.events.add('read at a follower');
     return new Response(body, response);
@@ -139,9 +176,14 @@ async function get(run: Run, db: Client, recorded: Recorded[]): Promise<void> {
   }, expected);
 }
 
-async function transact(run: Run, db: Client, recorded: Recorded[], mix: Mix): Promise<void> {
+async function transact(
+  run: Run,
+  db: Client,
+  recorded: Recorded[],
+  mix: Mix,
+  timeout: Duration = run.random.pick(['2s', '10s', '30s']),
+): Promise<void> {
   const mayWrite = run.chance(0.65);
-  const timeout = run.random.pick(['2s', '10s', '30s'] as const);
   const attempts: Recorded[] = [];
   const error = await db
     .transaction(
@@ -166,8 +208,9 @@ async function transact(run: Run, db: Client, recorded: Recorded[], mix: Mix): P
   const last = attempts.at(-1) as Recorded;
   const outcome = error ? error.outcome : mayWrite ? 'committed' : 'not-applied';
   const isExceeded = error?.code === 'counter-limit' && outcome === 'not-applied';
-  Object.assign(last, { outcome, isExceeded });
-  if (outcome === 'committed' || isExceeded) last.completed = run.ledger.now();
+  const existing = error instanceof Conflict ? error.details.key : undefined;
+  Object.assign(last, { outcome, isExceeded, existing });
+  if (outcome === 'committed' || isExceeded || existing) last.completed = run.ledger.now();
   run.events.add(error ? error.code : mayWrite ? 'committed' : 'read');
   run.log(`attempt ${last.name}: ${error?.message ?? 'ok'} ${JSON.stringify(last.steps)}`);
 }

@@ -18,6 +18,7 @@ test('simulated transactions are strictly serializable', {
   const required = [
     ...['committed', 'read', 'counter-limit', 'txn-conflict', 'read at a follower'],
     ...['restart: changed', 'restart: compacted', 'restart: expired'],
+    ...['precondition-failed', 'late resend ok', 'resend-too-late'],
   ];
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });
@@ -29,6 +30,7 @@ const put = (key: string, value: string, ttlMs?: number): Step => ({
   value,
   ttlMs,
 });
+const create = (key: string): Step => ({ type: 'create', key, value: '2' });
 const spend: Step = { type: 'increment', key: 'x', by: -1, min: 0 };
 const list = (keys: string, limit?: number): Step => {
   return { type: 'list', start: 'a', end: 'z', limit, items: [...keys].map((key) => [key, '1']) };
@@ -65,6 +67,13 @@ test.for<[string, ...Attempt[]]>([
   ['an overdue key', expiring, attempt(14, 15, 0, get('x', '2'))],
   ['an early expiry', expiring, attempt(10, 11, 0, get('x', null))],
   ['an expiry within an attempt', expiring, attempt(11, 14, 0, get('x', '2'), get('x', null))],
+  ['a create that overwrites', attempt(2, 3, 2, create('x'))],
+  ['a conflict with a missing key', { ...attempt(2, 3, 0, create('b')), existing: 'b' }],
+  [
+    'a conflict despite a changed read',
+    attempt(3, 4, 2, put('x', '2'), put('b', '1')),
+    { ...attempt(2, 5, 0, get('x', '1'), create('b')), existing: 'b' },
+  ],
   ['a passed limit', attempt(2, 3, 2, spend), attempt(4, 5, 3, spend)],
   ['a refusal within the limit', { ...attempt(2, 3, 0, spend), isExceeded: true }],
 ])('the checker rejects %s', ([, ...attempts]) => {
