@@ -1,5 +1,5 @@
 /** Consensus rule 26: a resend is never applied twice, however late it is. */
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { type Client, connect } from '../../src/client/index.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { evictResponses } from '../sim/evictions.ts';
@@ -58,82 +58,85 @@ const wait = () => fleet.sleep(3 * minute);
 const other = () => db.put('other', 1, { once: true });
 const evict = () => evictResponses(fleet.group('default'), () => db.get('credits'));
 
-test.each(Object.entries(debits))('a forgotten %s is not repeated', async (_, debit) => {
-  expect(await debitAcross('response', () => wait().then(evict), debit)).toEqual([unknown, 90]);
-});
+describe('rule 26', () => {
+  test.each(Object.entries(debits))('a forgotten %s is not repeated', async (_, debit) => {
+    expect(await debitAcross('response', () => wait().then(evict), debit)).toEqual([unknown, 90]);
+  });
 
-test('a newer response does not vouch for a forgotten one', async () => {
-  const outage = () => wait().then(other).then(evict);
-  expect(await debitAcross('response', outage)).toEqual([unknown, 90]);
-});
+  test('a newer response does not vouch for a forgotten one', async () => {
+    const outage = () => wait().then(other).then(evict);
+    expect(await debitAcross('response', outage)).toEqual([unknown, 90]);
+  });
 
-test.each(['request', 'response'] as const)('a lost %s outlasts a long outage', async (lost) => {
-  expect(await debitAcross(lost, wait)).toEqual(['ok', 90]);
-});
+  test.each(['request', 'response'] as const)('a lost %s outlasts a long outage', async (lost) => {
+    expect(await debitAcross(lost, wait)).toEqual(['ok', 90]);
+  });
 
-test('a response that is kept beyond its day is replayed', { tags: 'long' }, async () => {
-  expect(await debitAcross('response', () => fleet.sleep(25 * hour))).toEqual(['ok', 90]);
-});
+  test('a response that is kept beyond its day is replayed', { tags: 'long' }, async () => {
+    expect(await debitAcross('response', () => fleet.sleep(25 * hour))).toEqual(['ok', 90]);
+  });
 
-test('evictions before the first attempt do not stop a late resend', async () => {
-  await fleet.world.settle(other().then(wait).then(other).then(evict).then(wait));
-  expect(await debitAcross('request', wait)).toEqual(['ok', 90]);
-});
+  test('evictions before the first attempt do not stop a late resend', async () => {
+    await fleet.world.settle(other().then(wait).then(other).then(evict).then(wait));
+    expect(await debitAcross('request', wait)).toEqual(['ok', 90]);
+  });
 
-test('evictions never stop an early resend', async () => {
-  await fleet.world.settle(other().then(wait).then(evict));
-  expect(await debitAcross('request', () => fleet.sleep(10_000))).toEqual(['ok', 90]);
-});
+  test('evictions never stop an early resend', async () => {
+    await fleet.world.settle(other().then(wait).then(evict));
+    expect(await debitAcross('request', () => fleet.sleep(10_000))).toEqual(['ok', 90]);
+  });
 
-test('a tenant that was restored meanwhile only replays', async () => {
-  const save = async () => (await fleet.fetch('/v1/snapshot', { headers: operator }))?.body ?? null;
-  const restore = (body: BodyInit | null) =>
-    fleet.fetch('/v1/restore?replace=1', { method: 'POST', headers: operator, body });
-  const earlier = await fleet.world.settle(save());
-  expect(await debitAcross('response', () => save().then(restore))).toEqual(['ok', 90]);
-  expect(await debitAcross('response', () => restore(earlier))).toEqual([unknown, 100]);
-  await fleet.world.pass(1_000);
-  expect(await debitAcross('request', wait)).toEqual(['ok', 90]);
-});
+  test('a tenant that was restored meanwhile only replays', async () => {
+    const save = async () =>
+      (await fleet.fetch('/v1/snapshot', { headers: operator }))?.body ?? null;
+    const restore = (body: BodyInit | null) =>
+      fleet.fetch('/v1/restore?replace=1', { method: 'POST', headers: operator, body });
+    const earlier = await fleet.world.settle(save());
+    expect(await debitAcross('response', () => save().then(restore))).toEqual(['ok', 90]);
+    expect(await debitAcross('response', () => restore(earlier))).toEqual([unknown, 100]);
+    await fleet.world.pass(1_000);
+    expect(await debitAcross('request', wait)).toEqual(['ok', 90]);
+  });
 
-test('a response that is only slightly older does not vouch for the first attempt', async () => {
-  await fleet.world.settle(other().then(wait).then(other).then(evict));
-  await fleet.world.pass(minute);
-  expect(await debitAcross('request', wait)).toEqual([unknown, 100]);
-});
+  test('a response that is only slightly older does not vouch for the first attempt', async () => {
+    await fleet.world.settle(other().then(wait).then(other).then(evict));
+    await fleet.world.pass(minute);
+    expect(await debitAcross('request', wait)).toEqual([unknown, 100]);
+  });
 
-test('a leader without a quorum does not decide from its own state', async () => {
-  const group = fleet.group('default');
-  const outage = async () => {
-    await wait();
-    await db.get('credits');
-    group.drop = ({ from }) => from > 0;
-    void wait().then(() => {
-      group.drop = () => false;
-    });
-  };
-  const startedMs = Date.now();
-  expect(await debitAcross('response', outage)).toEqual(['ok', 90]);
-  expect(Date.now() - startedMs).toBeGreaterThan(6 * minute);
-});
+  test('a leader without a quorum does not decide from its own state', async () => {
+    const group = fleet.group('default');
+    const outage = async () => {
+      await wait();
+      await db.get('credits');
+      group.drop = ({ from }) => from > 0;
+      void wait().then(() => {
+        group.drop = () => false;
+      });
+    };
+    const startedMs = Date.now();
+    expect(await debitAcross('response', outage)).toEqual(['ok', 90]);
+    expect(Date.now() - startedMs).toBeGreaterThan(6 * minute);
+  });
 
-test('a resend does not reach the next tenant of its name', async () => {
-  const recreate = () => fleet.request('DELETE', '/admin/tenants/default');
-  expect(await debitAcross('response', recreate)).toEqual([unknown, undefined]);
-});
+  test('a resend does not reach the next tenant of its name', async () => {
+    const recreate = () => fleet.request('DELETE', '/admin/tenants/default');
+    expect(await debitAcross('response', recreate)).toEqual([unknown, undefined]);
+  });
 
-test('a late resend is authorized and compared like any other', async () => {
-  const settle = fleet.world.settle.bind(fleet.world);
-  const { id, token } =
-    (await settle(fleet.request('POST', '/v1/tokens', { scope: 'write' })))?.json ?? {};
-  const headers = {
-    authorization: `Bearer ${token}`,
-    'idempotency-key': 'k',
-    prefer: 'resend-age=600',
-  };
-  const put = async (body: string) =>
-    (await settle(fleet.fetch('/v1/kv/a', { method: 'PUT', headers, body })))?.status;
-  expect([await put('1'), await put('1'), await put('2')]).toEqual([201, 201, 422]);
-  await settle(fleet.request('DELETE', `/v1/tokens/${id}`));
-  expect(await put('1')).toBe(401);
+  test('a late resend is authorized and compared like any other', async () => {
+    const settle = fleet.world.settle.bind(fleet.world);
+    const { id, token } =
+      (await settle(fleet.request('POST', '/v1/tokens', { scope: 'write' })))?.json ?? {};
+    const headers = {
+      authorization: `Bearer ${token}`,
+      'idempotency-key': 'k',
+      prefer: 'resend-age=600',
+    };
+    const put = async (body: string) =>
+      (await settle(fleet.fetch('/v1/kv/a', { method: 'PUT', headers, body })))?.status;
+    expect([await put('1'), await put('1'), await put('2')]).toEqual([201, 201, 422]);
+    await settle(fleet.request('DELETE', `/v1/tokens/${id}`));
+    expect(await put('1')).toBe(401);
+  });
 });

@@ -3,7 +3,6 @@ import type { Mutant } from './mutant.ts';
 
 export const resendMutants: readonly Mutant[] = [
   {
-    rule: 26,
     bug: 'resend: a forgotten write is proposed again',
     within: 'settleResend',
     find: '!machine.responses.areCompleteSince(firstSentMs)',
