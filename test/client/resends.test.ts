@@ -58,7 +58,7 @@ const wait = () => fleet.sleep(3 * minute);
 const other = () => db.put('other', 1, { once: true });
 const evict = () => evictResponses(fleet.group('default'), () => db.get('credits'));
 
-describe('rule 26', () => {
+describe('rule 26: late resends', () => {
   test.each(Object.entries(debits))('a forgotten %s is not repeated', async (_, debit) => {
     expect(await debitAcross('response', () => wait().then(evict), debit)).toEqual([unknown, 90]);
   });
