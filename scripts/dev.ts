@@ -60,6 +60,7 @@ const variables = {
   QUOTA_BYTES: process.env.QUOTA_BYTES ?? '',
   AUTO_COMPACTION_MODE: process.env.AUTO_COMPACTION_MODE ?? '',
   AUTO_COMPACTION_RETENTION: process.env.AUTO_COMPACTION_RETENTION ?? '',
+  ALLOW_ROLLBACK_TO: process.env.ALLOW_ROLLBACK_TO ?? '',
   PACKED_ROWS: process.env.PACKED_ROWS ?? '',
   QUORATE_OWN_BINDINGS: 'true',
   SERVING_SINCE: String(Date.now()),

@@ -9,7 +9,7 @@ import {
   type Unfinished,
 } from './commands/apply.ts';
 import { noteUnmigrated } from './commands/audit.ts';
-import { sweepResponses } from './commands/once.ts';
+import { saveResponses } from './commands/once.ts';
 import { type DecodedBatch, decodeBatch } from './common/batch.ts';
 import { currentRulesVersion, replayRulesVersion } from './common/rules-versions.ts';
 import type { Sql } from './common/sql.ts';
@@ -31,6 +31,7 @@ import { OpenSnapshots } from './state/open-snapshots.ts';
 import type { NewestVersion } from './state/recent-reads.ts';
 import { RecentVersions } from './state/recent-versions.ts';
 import { notInBackups, Records } from './state/records.ts';
+import { Responses } from './state/responses.ts';
 import { applySettings, Settings } from './state/settings.ts';
 import { defaultLimits, type Limits, type Store } from './state/store.ts';
 import { StateReader } from './state-reader.ts';
@@ -140,6 +141,7 @@ export class StateMachine extends StateReader {
       fixed,
       attachments: new Attachments(setSql, fixed),
       records,
+      responses: new Responses(setSql, progress, snapshots, allLimits.packed),
       snapshots,
       auth: new Auth(records, progress),
       alarms: new Alarms(records),
@@ -238,7 +240,7 @@ export class StateMachine extends StateReader {
     if (!hasProgressChanged(this.saved, progress)) return;
     versions.save(progress);
     storeProgress(sql.common, progress);
-    sweepResponses(this.store, progress.onceLast - this.saved.onceLast);
+    saveResponses(this.store, progress.onceLast - this.saved.onceLast);
     this.saved = { ...progress };
     this.unsavedWork = 0;
     this.isSaveRequired = false;
@@ -267,13 +269,14 @@ export class StateMachine extends StateReader {
 
   /** Whether enough changes are unsaved that `saveProgress` should be called. */
   get isSavingDue(): boolean {
-    const { versions, leases, fixed, limits, progress } = this.store;
+    const { versions, leases, fixed, responses, limits, progress } = this.store;
     return (
       // Older code cannot replay this entry, and must find its rules in the tables to report that it is too old.
       (progress.rulesVersion >= replayRulesVersion &&
-        this.saved.rulesVersion < replayRulesVersion) ||
+        this.saved.rulesVersion < progress.rulesVersion) ||
       this.unsavedWork >= replayedWorkMax ||
       versions.isSavingDue ||
+      responses.isSavingDue ||
       Math.max(leases.unsaved, fixed.unsavedCount / 2) >= limits.packed.unsavedMax
     );
   }
@@ -476,6 +479,7 @@ export class StateMachine extends StateReader {
     this.store.fixed.onSnapshotInstalled();
     this.store.attachments.onSnapshotInstalled();
     this.store.records.onSnapshotInstalled();
+    this.store.responses.onSnapshotInstalled();
     this.store.counts.clear();
     this.store.recent.clear();
     this.store.hashed.history = null;

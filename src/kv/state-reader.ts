@@ -276,8 +276,9 @@ export class StateReader {
 
   /** The quota counts the database and unsaved changes, but not the copies in pages. */
   countedBytes(databaseBytes: number): number {
-    const { versions } = this.store;
-    return Math.max(0, databaseBytes - versions.backlog.pageBytes) + versions.unsavedBytes;
+    const { versions, responses } = this.store;
+    const unsavedBytes = versions.unsavedBytes + responses.unsavedBytes;
+    return Math.max(0, databaseBytes - versions.backlog.pageBytes) + unsavedBytes;
   }
 
   /** The earliest deadline of a fixed lease, or null if there is none. */

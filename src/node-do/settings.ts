@@ -3,7 +3,7 @@ import { type Config, configOf } from '../api/config.ts';
 
 export type MemberSettings = Pick<
   Config,
-  'quotaBytes' | 'autoCompaction' | 'servingSince' | 'readLeaseRenewalMs'
+  'quotaBytes' | 'autoCompaction' | 'servingSince' | 'readLeaseRenewalMs' | 'allowsRollback'
 >;
 
 export const defaultSettings: MemberSettings = configOf();

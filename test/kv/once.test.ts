@@ -60,6 +60,13 @@ const kept = (machine: Machine): unknown =>
   machine.sql.first('SELECT once_last - once_first + 1 FROM kv_meta')?.[0];
 const rows = (machine: Machine): unknown => machine.sql.first('SELECT count(*) FROM kv_once')?.[0];
 
+/** Stores a row for each result. packed-responses.test.ts compares rules 19 with this. */
+class PlainMachine extends Machine {
+  override apply(...commands: Uint8Array[]): CommandResult[] {
+    return this.applyEntry(encodeBatch(commands, 18));
+  }
+}
+
 describe('an idempotent command', () => {
   test('returns the first result when it is retried, and changes nothing', () => {
     const machine = new Machine();
@@ -227,7 +234,7 @@ describe('a stored result', () => {
   });
 
   test('is evicted when it expires, a few per new command and oldest first', () => {
-    const machine = new Machine();
+    const machine = new PlainMachine();
     for (let n = 0; n < 10; n += 1) machine.apply(once({ key: `${n}` }));
     const time = start + onceKeptMs + 1;
     machine.apply(once({ key: 'x', time }));
@@ -238,7 +245,7 @@ describe('a stored result', () => {
   });
 
   test('is evicted from a full queue only if its command can no longer be retried', () => {
-    const machine = new Machine({ onceRecords: 3 });
+    const machine = new PlainMachine({ onceRecords: 3 });
     for (const key of ['a', 'b', 'c']) machine.apply(once({ key }));
     const soon = start + onceRepeatedMs - 1;
     expect(revisionOrError(machine.apply(once({ key: 'd', time: soon }))[0])).toBe(
@@ -260,7 +267,7 @@ describe('a stored result', () => {
   });
 
   test('has a constant cost, and adds no cost to plain commands', () => {
-    const machine = new Machine({ onceRecords: 50 });
+    const machine = new PlainMachine({ onceRecords: 50 });
     const costs: number[][] = [];
     for (let n = 0; n < 200; n += 1) {
       const { rowsRead, rowsWritten } = machine.sql.counters;
@@ -287,7 +294,7 @@ describe('a stored result', () => {
     "UPDATE kv_once SET result = x'00' WHERE seq = 2",
     'UPDATE kv_meta SET once_first = 2',
   ])('is in the logical hash: %s changes it', (statement) => {
-    const machine = new Machine();
+    const machine = new PlainMachine();
     machine.apply(once({ key: 'a' }), once({ key: 'b' }));
     const before = machine.hash();
     machine.sql.run(statement);
@@ -299,7 +306,7 @@ describe('a stored result', () => {
 describe('a snapshot', () => {
   /** Returns a machine that has evicted some results and has an open snapshot. */
   function opened(): { from: Machine; hash: string } {
-    const from = new Machine({ onceRecords: 10 });
+    const from = new PlainMachine({ onceRecords: 10 });
     for (let n = 0; n < 25; n += 1)
       from.apply(once({ key: `${n}`, time: start + n * onceRepeatedMs }));
     from.machine.openSnapshot('s');
@@ -428,7 +435,10 @@ test('unsaved idempotent commands have the same results when they are applied ag
   const [eager, lazy] = [new Machine({ onceRecords: 5 }), new MemberMachine({ onceRecords: 5 })];
   for (let n = 0, time = start; n < 300; n += 1) {
     time += random.pick([0, 0, onceRepeatedMs, onceRepeatedMs, 2 * onceKeptMs]);
-    const entry = encodeBatch([once({ key: random.pick([...'abcdefgh']), time })]);
+    const entry = encodeBatch(
+      [once({ key: random.pick([...'abcdefgh']), time })],
+      n < 150 ? 18 : 19,
+    );
     expect(lazy.applyEntry(entry)).toEqual(eager.applyEntry(entry));
     if (random.next() < 0.15) lazy.reopen();
     expect(lazy.hash()).toBe(eager.hash());

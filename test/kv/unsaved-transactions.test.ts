@@ -1,5 +1,5 @@
 // @module-tag long
-/** A member that leaves transactions unsaved, and is interrupted anywhere, agrees with one that saves every entry. */
+/** A member that leaves transactions unsaved, and is interrupted anywhere, agrees with one that saves every entry under rules 18. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
@@ -134,6 +134,7 @@ test('refused writes, restarts, compactions and snapshots change no result', () 
     const random = new Random(seed);
     const ops = fc.sample(anyOp, { seed, numRuns: 400 });
     const [eager, member] = [new Machine(rules), new Member(random)];
+    const log: Uint8Array[] = [];
     if (seed % 2 === 0) member.rewriteAsRows();
     for (let timeMs = start; ops.length > 0; ) {
       timeMs += random.next() < 0.02 ? onceKeptMs : random.pick([0, 500, onceRepeatedMs / 2]);
@@ -141,12 +142,14 @@ test('refused writes, restarts, compactions and snapshots change no result', () 
         .splice(0, random.pick([1, 1, 3]))
         .map((op) => commandOf(random, op, eager, timeMs));
       const origin = { timeMs, isByOperator: () => false };
-      const results = eager.applyEntry(encodeBatch(commands, currentRulesVersion, origin));
-      expect(member.follow(eager.entries), `seed ${seed}`).toEqual(results);
+      const results = eager.applyEntry(encodeBatch(commands, 18, origin));
+      log.push(encodeBatch(commands, ops.length > 300 ? 18 : currentRulesVersion, origin));
+      expect(member.follow(log), `seed ${seed}`).toEqual(results);
       if (random.next() < 0.2) expect(stateOf(member), `seed ${seed}`).toEqual(stateOf(eager));
       if (random.next() > 0.02) continue;
       // The member installs a snapshot while it has unsaved entries.
-      eager.apply();
+      log.push(encodeBatch([], 18));
+      eager.applyEntry(encodeBatch([], 18));
       eager.machine.openSnapshot('in');
       clearAll(member);
       new Transfer(eager, member, 'in').run();

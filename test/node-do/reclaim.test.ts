@@ -9,7 +9,7 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { backupIdleMs } from '../../src/node-do/upkeep/backups.ts';
-import { bytes, compact, del, put } from '../kv/support.ts';
+import { bytes, compact, del, put, txn } from '../kv/support.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { get, hashAt, machineAt, startCluster } from '../sim/support.ts';
@@ -29,10 +29,11 @@ const ttlPut = (key: string, length: number, ttlMs: number) =>
     value: { key: bytes(key), value: filler(length), ttlMs: BigInt(ttlMs) },
   });
 
-/** An idempotent put whose stored response has 2 kB. */
-function idempotent(cluster: Cluster, n: number, aheadMs = 0): Uint8Array {
+/** A put whose response has 2 kB. */
+const order = put({ key: bytes('order'), value: filler(2_000), prevKv: true });
+
+function idempotent(cluster: Cluster, n: number, aheadMs = 0, inner = order): Uint8Array {
   const keyHash = bytes(String(n).padStart(16));
-  const inner = put({ key: bytes('order'), value: filler(2_000), prevKv: true });
   const timeMs = BigInt(cluster.now(1) + aheadMs);
   const command = fromBinary(CommandSchema, inner);
   return encodeCommand({ case: 'once', value: { keyHash, requestHash: keyHash, timeMs, command } });
@@ -167,36 +168,79 @@ describe('a full tenant', () => {
 });
 
 describe('rule 20: stored responses', () => {
-  it('hold their space for 90 seconds without an alarm, and are then evicted on every member', async () => {
-    const cluster = await startCluster({ settings });
-    const { count, error } = await sendAll(cluster, (n) => idempotent(cluster, n));
-    expect([error, alarms(cluster)]).toEqual(['NoSpace', 0]);
-    expect(cluster.instance(1).member.status(false, true).history?.neededBytes).toBeLessThan(5_000);
-    const { revision } = cluster.status(1);
-    expect(await send(cluster, idempotent(cluster, 0))).toBe('response');
-    expect([cluster.status(1).revision, machineAt(cluster, 1).rulesVersion]).toEqual([
-      revision,
-      14,
-    ]);
-    await cluster.world.pass(onceRepeatedMs);
-    const later = await sendAll(cluster, (n) => idempotent(cluster, count + n), count >> 1);
-    expect([later.error, machineAt(cluster, 1).rulesVersion]).toEqual([null, 18]);
-    const before = cluster.status(1).revision;
-    await send(cluster, idempotent(cluster, count));
-    expect(cluster.status(1).revision).toBe(before);
-    await cluster.world.pass(2_000);
-    expect(hashAt(cluster, 2)).toBe(hashAt(cluster, 1));
+  it.each([18, 19])(
+    'hold their space for 90 seconds without an alarm, and are then evicted on every member under rules %i',
+    async (rules) => {
+      const cluster = await startCluster({
+        settings: { quotaBytes, allowsRollback: rules === 18 },
+      });
+      const { count, error } = await sendAll(cluster, (n) => idempotent(cluster, n));
+      expect([error, alarms(cluster)]).toEqual(['NoSpace', 0]);
+      expect(cluster.instance(1).member.status(false, true).history?.neededBytes).toBeLessThan(
+        5_000,
+      );
+      const { revision } = cluster.status(1);
+      expect(await send(cluster, idempotent(cluster, 0))).toBe('response');
+      expect([cluster.status(1).revision, machineAt(cluster, 1).rulesVersion]).toEqual([
+        revision,
+        rules,
+      ]);
+      await cluster.world.pass(onceRepeatedMs);
+      const later = await sendAll(cluster, (n) => idempotent(cluster, count + n), count >> 1);
+      expect([later.error, machineAt(cluster, 1).rulesVersion]).toEqual([null, rules]);
+      const before = cluster.status(1).revision;
+      await send(cluster, idempotent(cluster, count));
+      expect(cluster.status(1).revision).toBe(before);
+      await cluster.world.pass(2_000);
+      expect(hashAt(cluster, 2)).toBe(hashAt(cluster, 1));
+    },
+  );
+
+  it.each([
+    ['requestPut', 1],
+    ['requestDeleteRange', 1.3],
+  ] as const)(
+    'count toward the quota if they are far larger than their %s',
+    async (write, share) => {
+      const cluster = await startCluster(alone);
+      await send(cluster, putOf('large', 15_000));
+      const reading = (n: number) => {
+        const success = [
+          { request: { case: write, value: { key: bytes('small') } } },
+          { request: { case: 'requestRange', value: { key: bytes('large') } } },
+        ] as const;
+        return idempotent(cluster, n, 0, txn({ success: [...success] }));
+      };
+      const { count, error } = await sendAll(cluster, reading, 100);
+      expect([error, alarms(cluster)]).toEqual(['NoSpace', 0]);
+      expect(cluster.status(1, true).metrics?.stateBytes).toBeLessThanOrEqual(share * quotaBytes);
+      expect(
+        await send(cluster, idempotent(cluster, -1, 0, del({ key: bytes('small'), prevKv: true }))),
+      ).toBe('response');
+      await cluster.world.pass(onceRepeatedMs);
+      expect(await send(cluster, reading(count))).toBe('response');
+    },
+  );
+
+  it('do not stop a full tenant from deleting and returning its values', async () => {
+    const cluster = await startCluster(alone);
+    const { count } = await sendAll(cluster, (n) => putOf(`${n}`, 15_000));
+    const take = (n: number) =>
+      idempotent(cluster, n, 0, del({ key: bytes(`${n}`), prevKv: true }));
+    expect((await sendAll(cluster, take, count)).error).toBeNull();
   });
 
   it('go before recent history once they have expired', async () => {
     const cluster = await startCluster(alone);
     await sendAll(cluster, (n) => idempotent(cluster, n), 90);
+    const rows = () => Number(cluster.sql(1).first('SELECT count(*) FROM kv_once')?.[0]);
     await cluster.world.pass(onceKeptMs);
+    const before = rows();
     for (let n = 0; n < 40; n += 1) {
       await send(cluster, putOf('k', 2_000));
       await cluster.world.pass(2_000);
     }
-    expect(cluster.sql(1).first('SELECT count(*) FROM kv_once')?.[0]).toBeLessThan(90);
+    expect(rows()).toBeLessThan(before);
     expect(cluster.status(1).compactRevision).toBe(-1);
   });
 
@@ -244,7 +288,10 @@ describe('rule 20: stored responses', () => {
 
 describe('rule 20: the order of reclaiming', () => {
   const kept = (cluster: Cluster) => ({
-    responses: cluster.sql(1).first('SELECT count(*) FROM kv_once')?.[0] as number,
+    responses:
+      machineAt(cluster, 1).responses.total +
+      1 -
+      Number(cluster.sql(1).first('SELECT once_first FROM kv_meta')?.[0]),
     compactRevision: cluster.status(1).compactRevision,
   });
 

@@ -11,11 +11,13 @@ import {
 import { connect, type LockHandle, QuorateError } from '../../src/client/index.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
+import { defaultSettings } from '../../src/node-do/settings.ts';
 import { dataOf } from '../../src/node-do/storage/entries.ts';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
-import { Machine } from '../kv/support.ts';
+import { bytes, Machine } from '../kv/support.ts';
 import type { Cluster, ClusterOptions } from '../sim/cluster.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { dailyLimit, refuseAfter } from '../sim/storage-refusals.ts';
@@ -177,6 +179,76 @@ describe('adopting rules 18', () => {
     expect(world.now - startedAt).toBeLessThan(200);
     await world.pass(5_000);
     expect(machineAt(group, 1).rulesVersion).toBe(17);
+  });
+});
+
+describe('adopting rules 19', () => {
+  async function startPaying(groups: ClusterOptions = {}) {
+    const started = await start(groups);
+    const pay = (n: number) => started.db.increment('paid', { once: `payment-${n}` });
+    /** Repeats all earlier payments too. */
+    const payUpTo = async (count: number) => {
+      await started.run(Promise.all(Array.from({ length: count }, (_, n) => pay(n))));
+      expect((await started.run(started.db.get('paid')))?.json()).toBe(count);
+      return rulesOf(started.group);
+    };
+    return { ...started, payUpTo };
+  }
+
+  it('takes 32 stored responses', async () => {
+    const { payUpTo } = await startPaying();
+    expect(await payUpTo(31)).toEqual([16, 16, 16]);
+    expect(await payUpTo(32)).toEqual([19, 19, 19]);
+  });
+
+  it('waits for a founder that was rolled back, even while it is down', async () => {
+    let oldSlot = 0;
+    const codeOf = (slot: number) => (slot === oldSlot ? { ...thisCode, rules: 18 } : thisCode);
+    const { group, payUpTo } = await startPaying({ codeOf });
+    oldSlot = 3;
+    for (const downSlot of [3, 0]) {
+      group.stopAll();
+      group.refuse = ({ to }) => to === downSlot;
+      expect(await payUpTo(33)).not.toContain(19);
+    }
+    oldSlot = 0;
+    group.stopAll();
+    expect(await payUpTo(34)).toEqual([19, 19, 19]);
+  });
+
+  it('waits until no member has ALLOW_ROLLBACK_TO, which then changes nothing', async () => {
+    const { group, payUpTo } = await startPaying();
+    const stages = [
+      [slots, 18],
+      [[1], 18],
+      [[3], 18],
+      [[], 19],
+      [slots, 19],
+    ] as [number[], number][];
+    for (const [at, [holders, rules]] of stages.entries()) {
+      group.overrides = (slot) => ({
+        settings: { ...defaultSettings, allowsRollback: holders.includes(slot) },
+      });
+      group.stopAll();
+      expect(await payUpTo(33 + at)).toEqual([rules, rules, rules]);
+    }
+  });
+
+  it('never happens in the registry', async () => {
+    const { fleet, run } = await start();
+    await run(fleet.request('PUT', '/admin/tenants/acme', {}));
+    const registry = fleet.group('_system');
+    const command = { op: { case: 'deleteRange', value: { key: bytes('unused') } } } as const;
+    for (let n = 0; n < 33; n += 1) {
+      const keyHash = new Uint8Array(16).fill(n);
+      const value = encodeCommand({
+        case: 'once',
+        value: { keyHash, requestHash: keyHash, command },
+      });
+      await run(registry.request(1, { case: 'command', value }, { operator: true }));
+    }
+    expect(machineAt(registry, 1).responses.total).toBeGreaterThan(32);
+    expect(machineAt(registry, 1).rulesVersion).toBeLessThan(18);
   });
 });
 

@@ -7,9 +7,6 @@
  * a client or router may still retry is never evicted to make room: the new command is refused
  * instead.
  *
- * A record's row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
- * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.
- *
  * Commands carry a timestamp from the router's clock, which only determines a record's age. With a
  * wrong clock, records may be evicted too early or too late, but all members still agree.
  */
@@ -21,11 +18,12 @@ import { onceKeptMs, onceRepeatedMs } from '../../api/limits.ts';
 import { compareBytes } from '../../api/util/bytes.ts';
 import { rootOnly } from '../access/needs.ts';
 import { reclaimRulesVersion } from '../common/rules-versions.ts';
-import { perSet, type SetSql } from '../common/table-sets.ts';
+import { liveValueBytes } from '../state/lookup.ts';
 import { failure } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';
+import type { OnceRecord } from '../storage/response-rows.ts';
 import type { CommandResult } from './result.ts';
-import type { CommandSpec } from './spec.ts';
+import type { CommandSpec, KeyOperation } from './spec.ts';
 import type { EntryBudget } from './write.ts';
 
 /** The length of the hash of an idempotency key or a request. */
@@ -40,42 +38,6 @@ const sweptMax = 16;
 /** The most records that one eviction for space removes. It also stops at an eighth of them. */
 const evictedForSpaceMax = 500;
 
-// Without the `+`, SQLite compiles the statement again at each call.
-const selectByKey = perSet(
-  ({ once }) => `
-  SELECT request, time, result FROM ${once} WHERE key = +? AND seq BETWEEN ? AND ?
-  ORDER BY seq DESC LIMIT 1`,
-);
-const selectOldest = perSet(
-  ({ once }) => `SELECT time FROM ${once} WHERE seq >= ? ORDER BY seq LIMIT ?`,
-);
-const selectFirstRow = perSet(({ once }) => `SELECT seq, time FROM ${once} ORDER BY seq LIMIT 1`);
-// The hashes and the index take at least 72 bytes.
-const selectBytes = perSet(
-  ({ once }) => `SELECT total(length(result) + 72),
-  total(iif(seq >= ? AND abs(time - ?) < ${onceRepeatedMs}, length(result) + 72, 0)) FROM ${once}`,
-);
-const findRecord = perSet(({ once }) => `SELECT 1 FROM ${once} WHERE seq = ?`);
-const insertRecord = perSet(({ once }) => `INSERT INTO ${once} VALUES (?, ?, ?, ?, ?)`);
-const selectPage = perSet(
-  ({ once }) => `
-  SELECT seq, key, request, time, result FROM ${once} WHERE seq BETWEEN ? AND ? ORDER BY seq LIMIT ?`,
-);
-const sweepRows = perSet(
-  ({ once }) => `
-  DELETE FROM ${once} WHERE seq IN (SELECT seq FROM ${once} WHERE seq < ? ORDER BY seq LIMIT ?)`,
-);
-
-export interface OnceRecord {
-  readonly seq: number;
-  readonly key: Uint8Array;
-  readonly request: Uint8Array;
-  /** Milliseconds since the epoch. */
-  readonly time: number;
-  /** An encoded OnceResult. */
-  readonly result: Uint8Array;
-}
-
 /**
  * `run` applies the inner command. The store that it receives limits the response to a size that
  * can be stored.
@@ -89,11 +51,10 @@ export function* applyOnce(
   const { command, keyHash, requestHash, timeMs } = once;
   if (!isWellFormed(once) || !command) return failure('NotCapable');
   const time = Number(timeMs);
-  const [request, storedAt, storedResult] = recordOf(store, keyHash);
-  if (request && time - (storedAt as number) <= onceKeptMs) {
-    if (compareBytes(request as Uint8Array, requestHash) !== 0)
-      return failure('IdempotencyMismatch');
-    return replayResult(storedResult as Uint8Array, entry);
+  const stored = recordOf(store, keyHash, time);
+  if (stored) {
+    if (compareBytes(stored.request, requestHash) !== 0) return failure('IdempotencyMismatch');
+    return replayResult(stored.result, entry);
   }
   if (isFull(store, time)) return failure('TooManyRequests');
   const { limits } = store;
@@ -109,12 +70,12 @@ export function* applyOnce(
  * Whether this command's result is stored. If it is, a retry changes nothing and needs no space.
  */
 export function hasStoredResult(store: Store, { keyHash, timeMs }: Once): boolean {
-  const [, storedAt] = recordOf(store, keyHash);
-  return storedAt !== undefined && Number(timeMs) - (storedAt as number) <= onceKeptMs;
+  return recordOf(store, keyHash, Number(timeMs)) !== null;
 }
 
-function recordOf({ sql, progress }: Store, keyHash: Uint8Array) {
-  return sql.first(selectByKey, keyHash, progress.onceFirst, progress.onceLast) ?? [];
+function recordOf({ responses }: Store, keyHash: Uint8Array, time: number): OnceRecord | null {
+  const record = responses.find(keyHash);
+  return record && time - record.time <= onceKeptMs ? record : null;
 }
 
 /** Whether the command has the form that Quorate's router creates. */
@@ -157,32 +118,28 @@ function replayResult(storedResult: Uint8Array, entry: EntryBudget): CommandResu
  * Whether the queue is full and its oldest command may still be retried. Evicting that record could
  * let the command take effect twice.
  */
-function isFull({ sql, progress, limits }: Store, time: number): boolean {
-  const { onceFirst, onceLast } = progress;
-  if (onceLast - onceFirst + 1 < limits.onceRecords) return false;
-  const [oldest] = sql.first(selectOldest, onceFirst, 1) ?? [];
-  return !isOlder(oldest as number, onceRepeatedMs, time);
+function isFull({ responses, limits }: Store, time: number): boolean {
+  return (
+    responses.count >= limits.onceRecords && !isOlder(responses.oldestTime, onceRepeatedMs, time)
+  );
 }
 
-function storeResult(store: Store, { key, request, time, result }: Omit<OnceRecord, 'seq'>): void {
-  const { sql, progress, limits } = store;
-  for (const [storedAt] of sql.all(selectOldest, progress.onceFirst, evictedMax)) {
-    const count = progress.onceLast - progress.onceFirst + 1;
-    if (count === 0) break;
-    if (count < limits.onceRecords && time - (storedAt as number) <= onceKeptMs) break;
+function storeResult(
+  { responses, progress, limits }: Store,
+  record: Omit<OnceRecord, 'seq'>,
+): void {
+  for (let evicted = 0; evicted < evictedMax && responses.count > 0; evicted += 1) {
+    if (responses.count < limits.onceRecords && record.time - responses.oldestTime <= onceKeptMs)
+      break;
     progress.onceFirst += 1;
   }
-  progress.onceLast += 1;
-  // An entry that is applied again must not write, because the storage may refuse that.
-  if (!sql.first(findRecord, progress.onceLast))
-    sql.runIdempotent(insertRecord, progress.onceLast, key, request, time, result);
+  responses.add(record);
 }
 
 /** Must be called in the transaction that saves the progress. `added` records were stored since the last one. */
-export function sweepResponses({ sql, progress, snapshots }: Store, added: number): void {
-  // An open snapshot may still have to read the removed records.
-  if (added > 0 && progress.onceFirst > 1 && !snapshots.isAnyOpen)
-    sql.runIdempotent(sweepRows, progress.onceFirst, added * sweptMax);
+export function saveResponses({ responses }: Store, added: number): void {
+  responses.save();
+  if (added > 0) responses.sweep(added * sweptMax);
 }
 
 /**
@@ -199,14 +156,14 @@ export const evictResponsesCommand: CommandSpec<'evictResponses'> = {
   operations: () => [],
   allowsIdempotencyKey: false,
   auditEvent: null,
-  apply({ sql, progress, snapshots }, { timeMs, ageMs }) {
+  apply({ sql, responses, progress }, { timeMs, ageMs }) {
     const first = progress.onceFirst;
-    const share = Math.ceil((progress.onceLast - first + 1) / 8);
-    for (const [storedAt] of sql.all(selectOldest, first, Math.min(share, evictedForSpaceMax))) {
-      if (!isOlder(storedAt as number, Number(ageMs), Number(timeMs))) break;
+    const end = first + Math.min(Math.ceil(responses.count / 8), evictedForSpaceMax);
+    while (progress.onceFirst < end && isOlder(responses.oldestTime, Number(ageMs), Number(timeMs)))
       progress.onceFirst += 1;
-    }
-    if (!snapshots.isAnyOpen) sql.run(sweepRows, progress.onceFirst, 2 * evictedForSpaceMax);
+    responses.sweep(2 * evictedForSpaceMax);
+    // A replay would miss the deleted rows, so the progress must be saved with them.
+    sql.writes += 1;
     return { ok: true, response: { case: 'expire', value: { count: progress.onceFirst - first } } };
   },
 };
@@ -225,12 +182,17 @@ export class StoredResponses {
     this.store = store;
   }
 
+  /** The number of records that were ever stored. */
+  get total(): number {
+    return this.store.progress.onceLast;
+  }
+
   /** The stored result that the command would have got at this time, if there is one. */
   resultOf({ keyHash, requestHash }: Once, time: number): CommandResult | null {
-    const [request, storedAt, result] = recordOf(this.store, keyHash);
-    if (!request || time - (storedAt as number) > onceKeptMs) return null;
-    const isSame = compareBytes(request as Uint8Array, requestHash) === 0;
-    return isSame ? decode(result as Uint8Array) : failure('IdempotencyMismatch');
+    const stored = recordOf(this.store, keyHash, time);
+    if (!stored) return null;
+    const isSame = compareBytes(stored.request, requestHash) === 0;
+    return isSame ? decode(stored.result) : failure('IdempotencyMismatch');
   }
 
   /**
@@ -238,42 +200,58 @@ export class StoredResponses {
    * and a command reaches the log within `onceRepeatedMs` of its time.
    */
   areCompleteSince(time: number): boolean {
-    const { sql, progress } = this.store;
+    const { responses, progress } = this.store;
     const { onceFirst, onceLast } = progress;
     if (onceFirst === 1) return true;
     if (onceFirst > onceLast) return false;
-    return Number(sql.first(selectOldest, onceFirst, 1)?.[0]) + onceRepeatedMs <= time;
+    return responses.oldestTime + onceRepeatedMs <= time;
   }
 
-  /** Whether an eviction would delete a row. That includes rows that were kept for a snapshot. */
+  /** Whether an eviction would remove a record, or a row that was kept for a snapshot. */
   hasOlderThan(ageMs: number, time: number): boolean {
-    const { sql, progress } = this.store;
+    const { responses, progress } = this.store;
     if (progress.onceLast === 0) return false;
-    const [seq, storedAt] = (sql.first(selectFirstRow) ?? []) as number[];
-    if (seq === undefined || storedAt === undefined) return false;
-    return seq < progress.onceFirst || isOlder(storedAt, ageMs, time);
+    return (
+      responses.hasEvictedRows ||
+      (responses.count > 0 && isOlder(responses.oldestTime, ageMs, time))
+    );
   }
 
   /** The bytes of the records that must stay for retries, and of the older ones. */
   bytes(time: number): { readonly recent: number; readonly older: number } {
-    const { sql, progress } = this.store;
+    const { responses, progress } = this.store;
     const state = `${progress.onceFirst}-${progress.onceLast} ${Math.floor(time / 1_000)}`;
     if (state === this.measured.state || progress.onceLast === 0) return this.measured;
-    const [all, recent] = sql.first(selectBytes, progress.onceFirst, time) as [number, number];
-    this.measured = { state, recent, older: all - recent };
+    this.measured = { state, ...responses.measure(time) };
     return this.measured;
   }
-}
 
-/** Returns up to `rowsMax` records from `seq` to `last`, in order. */
-export function oncePage(sql: SetSql, seq: number, last: number, rowsMax: number): OnceRecord[] {
-  return sql.all(selectPage, seq, last, rowsMax).map((row) => ({
-    seq: row[0] as number,
-    key: row[1] as Uint8Array,
-    request: row[2] as Uint8Array,
-    time: row[3] as number,
-    result: row[4] as Uint8Array,
-  }));
+  /** Whether the records alone take more than this many bytes. */
+  exceed(bytes: number, time: number): boolean {
+    const { responses, limits } = this.store;
+    if (responses.count * limits.onceReplyBytes <= bytes) return false;
+    const { recent, older } = this.bytes(time);
+    return recent + older > bytes;
+  }
+
+  /** Estimates the values in the response to these operations. A range counts as the largest response. */
+  valueBytesOf(operations: readonly KeyOperation[]): number {
+    const { store } = this;
+    const bytesMax = store.limits.onceReplyBytes;
+    let bytes = 0;
+    for (const { request } of operations) {
+      if (request.case === 'requestTxn') {
+        const branches = [request.value.success, request.value.failure];
+        bytes += Math.max(...branches.map((branch) => this.valueBytesOf(branch)));
+      } else if (request.case !== undefined) {
+        const { value } = request;
+        if ('prevKv' in value ? !value.prevKv : value.keysOnly || value.countOnly) continue;
+        const isRange = 'rangeEnd' in value && value.rangeEnd.length > 0;
+        bytes += isRange ? bytesMax : liveValueBytes(store, value.key, store.progress.revision);
+      }
+    }
+    return Math.min(bytes, bytesMax);
+  }
 }
 
 function encode(result: CommandResult): Uint8Array {

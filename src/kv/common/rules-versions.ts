@@ -5,7 +5,7 @@
  * Raise it when the same entry would have another effect or result. Released stores hold entries of
  * every version from 1 on, so each one stays.
  */
-export const currentRulesVersion = 18; // Must stay below 128, to fit into one byte.
+export const currentRulesVersion = 19; // Must stay below 128, to fit into one byte.
 
 /** The first rules with leases and idempotent commands. */
 export const leaseRulesVersion = 2;
@@ -80,3 +80,6 @@ export const reclaimRulesVersion = 18;
 
 /** Code that knows these rules replays transactions and idempotent commands after a restart. */
 export const replayRulesVersion = 18;
+
+/** Code that knows these rules packs stored responses. They change no result. */
+export const packedResponseRulesVersion = 19;

@@ -9,7 +9,6 @@
  * are attached to a lease. A tenant that never used auth adds nothing for it.
  */
 
-import { oncePage } from '../commands/once.ts';
 import type { Lease } from '../state/leases.ts';
 import type { RecordPosition } from '../state/records.ts';
 import type { Store } from '../state/store.ts';
@@ -65,13 +64,13 @@ function* addLeases(hash: Fnv64, { leases, limits }: Store): Generator<void, Pas
 /** The hash covers the order of the stored results, but not their sequence numbers. */
 function* addOnces(
   hash: Fnv64,
-  { sql, progress, limits }: Store,
+  { responses, progress, limits }: Store,
   first: number,
   last: number,
 ): Generator<void, Pass> {
   for (let seq = first; seq <= last; ) {
     if (progress.onceFirst > seq) return 'changed';
-    const page = oncePage(sql, seq, last, limits.pages.rowsMax);
+    const page = responses.page(seq, last, limits.pages.rowsMax);
     if (page[0]?.seq !== seq) throw new Error(`kv: answer ${seq} is missing`);
     for (const { key, request, time, result } of page) {
       hash.addText(`|once ${time} ${result.length} `);

@@ -15,7 +15,6 @@ import {
   type SnapshotVersion,
   SnapshotVersionSchema,
 } from '../../api/gen/snapshot_pb.js';
-import type { OnceRecord } from '../commands/once.ts';
 import { maxRevision } from '../common/position.ts';
 import {
   authRulesVersion,
@@ -28,6 +27,7 @@ import type { FixedLease } from '../state/fixed-leases.ts';
 import type { Lease } from '../state/leases.ts';
 import { kinds, notInBackups, type StateRecord } from '../state/records.ts';
 import type { LoadedVersion } from '../storage/loader.ts';
+import type { OnceRecord } from '../storage/response-rows.ts';
 import type { Progress } from '../storage/schema.ts';
 import type { Version } from '../storage/version.ts';
 

@@ -19,13 +19,13 @@ import {
   type SnapshotVersion,
   SnapshotVersionSchema,
 } from '../../api/gen/snapshot_pb.js';
-import { type OnceRecord, oncePage } from '../commands/once.ts';
 import { beginning, type Position } from '../common/position.ts';
 import { replacedLease } from '../state/ended-leases.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';
 import type { LeasePosition } from '../state/leases.ts';
 import type { RecordPosition, StateRecord } from '../state/records.ts';
 import type { Store } from '../state/store.ts';
+import type { OnceRecord } from '../storage/response-rows.ts';
 import {
   decodeHeader,
   encodeChunk,
@@ -245,7 +245,7 @@ export class SnapshotSource {
     const last = Number((this.header as SnapshotHeader).onceLast);
     const onces: OnceRecord[] = [];
     let bytesLeft = maxBytes;
-    for (const record of oncePage(this.store.sql, from, last, oncesPerChunkMax)) {
+    for (const record of this.store.responses.page(from, last, oncesPerChunkMax)) {
       bytesLeft -= record.result.length + onceOverheadBytes;
       if (bytesLeft < 0 && onces.length > 0) break;
       onces.push(record);

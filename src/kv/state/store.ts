@@ -31,6 +31,7 @@ import type { StoredLeases } from './leases.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
 import type { RecentVersions } from './recent-versions.ts';
 import type { Records } from './records.ts';
+import type { Responses } from './responses.ts';
 import type { Settings } from './settings.ts';
 
 /**
@@ -85,6 +86,7 @@ export interface Store {
   readonly fixed: FixedLeases;
   readonly attachments: Attachments;
   readonly records: Records;
+  readonly responses: Responses;
   readonly snapshots: OpenSnapshots;
   readonly auth: Auth;
   readonly alarms: Alarms;

@@ -8,7 +8,7 @@ export interface PackedLimits {
   readonly pagesWithValues: number;
   /** A page lists at most this many older versions of a key. */
   readonly olderMax: number;
-  /** Versions are appended to a history row until it reaches this size. */
+  /** Versions, or stored responses, are appended to a row until it reaches this size. */
   readonly historyRowBytesMax: number;
   /**
    * A count at an old revision reads up to this much of the later history, instead of reading all

@@ -13,7 +13,7 @@
  * version of each key shows which ones count.
  *
  * kv_once holds the results of commands that take effect once, numbered without gaps. Those from
- * once_first to once_last of kv_meta count (once.ts).
+ * once_first to once_last of kv_meta count (response-rows.ts).
  *
  * kv_record holds small records of many kinds, such as users and roles (records.ts). `since` is the
  * log index that wrote the row. From log index `gone` on the record does not exist; its row stays

@@ -24,7 +24,7 @@ import { LeaseKeeper } from '../leases/leases.ts';
 import type { CommandOrigin, LocalMember, ProposeOutcome, ReadOutcome } from '../local-member.ts';
 import type { Peers } from '../peers/peers.ts';
 import { Slowness } from '../peers/slowness.ts';
-import type { Versions } from '../peers/versions.ts';
+import { offeredVersions, type Versions } from '../peers/versions.ts';
 import type { Platform } from '../platform.ts';
 import { LocalReads } from '../queues/local-reads.ts';
 import { Proposals } from '../queues/proposals.ts';
@@ -161,8 +161,9 @@ export class RunningMember implements LocalMember {
       this,
       predecessor?.servedTo ?? this.core.lastIndex,
     );
-    this.versions = newVersions(code, birth);
-    this.messages = new Messages(this, platform, counters, code, this.storage, this.versions);
+    const offered = offeredVersions(code, platform);
+    this.versions = newVersions(offered, birth);
+    this.messages = new Messages(this, platform, counters, offered, this.storage, this.versions);
     this.peers = this.messages.peers;
     this.peers.expectsSilence = identity.plan.repairAt > 0;
     this.watches = new WatchHub(hubHost(this, platform), platform.sockets());

@@ -7,13 +7,26 @@
  * 15, and 0.3.0 rules 16.
  */
 import type { Envelope } from '../../api/gen/peer_pb.js';
-import { currentRulesVersion, migrationRulesVersion } from '../../kv/common/rules-versions.ts';
+import {
+  currentRulesVersion,
+  migrationRulesVersion,
+  packedResponseRulesVersion,
+} from '../../kv/common/rules-versions.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';
-import type { CodeVersion } from '../platform.ts';
+import type { CodeVersion, Platform } from '../platform.ts';
 
 /** Code that announces no version knows the first rules. */
 const firstRules = 1;
+
+/**
+ * The versions that a member announces and may adopt, so one member can hold back its whole group. It still
+ * applies and writes newer rules that the group already has.
+ */
+export function offeredVersions(code: CodeVersion, { settings }: Platform): CodeVersion {
+  if (!settings.allowsRollback) return code;
+  return { ...code, rules: Math.min(code.rules, packedResponseRulesVersion - 1) };
+}
 
 export class Versions {
   private readonly code: CodeVersion;

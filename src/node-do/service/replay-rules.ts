@@ -1,20 +1,23 @@
 /**
- * Adopts the rules under which transactions stay unsaved (docs/decisions/storage.md). That saves rows but
- * prevents a rollback, so only the transactions of rate limiters, `kvNamespace` and locks cause it, and
- * no request waits for it.
+ * Adopts the rules under which transactions and their responses stay unsaved (docs/decisions/storage.md). That saves
+ * rows but prevents a rollback, so only the transactions of rate limiters, `kvNamespace` and locks cause it, and
+ * the regular use of idempotent commands. No request waits for it.
  */
 import { fromBinary } from '@bufbuild/protobuf';
 import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { Increments } from '../../api/gen/increment_pb.js';
 import type { TxnResponse } from '../../api/gen/rpc_pb.js';
+import { systemTenant } from '../../api/member.ts';
 import { binaryString } from '../../api/util/intervals.ts';
-import { replayRulesVersion } from '../../kv/common/rules-versions.ts';
+import { packedResponseRulesVersion, replayRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 
 /** Healthy members reply sooner. */
 const waitMs = 1_000;
+/** A tenant that has stored fewer responses would save too little to give up a rollback. */
+const responsesMin = 32;
 
 export class ReplayRules {
   private readonly platform: Platform;
@@ -49,7 +52,19 @@ export class ReplayRules {
     if (lease && binaryString(key).endsWith(`/${lease.toString(16)}`)) this.adopt().catch(() => {});
   }
 
-  private async adopt(): Promise<void> {
+  /** Called when an idempotent command has been applied. */
+  adoptForResponse(): void {
+    const { member, platform } = this;
+    // Without the registry, an older version could serve no tenant.
+    if (this.isAdopting || platform.tenant === systemTenant) return;
+    const version = platform.settings.allowsRollback
+      ? replayRulesVersion
+      : packedResponseRulesVersion;
+    if (member.rules < version && member.machine.responses.total >= responsesMin)
+      this.adopt(version).catch(() => {});
+  }
+
+  private async adopt(version = replayRulesVersion): Promise<void> {
     const { member } = this;
     const deadline = this.platform.now() + waitMs;
     this.isAdopting = true;
@@ -57,7 +72,7 @@ export class ReplayRules {
     const isKnown =
       member.hasHeardAll || (await member.waitUntil(() => member.hasHeardAll, deadline));
     // The empty sweep puts the rules into the log, because this instance may get no further write.
-    if (isKnown && (await member.mayWriteRules(replayRulesVersion, deadline)))
+    if (isKnown && (await member.mayWriteRules(version, deadline)))
       await member.propose(encodeCommand({ case: 'expire', value: {} }), deadline + waitMs);
     this.isAdopting = false;
   }

@@ -14,13 +14,14 @@ import type { EtcdErrorName } from '../../api/errors.ts';
 import { mayWriteKeyTwice } from '../../api/etcd/checks.ts';
 import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
-import { leasesMax, maxVersionsPerEntry } from '../../api/limits.ts';
+import { leasesMax, maxOnceReplyBytes, maxVersionsPerEntry } from '../../api/limits.ts';
 import { tagOf } from '../../api/wire/encoded-fields.ts';
 import { tryDecode } from '../../api/wire/try-decode.ts';
 import { needsOfRevert } from '../../kv/access/needs.ts';
 import {
   bytesAdded,
   needsOfCommand,
+  operationsOf,
   refusedByAlarm,
   refusedBySettings,
 } from '../../kv/commands/table.ts';
@@ -40,6 +41,7 @@ import type { Platform } from '../platform.ts';
 import { sharedVersionsMax } from '../queues/proposals.ts';
 import { fitShare } from '../upkeep/history-policy.ts';
 import { quotaBytesOf } from '../upkeep/quota.ts';
+import { onceTag } from './windows.ts';
 
 /**
  * Estimated disk bytes per byte of a command: its log row and the rows of both tables, and their
@@ -94,7 +96,8 @@ export class WriteGate {
     if (command[0] === revertTag) return true;
     if (command[0] === authTag && this.member.rules < sizeLimitRulesVersion) return true;
     const kept = this.member.machine.keptValues(command).bytes;
-    return !this.hasRoomFor(bytesPerByte * command.length + kept + bytesPerCommand);
+    const response = command[0] === onceTag ? maxOnceReplyBytes : 0;
+    return !this.hasRoomFor(bytesPerByte * command.length + kept + response + bytesPerCommand);
   }
 
   /** Returns null if the command may be proposed. Otherwise it has not been proposed. */
@@ -117,8 +120,7 @@ export class WriteGate {
     if (outgrown) return outgrown;
     const kept = machine.keptValues(data).bytes;
     const added = bytesAdded(command) + kept;
-    const needsRoom = added > 0 && !machine.hasStoredResult(command);
-    const refused = needsRoom ? await this.makeRoom(added, deadline) : null;
+    const refused = await this.makeRoomFor(command, added, deadline);
     // An earlier attempt may have been applied during that wait.
     if (refused && !machine.hasStoredResult(command)) return refused;
     if (!refusedByAlarm(machine, command)) return null;
@@ -126,6 +128,24 @@ export class WriteGate {
     // was cleared before its request.
     const point = await this.member.readPoint(deadline);
     return point === 'ready' ? refusedByAlarm(machine, command) : point;
+  }
+
+  /** Makes room for the data that a command adds, and for its stored response. */
+  private async makeRoomFor(
+    command: Command,
+    added: number,
+    deadline: number,
+  ): Promise<GateRefusal | null> {
+    const { member, platform } = this;
+    const { responses } = member.machine;
+    if (member.machine.hasStoredResult(command)) return null;
+    const response = command.op.case === 'once' ? responses.valueBytesOf(operationsOf(command)) : 0;
+    if (added > 0) return this.makeRoom(added + response, deadline);
+    // A full tenant must accept deletes, so they are refused only if large responses alone would exceed the quota.
+    if (response <= bytesPerCommand) return null;
+    if (!responses.exceed(quotaBytesOf(member, platform) - response, platform.wallTime()))
+      return null;
+    return (await this.reclaimer.makeRoom(response, deadline)) === 'held' ? this.whileHeld() : null;
   }
 
   /** Resolves to null if the bytes fit, or if the alarm is raised because they don't. */

@@ -127,6 +127,7 @@ export class WriteService {
       this.member.tokenUse.changed(response.value.result.value);
     if (response && increments) this.replayRules.adoptFor(increments);
     if (response?.case === 'txn') this.replayRules.adoptForLock(command, response.value);
+    if (response && command[0] === onceTag) this.replayRules.adoptForResponse();
     const isCompacted = response?.case === 'compact';
     // An open snapshot retains compacted rows, so an idle compactor does not mean that they are
     // gone.

@@ -1,0 +1,301 @@
+/**
+ * Stores the queue of idempotent commands' results. commands/once.ts decides what is added and evicted.
+ *
+ * From rules 19 on, a record stays in memory until the progress is saved, and then joins a packed row. Older
+ * rules and received snapshots write plain rows, which therefore precede all packed ones.
+ *
+ * A plain row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
+ * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.
+ */
+import { onceRepeatedMs } from '../../api/limits.ts';
+import { CacheAccount } from '../../api/memory/account.ts';
+import { bytesEqual } from '../../api/util/bytes.ts';
+import { packedResponseRulesVersion } from '../common/rules-versions.ts';
+import { perSet, type SetSql } from '../common/table-sets.ts';
+import { ByteWriter, DamagedRow } from '../storage/bytes.ts';
+import type { PackedLimits } from '../storage/limits.ts';
+import {
+  decodeIndex,
+  encodeIndex,
+  fingerprintOf,
+  type OnceRecord,
+  packedKey,
+  packedOverheadBytes,
+  type ResponseIndex,
+  recordsOf,
+  writeRecord,
+} from '../storage/response-rows.ts';
+import type { Progress } from '../storage/schema.ts';
+import type { OpenSnapshots } from './open-snapshots.ts';
+
+/** The memory budget cannot reclaim unsaved records, so they are saved at this size. */
+const unsavedBytesMax = 64 * 1_024;
+/** The memory of an unsaved record's objects. */
+const objectBytes = 600;
+
+// Without the `+`, SQLite compiles the statement again at each call.
+const selectByKey = perSet(
+  ({ once }) => `
+  SELECT * FROM ${once} WHERE key = +? AND seq BETWEEN ? AND ? ORDER BY seq DESC LIMIT 1`,
+);
+/** Selects from the row that has a given record. */
+const selectOfRecord = (columns: string) =>
+  perSet(({ once }) => `SELECT ${columns} FROM ${once} WHERE seq <= ? ORDER BY seq DESC LIMIT 1`);
+const selectRow = selectOfRecord('*');
+const selectSeq = selectOfRecord('seq');
+const selectIndex = selectOfRecord('key, request');
+const selectRows = perSet(
+  ({ once }) => `SELECT * FROM ${once} WHERE seq BETWEEN ? AND ? ORDER BY seq`,
+);
+// The key and its index entry take about 56 bytes.
+const rowBytes = 'length(request) + length(result) + 56';
+const selectBytes = perSet(
+  ({ once }) => `SELECT total(${rowBytes}),
+  total(iif(seq >= ? AND abs(time - ?) < ${onceRepeatedMs}, ${rowBytes}, 0)) FROM ${once}`,
+);
+const insertRow = perSet(({ once }) => `INSERT INTO ${once} VALUES (?, ?, ?, ?, ?)`);
+const updateRow = perSet(
+  ({ once }) => `UPDATE ${once} SET request = ?, time = ?, result = ? WHERE seq = ?`,
+);
+const deleteRows = perSet(
+  ({ once }) => `
+  DELETE FROM ${once} WHERE seq IN (SELECT seq FROM ${once} WHERE seq < ? ORDER BY seq LIMIT ?)`,
+);
+
+export class Responses {
+  /** The size that the unsaved records will have in rows. */
+  unsavedBytes = 0;
+  private readonly sql: SetSql;
+  private readonly progress: Progress;
+  private readonly snapshots: OpenSnapshots;
+  private readonly limits: PackedLimits;
+  private readonly account = new CacheAccount(this);
+  private unsaved: OnceRecord[] = [];
+  /** Covers the live records in packed rows. It is loaded on demand, and the memory budget may drop it at any time. */
+  private cachedIndex: ResponseIndex | null = null;
+  /** The times of some records from `first` on, so that not every command reads the oldest row. */
+  private oldest = { first: 0, times: [] as number[] };
+
+  constructor(sql: SetSql, progress: Progress, snapshots: OpenSnapshots, limits: PackedLimits) {
+    this.sql = sql;
+    this.progress = progress;
+    this.snapshots = snapshots;
+    this.limits = limits;
+  }
+
+  get count(): number {
+    return this.progress.onceLast - this.progress.onceFirst + 1;
+  }
+
+  /** The time of the next record to be evicted. The queue must not be empty. */
+  get oldestTime(): number {
+    const { onceFirst } = this.progress;
+    if (onceFirst >= this.oldest.first + this.oldest.times.length)
+      this.oldest = {
+        first: onceFirst,
+        times: this.recordsFrom(onceFirst).map(({ time }) => time),
+      };
+    return this.oldest.times[onceFirst - this.oldest.first] as number;
+  }
+
+  /** Returns the newest record with this key, unless it was evicted. */
+  find(key: Uint8Array): OnceRecord | undefined {
+    const record = this.unsaved.findLast((one) => bytesEqual(one.key, key)) ?? this.findInRows(key);
+    return record && record.seq >= this.progress.onceFirst ? record : undefined;
+  }
+
+  /** Returns up to `countMax` records from `first` to `last`, including evicted ones that a snapshot still sees. */
+  page(first: number, last: number, countMax: number): OnceRecord[] {
+    const end = Math.min(last, first + countMax - 1);
+    const saved = this.sql.all(selectRows, this.rowOf(first), end).flatMap(recordsOf);
+    return [...saved, ...this.unsaved].filter(({ seq }) => seq >= first && seq <= end);
+  }
+
+  add({ key, request, time, result }: Omit<OnceRecord, 'seq'>): void {
+    this.progress.onceLast += 1;
+    const seq = this.progress.onceLast;
+    if (!this.isPacking) {
+      // An entry that is applied again must not write, because the storage may refuse that.
+      if (this.rowOf(seq) !== seq)
+        this.sql.runIdempotent(insertRow, seq, key, request, time, result);
+      return;
+    }
+    // The hashes are views of the log entry, which may be large.
+    this.unsaved.push({
+      seq,
+      key: new Uint8Array(key),
+      request: new Uint8Array(request),
+      time,
+      result,
+    });
+    this.unsavedBytes += result.length + packedOverheadBytes;
+    this.account.set(this.memoryBytes);
+  }
+
+  get isSavingDue(): boolean {
+    return this.unsaved.length >= this.limits.unsavedMax || this.unsavedBytes >= unsavedBytesMax;
+  }
+
+  /** Must be called in the transaction that saves the progress. */
+  save(): void {
+    if (this.unsaved.length === 0) return;
+    const index = this.indexWithUnsaved();
+    this.writeUnsaved(index);
+    this.reset(index);
+  }
+
+  /** Deletes rows that have only evicted records. The same transaction must save the progress. */
+  sweep(rowsMax: number): void {
+    // An open snapshot may still have to read them.
+    if (this.progress.onceFirst > 1 && !this.snapshots.isAnyOpen)
+      this.sql.runIdempotent(deleteRows, this.firstLiveRow, rowsMax);
+  }
+
+  get hasEvictedRows(): boolean {
+    return this.rowOf(this.firstLiveRow - 1) > 0;
+  }
+
+  /** The bytes that must stay for retries at this time, and the rest. A row stays as long as its last record. */
+  measure(time: number): { readonly recent: number; readonly older: number } {
+    const [all, inRows] = this.sql.first(selectBytes, this.firstLiveRow, time) as [number, number];
+    let recent = inRows;
+    for (const record of this.unsaved)
+      if (Math.abs(record.time - time) < onceRepeatedMs)
+        recent += record.result.length + packedOverheadBytes;
+    return { recent, older: all + this.unsavedBytes - recent };
+  }
+
+  onSnapshotInstalled(): void {
+    this.oldest = { first: 0, times: [] };
+    this.reset(null);
+  }
+
+  shrink(): number {
+    this.cachedIndex = null;
+    return this.memoryBytes;
+  }
+
+  private get isPacking(): boolean {
+    return this.progress.rulesVersion >= packedResponseRulesVersion;
+  }
+
+  private get lastInRows(): number {
+    return this.progress.onceLast - this.unsaved.length;
+  }
+
+  private get firstLiveRow(): number {
+    const { onceFirst } = this.progress;
+    return this.isPacking && onceFirst <= this.lastInRows ? this.rowOf(onceFirst) : onceFirst;
+  }
+
+  private get memoryBytes(): number {
+    const indexBytes = this.cachedIndex?.fingerprints.buffer.byteLength ?? 0;
+    return indexBytes + this.unsavedBytes + this.unsaved.length * objectBytes;
+  }
+
+  private reset(index: ResponseIndex | null): void {
+    this.unsaved = [];
+    this.unsavedBytes = 0;
+    this.cachedIndex = index;
+    this.account.set(this.memoryBytes);
+  }
+
+  /** The `seq` of the last row that begins at or before this record, or 0 if there is none. */
+  private rowOf(seq: number): number {
+    return Number(this.sql.first(selectSeq, seq)?.[0] ?? 0);
+  }
+
+  /** Returns this record, and those that are stored with it and follow it. */
+  private recordsFrom(seq: number): [OnceRecord, ...OnceRecord[]] {
+    const row = seq <= this.lastInRows && this.sql.first(selectRow, seq);
+    const [record, ...later] = (row ? recordsOf(row) : this.unsaved).filter(
+      (one) => one.seq >= seq,
+    );
+    if (record?.seq !== seq) throw new DamagedRow(`kv: response ${seq} is missing`);
+    return [record, ...later];
+  }
+
+  private findInRows(key: Uint8Array): OnceRecord | undefined {
+    const { onceFirst, onceLast } = this.progress;
+    if (this.isPacking) {
+      const { first, fingerprints } = this.index();
+      const wanted = fingerprintOf(key);
+      for (let end = fingerprints.length; end > 0; ) {
+        end = fingerprints.lastIndexOf(wanted, end - 1);
+        if (end < 0 || first + end < onceFirst) break;
+        const [record] = this.recordsFrom(first + end);
+        if (bytesEqual(record.key, key)) return record;
+      }
+      if (first <= onceFirst) return undefined;
+    }
+    const row = this.sql.first(selectByKey, key, onceFirst, onceLast);
+    return row && recordsOf(row)[0];
+  }
+
+  private index(): ResponseIndex {
+    const index = this.cachedIndex ?? this.loadIndex();
+    this.cachedIndex = index;
+    this.account.isUsed = true;
+    this.account.set(this.memoryBytes);
+    return index;
+  }
+
+  private loadIndex(): ResponseIndex {
+    const parts: ResponseIndex[] = [];
+    let first = this.lastInRows + 1;
+    while (first > this.progress.onceFirst) {
+      const [key, data] = (this.sql.first(selectIndex, first - 1) ?? []) as Uint8Array[];
+      if (!data || !bytesEqual(key, packedKey)) break;
+      const part = decodeIndex(data, first - 1);
+      parts.push(part);
+      first = part.first;
+    }
+    const fingerprints = new Int32Array(this.lastInRows + 1 - first);
+    for (const part of parts) fingerprints.set(part.fingerprints, part.first - first);
+    return { first, fingerprints };
+  }
+
+  /** Also drops the saved records that were evicted. */
+  private indexWithUnsaved(): ResponseIndex {
+    const { onceFirst, onceLast } = this.progress;
+    const index = this.index();
+    const kept = index.fingerprints.subarray(Math.max(0, onceFirst - index.first));
+    const fingerprints = new Int32Array(kept.length + this.unsaved.length);
+    fingerprints.set(kept);
+    fingerprints.set(
+      this.unsaved.map(({ key }) => fingerprintOf(key)),
+      kept.length,
+    );
+    return { first: onceLast + 1 - fingerprints.length, fingerprints };
+  }
+
+  /** Fills the last packed row, and then new ones. */
+  private writeUnsaved(index: ResponseIndex): void {
+    const { sql, unsaved, lastInRows } = this;
+    const writer = new ByteWriter();
+    let first = lastInRows + 1;
+    // The index reaches into the last row only if that is packed and has a live record.
+    const lastRow = index.first < first && sql.first(selectRow, lastInRows);
+    if (lastRow) {
+      first = lastRow[0] as number;
+      writer.raw(lastRow[4] as Uint8Array);
+    }
+    const endRow = (last: number) => {
+      const data = writer.take();
+      const added = unsaved[last - lastInRows - 1];
+      if (added) {
+        const columns = [encodeIndex(index, first, last), added.time, data];
+        if (first <= lastInRows) sql.runIdempotent(updateRow, ...columns, first);
+        else sql.runIdempotent(insertRow, first, packedKey, ...columns);
+      }
+      first = last + 1;
+    };
+    for (const record of unsaved) {
+      const bytes = writer.length + (record.seq - first) * Int32Array.BYTES_PER_ELEMENT;
+      if (bytes + record.result.length + packedOverheadBytes > this.limits.historyRowBytesMax)
+        endRow(record.seq - 1);
+      writeRecord(writer, record);
+    }
+    endRow(this.progress.onceLast);
+  }
+}
