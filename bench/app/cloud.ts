@@ -68,10 +68,14 @@ export class Cloud {
     };
   }
 
-  /** The totals of all objects so far. */
+  /** The totals of all objects so far, including the deletes that their writes will cause. */
   readUsage(): Usage {
-    for (const object of this.objects.values()) object.updateBill();
-    return { ...this.usage };
+    let deletes = 0;
+    for (const object of this.objects.values()) {
+      object.updateBill();
+      deletes += object.sql.pendingDeletes;
+    }
+    return { ...this.usage, rowsWritten: this.usage.rowsWritten + deletes };
   }
 
   /** Frees the databases. */

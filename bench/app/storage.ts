@@ -3,9 +3,14 @@ import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlit
 
 interface Query {
   readonly statement: StatementSync;
-  /** 0 for a read. A write is billed for the table's row, and for one in each full index. */
+  /** 0 for a read. A write is billed for the table's row, and for each index entry that it inserts. */
   readonly rowsPerChange: number;
 }
+
+/** The primary key of a table without row IDs is the table itself. */
+const selectIndexColumns = `SELECT list.name, partial, info.name AS field
+  FROM pragma_index_list(?) list, pragma_index_info(list.name) info
+  WHERE origin != 'pk' OR NOT (SELECT wr FROM pragma_table_list(?))`;
 
 export class EmulatedSql {
   private readonly database = new DatabaseSync(':memory:');
@@ -32,6 +37,16 @@ export class EmulatedSql {
     return Number(this.exec(query).raw().next().value?.[0]);
   }
 
+  /** The rows of stored responses and of the log. Later writes delete them, usually after a measurement has ended. */
+  get pendingDeletes(): number {
+    const query =
+      "SELECT name FROM sqlite_master WHERE name IN ('kv_once', 'kv_once_1', 'raft_log')";
+    let rows = 0;
+    for (const { name } of this.database.prepare(query).all())
+      rows += Number(this.database.prepare(`SELECT count(*) AS n FROM ${name}`).get()?.n);
+    return rows;
+  }
+
   transaction<T>(work: () => T): T {
     this.database.exec('SAVEPOINT work');
     try {
@@ -54,10 +69,20 @@ export class EmulatedSql {
     const table = /\b(?:INTO|UPDATE|DELETE FROM)\s+(\w+)/.exec(text)?.[1];
     // Each write returns its last row ID, and Node.js throws if that is not a safe integer.
     if (table) statement.setReadBigInts(true);
-    const indexes = "SELECT 1 FROM pragma_index_list(?) WHERE origin != 'pk' AND NOT partial";
-    const rowsPerChange = table ? 1 + this.database.prepare(indexes).all(table).length : 0;
+    const rowsPerChange = table ? 1 + this.indexesWritten(text, table) : 0;
     const query = { statement, rowsPerChange };
     this.queries.set(text, query);
     return query;
+  }
+
+  /** Deleting an index entry is free. Quorate's partial indexes get entries only through updates. */
+  private indexesWritten(text: string, table: string): number {
+    if (/\bDELETE FROM\b/.test(text)) return 0;
+    const assigned = /^\s*UPDATE\b(.*?)(\bWHERE\b|$)/s.exec(text)?.[1]?.match(/\w+(?= =)/g);
+    const written = this.database
+      .prepare(selectIndexColumns)
+      .all(table, table)
+      .filter(({ field, partial }) => (assigned ? assigned.includes(String(field)) : !partial));
+    return new Set(written.map(({ name }) => name)).size;
   }
 }

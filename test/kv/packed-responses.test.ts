@@ -173,10 +173,10 @@ describe('packed responses', () => {
     const machine = new Machine(rowsOf(rowBytes));
     const commands = range(2_200).map((n) => once(n));
     for (let at = 0; at < commands.length; at += 50) machine.apply(...commands.slice(at, at + 50));
-    const { rowsRead } = machine.sql.counters;
     machine.reopen();
+    const { rowsRead } = machine.sql.counters;
     machine.apply(once(0));
-    expect(machine.sql.counters.rowsRead - rowsRead).toBeLessThan(80);
+    expect(machine.sql.counters.rowsRead - rowsRead).toBeLessThan(40);
     machine.apply(...commands);
     expect(machine.machine.revision).toBe(1 + commands.length);
   });

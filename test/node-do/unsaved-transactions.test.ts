@@ -226,7 +226,7 @@ describe('adopting rules 19', () => {
       [slots, 19],
     ] as [number[], number][];
     for (const [at, [holders, rules]] of stages.entries()) {
-      group.overrides = (slot) => ({
+      group.overrides = ({ slot }) => ({
         settings: { ...defaultSettings, allowsRollback: holders.includes(slot) },
       });
       group.stopAll();

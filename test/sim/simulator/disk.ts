@@ -13,6 +13,7 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { memberId } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
 import { NodeSql } from '../../support/node-sql.ts';
+import { hasPackedResponses } from '../../support/packed-responses.ts';
 import { rewriteAsRows } from '../../support/stored-versions.ts';
 
 export interface Backup {
@@ -40,6 +41,10 @@ export class Disk {
   run(query: string, bindings: SqlValue[]): void {
     this.begin();
     this.sql.run(query, ...bindings);
+  }
+
+  get hasPackedResponses(): boolean {
+    return hasPackedResponses(this.sql);
   }
 
   get reader(): Pick<Sql, 'all' | 'first'> {

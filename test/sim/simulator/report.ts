@@ -16,6 +16,7 @@ const expected = [
     (read) => `answered: ${read}`,
   ),
   'writes with a key',
+  'packed responses',
   'watch: events',
   'watch: compacted',
   'quiet while storages refuse writes',

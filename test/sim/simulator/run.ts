@@ -35,6 +35,8 @@ export function runPlan(plan: Plan, traced = false): Outcome {
   running = simulation;
   try {
     if (simulation.runFaultPhase()) recover(simulation);
+    if ([...simulation.slots.values()].some(({ disk }) => disk.hasPackedResponses))
+      simulation.count('packed responses');
   } catch (error) {
     simulation.fail(`the simulator threw: ${error instanceof Error ? error.stack : String(error)}`);
   } finally {

@@ -12,6 +12,7 @@ import {
   type Item,
   QuorateError,
 } from '../../../../src/client/index.ts';
+import { hasPackedResponses } from '../../../support/packed-responses.ts';
 import { minute } from '../../disaster.ts';
 import { evictResponses } from '../../evictions.ts';
 import { faults } from '../faults.ts';
@@ -88,6 +89,9 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
   const data = items.filter(({ key }) => !key.startsWith(receipts));
   const steps = [listStep('', 'z', undefined, data)];
   const audit = { name: 'the final list', steps, invoked, completed: run.ledger.now() };
+  const group = fleet.group(name);
+  if ([...group.running].some(({ slot }) => hasPackedResponses(group.sql(slot))))
+    run.events.add('packed responses');
   const byKey = new Map(items.map((item) => [item.key, item]));
   checkHistory([
     ...recorded.map((one) => settled(run, one, byKey.get(receipts + one.name))),

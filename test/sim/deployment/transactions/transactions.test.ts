@@ -18,7 +18,7 @@ test('simulated transactions are strictly serializable', {
   const required = [
     ...['committed', 'read', 'counter-limit', 'txn-conflict', 'read at a follower'],
     ...['restart: changed', 'restart: compacted', 'restart: expired'],
-    ...['precondition-failed', 'late resend ok', 'resend-too-late'],
+    ...['precondition-failed', 'late resend ok', 'resend-too-late', 'packed responses'],
   ];
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });
