@@ -149,6 +149,14 @@ const table: readonly (readonly [name: string, key: keyof Config, rows: Row[]])[
     ],
   ],
   [
+    'ALLOW_ROLLBACK_TO',
+    'allowsRollback',
+    [
+      [true, ['0.7.0'], ['0.7', 'true']],
+      [false, unset],
+    ],
+  ],
+  [
     'REGISTRY_REPLICAS',
     'registryReplicas',
     [
