@@ -61,19 +61,16 @@ function takeSnapshot({ machine }: Machine): unknown[] {
   return chunks;
 }
 
-function compareRules(seed: number): void {
+function compareRules(seed: number, onceRecords: number, rowBytes: number): void {
   const random = new Random(seed);
-  const limits = {
-    onceRecords: random.pick([3, 20, 100]),
-    ...rowsOf(random.pick([8, 400, 8_000])),
-  };
+  const limits = { onceRecords, ...rowsOf(rowBytes) };
   const [plain, leader, member] = [
     new Machine(limits),
     new Machine(limits),
     new MemberMachine(limits),
   ];
   const adoptedAt = random.integer(0, 30);
-  const names = [...colliding, ...range(2 * limits.onceRecords)];
+  const names = [...colliding, ...range(2 * onceRecords)];
   let time = start;
   const command = () => {
     const name = random.pick(names);
@@ -119,8 +116,15 @@ function compareRules(seed: number): void {
 test('rules 18 and 19 give the same results, hashes and snapshots', {
   tags: ['long', 'scaled'],
 }, () => {
-  for (let seed = testSeed; seed < testSeed + scaled(8); seed += 1)
-    expect(() => compareRules(seed), `seed ${seed}`).not.toThrow();
+  const sizes = [
+    [3, 8_000],
+    [20, 400],
+    [100, 8],
+    [100, 8_000],
+  ] as const;
+  for (let seed = testSeed; seed < testSeed + scaled(3); seed += 1)
+    for (const [records, rowBytes] of sizes)
+      expect(() => compareRules(seed, records, rowBytes), `seed ${seed}`).not.toThrow();
 });
 
 describe('packed responses', () => {
