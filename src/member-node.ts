@@ -9,7 +9,7 @@ import { configOf, withConfig } from './api/config.ts';
 import { hintsAround } from './api/location-hints.ts';
 import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from './api/member.ts';
 import { platform } from './api/tracing/spans.ts';
-import type { CountedUse, TenantUsage } from './api/usage.ts';
+import type { MemberReport } from './api/usage.ts';
 import { isSoleVotersClockWrong } from './control/agreed-time.ts';
 import { scheduleBackups, warnOfLostData } from './control/backups/round.ts';
 import type { ControlEnv } from './control/env.ts';
@@ -20,7 +20,6 @@ import { requestRebalance, storeNodeList } from './control/nodes/change.ts';
 import { discoverLocalTenants } from './control/nodes/discovery.ts';
 import { checkFounding } from './control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './control/runner.ts';
-import { reportUse } from './control/usage/daily.ts';
 import { reportUsage } from './control/usage/reports.ts';
 import { RaftNodeBase } from './node-do/raft-node.ts';
 
@@ -49,11 +48,14 @@ export class RaftNode extends RaftNodeBase {
   protected override onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
     const env = this.controlEnv();
     void storeNodeList(env).then(() => growBuiltInGroups(env, tenant));
-    void scheduleBackups(env);
+    const { isSelfHosted, reportsDaily } = configOf(env);
+    const isBuiltIn = tenant === systemTenant || isDefaultId(tenant);
+    // This reads the registry once in each isolate, which on Cloudflare may be whenever a member wakes.
+    if (isBuiltIn || isSelfHosted || !reportsDaily) void scheduleBackups(env);
     void discoverLocalTenants(env);
     if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);
     // On Cloudflare each member may have its own isolate, so only these tenants log the warning.
-    if (tenant === systemTenant || isDefaultId(tenant)) void warnOfLostData(env);
+    if (isBuiltIn) void warnOfLostData(env);
     void recordLocalTenant(env, tenant).then((isNew) =>
       isNew ? requestRebalance(env) : undefined,
     );
@@ -71,8 +73,8 @@ export class RaftNode extends RaftNodeBase {
     return runDueJobs(this.controlEnv(), this.runningJobs);
   }
 
-  protected override reportUsage(usage: TenantUsage): Promise<boolean> {
-    return reportUsage(this.controlEnv(), usage).then(() => true);
+  protected override reportUsage(report: MemberReport): Promise<boolean> {
+    return reportUsage(this.controlEnv(), report).then(() => true);
   }
 
   protected override reportUnresponsiveVoter(
@@ -81,9 +83,5 @@ export class RaftNode extends RaftNodeBase {
     isDamaged: boolean,
   ): Promise<void> {
     return watchVoters(this.controlEnv(), tenant, name, isDamaged);
-  }
-
-  protected override reportUse(use: CountedUse): Promise<boolean> {
-    return reportUse(this.controlEnv(), use).then(() => true);
   }
 }

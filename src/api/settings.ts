@@ -171,6 +171,7 @@ const plain = {
     (text) => (isDays(text) ? +text : 7),
     syntax('0 to 365', isDays, json),
   ),
+  reportsDaily: setting('USAGE_REPORTS', (text) => text === 'daily', oneOf('continuous', 'daily')),
   /** The default is etcd's. */
   quotaBytes: setting('QUOTA_BYTES', (text) => Math.min(count(text) || 2 ** 31, maxQuotaBytes), {
     ...json,

@@ -67,6 +67,12 @@ export interface CountedUse extends Pick<TenantUsage, 'id' | 'name' | 'bytes'> {
   readonly days: readonly CountedDay[];
 }
 
+/** A member's one kind of message to the registry. It has the tenant's state, the member's counters, or both. */
+export type MemberReport = (CountedUse | (TenantUsage & Partial<CountedUse>)) & {
+  /** The report is only a reminder, and is not needed if the leader in this slot has just reported. */
+  readonly unlessReportedBy?: number;
+};
+
 export const usageEveryMs = 3_600_000;
 /** A smaller relative change is stored only with the hourly report. */
 const changeMin = 0.1;

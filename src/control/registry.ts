@@ -207,15 +207,30 @@ export async function readFirstOf(
   context: ControlContext,
   keys: readonly string[],
 ): Promise<Row | null> {
+  return (await readEach(context, keys))[0] ?? null;
+}
+
+export type RowReader = (key: string) => Promise<Row | null>;
+
+/** Reads these keys in one request. The returned function reads any other key when it is called. */
+export async function readAhead(
+  context: ControlContext,
+  keys: readonly string[],
+): Promise<RowReader> {
+  const rows = await readEach(context, keys);
+  return async (key) =>
+    keys.includes(key) ? (rows.find((row) => row.key === key) ?? null) : readRow(context, key);
+}
+
+async function readEach(context: ControlContext, keys: readonly string[]): Promise<Row[]> {
   const success = keys.map((key) => ({
     request: { case: 'requestRange' as const, value: { key: encoder.encode(key) } },
   }));
   const reply = await readRegistry(context, prepareTxn(create(TxnRequestSchema, { success })));
-  if (reply === null) return null;
-  const [found] = fromBinary(TxnResponseSchema, reply).responses.flatMap(({ response }) =>
-    response.case === 'responseRange' ? response.value.kvs : [],
+  if (reply === null) return [];
+  return fromBinary(TxnResponseSchema, reply).responses.flatMap(({ response }) =>
+    response.case === 'responseRange' ? response.value.kvs.map(rowOf) : [],
   );
-  return found ? rowOf(found) : null;
 }
 
 /**

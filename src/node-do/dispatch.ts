@@ -64,6 +64,8 @@ export class Dispatcher {
         return replyResponse(await slot.onRestore(await messageIn(request)), request);
       case memberPaths.status:
         return this.status(request.headers);
+      case memberPaths.reportedAt:
+        return Response.json(slot.reportedAtMs);
       default:
         return unknownPathResponse();
     }

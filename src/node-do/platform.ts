@@ -12,7 +12,7 @@ import { protocolVersion } from '../api/limits.ts';
 import type { LocationHint } from '../api/location-hints.ts';
 import type { FoundingVerdict } from '../api/member.ts';
 import type { Span } from '../api/tracing/spans.ts';
-import type { CountedUse, TenantUsage } from '../api/usage.ts';
+import type { MemberReport } from '../api/usage.ts';
 import { currentRulesVersion } from '../kv/common/rules-versions.ts';
 import type { Sql } from '../kv/common/sql.ts';
 import type { Configuration } from '../raft/types.ts';
@@ -119,10 +119,8 @@ export interface Reports {
   onMemberStart(members: Configuration): void;
   /** Runs the control plane's due jobs (upkeep/due-jobs.ts). */
   runJobs(): void;
-  /** Reports size and health (upkeep/usage.ts), and resolves to false if that failed. Null without a registry. */
-  readonly reportUsage: ((usage: TenantUsage) => Promise<boolean>) | null;
-  /** Like `reportUsage`, for the metered use (upkeep/meter.ts). */
-  readonly reportUse: ((use: CountedUse) => Promise<boolean>) | null;
+  /** Sends a report (upkeep/usage.ts), and resolves to false if that failed. Null without a registry. */
+  readonly reportUsage: ((report: MemberReport) => Promise<boolean>) | null;
   /** Whether scheduled backups are configured. They depend on the reports. */
   readonly isBackedUp: boolean;
   /**

@@ -3,7 +3,12 @@ import { type Config, configOf } from '../api/config.ts';
 
 export type MemberSettings = Pick<
   Config,
-  'quotaBytes' | 'autoCompaction' | 'servingSince' | 'readLeaseRenewalMs' | 'allowsRollback'
+  | 'quotaBytes'
+  | 'autoCompaction'
+  | 'servingSince'
+  | 'readLeaseRenewalMs'
+  | 'reportsDaily'
+  | 'allowsRollback'
 >;
 
 export const defaultSettings: MemberSettings = configOf();

@@ -86,6 +86,14 @@ const table: readonly (readonly [name: string, key: keyof Config, rows: Row[]])[
     ],
   ],
   [
+    'USAGE_REPORTS',
+    'reportsDaily',
+    [
+      [true, ['daily']],
+      [false, [...unset, 'continuous'], ['weekly']],
+    ],
+  ],
+  [
     'QUOTA_BYTES',
     'quotaBytes',
     [

@@ -2,7 +2,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import type { CountedDay } from '../../src/api/usage.ts';
 import { dayMs } from '../../src/api/util/parse-time.ts';
-import { reportUse } from '../../src/control/usage/daily.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -19,7 +19,7 @@ const counted = (day: number, requests: number, instance = 'a'): CountedDay => (
 });
 const report = (name: string, ...days: CountedDay[]) =>
   fleet.run(
-    reportUse(fleet.fake.env, { id: name, name, bytes: 1_000 * (days[0]?.requests ?? 0), days }),
+    reportUsage(fleet.fake.env, { id: name, name, bytes: 1_000 * (days[0]?.requests ?? 0), days }),
   );
 const billed = async (query = '') => {
   const { items } = (await send('GET', `/admin/usage${query}`)).json;

@@ -1,7 +1,6 @@
 // @module-tag long
 /** The cost that a record adds to `default` without backups, at the prices in docs/reference/costs.md. */
 import { afterEach, expect, test } from 'vitest';
-import { reportUse } from '../../src/control/usage/daily.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { restoreClock } from '../support/real-clock.ts';
 
@@ -16,13 +15,10 @@ const stepMs = 100;
 async function costOf(method: string, gapMs: number, count: number, reports: boolean) {
   const fleet = new Fleet(1);
   fleet.reportsUsage = reports;
+  fleet.countsUsage = reports;
   fleet.latencyMs = (from) => (from === 0 ? 1 : 50);
   const { world } = fleet;
   const groups = [fleet.group('default'), fleet.group('_system')];
-  if (reports)
-    fleet.group('default').overrides = (instance) => ({
-      reportUse: (use) => reportUse(fleet.envOf(instance, 'default'), use).then(() => true),
-    });
   const sum = (of: (group: (typeof groups)[number], slot: number) => number) =>
     groups.flatMap((group) => slots.map((slot) => of(group, slot))).reduce((a, b) => a + b);
   const totals = () => ({

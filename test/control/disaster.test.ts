@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { revisionsPerMs } from '../../src/api/revision-floor.ts';
 import { ownIdOf } from '../../src/control/tenants/own.ts';
-import { reportUse } from '../../src/control/usage/daily.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { after, captureLog, create, deployed, issue, listed, open, put, read } from './recovery.ts';
 
@@ -30,7 +30,7 @@ test('every tenant returns with its id, state, settings, usage and tokens', {
     awakeMs: 0,
   };
   const use = { id: 'paused', name: 'paused', bytes: 5, days: [day] };
-  await lost.world.settle(reportUse(lost.envOf(lost.group('_system').instance(1)), use));
+  await lost.world.settle(reportUsage(lost.envOf(lost.group('_system').instance(1)), use));
   await lost.world.pass(hour);
   const state = async (site: Deployment) => [
     ...[await listed(site), await listed(site, '?state=deleted')],

@@ -7,7 +7,6 @@ import type { TenantId } from '../../src/api/member.ts';
 import { requestMove } from '../../src/control/members/group-move.ts';
 import { discoverImplicit } from '../../src/control/nodes/discovery.ts';
 import { selectTenant } from '../../src/control/tenants/certified.ts';
-import { reportUse } from '../../src/control/usage/daily.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
@@ -217,12 +216,10 @@ test('`default` and an implicit tenant send alerts, and have their use counted',
     return new Response(null, { status: 204 });
   };
   const site = openSite({ ALERT_URL: 'https://alerts.example/', ALERTS: { fetch } });
+  site.countsUsage = true;
   for (const name of ['acme', 'default']) {
     const group = site.group(name);
     group.settings = { ...group.settings, quotaBytes: 100_000 };
-    group.overrides = (instance) => ({
-      reportUse: (use) => reportUse(site.envOf(instance, name), use).then(() => true),
-    });
     for (let n = 0; n < 8; n += 1)
       await site.call('PUT', `/t/${name}/v1/kv/${n}`, 'x'.repeat(40_000));
   }

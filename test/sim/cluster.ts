@@ -24,7 +24,7 @@ import { type Envelope, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
 import { protocolVersion } from '../../src/api/limits.ts';
 import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/api/member.ts';
-import type { TenantUsage } from '../../src/api/usage.ts';
+import type { CountedUse, MemberReport } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { Dispatcher } from '../../src/node-do/dispatch.ts';
 import type { Tuning } from '../../src/node-do/member/host.ts';
@@ -69,8 +69,9 @@ export interface ClusterOptions {
   readonly tenant?: string;
   /** Runs in a registry member when its alarm signals that a job is due. */
   readonly doChores?: ((instance: Instance) => void) | undefined;
-  readonly reportUse?: NonNullable<Platform['reportUse']>;
-  readonly reportUsage?: (instance: Instance, usage: TenantUsage) => Promise<boolean>;
+  /** Receives the reports that have counters. All others are accepted. */
+  readonly reportUse?: (use: CountedUse) => Promise<boolean>;
+  readonly reportUsage?: (instance: Instance, report: MemberReport) => Promise<boolean>;
   readonly reportSilentVoter?: (instance: Instance, name: string, isDamaged: boolean) => void;
   readonly size?: 1 | 3 | 5;
   /**
@@ -133,6 +134,7 @@ export class Instance {
   readonly member: Slot;
   readonly dispatcher: Dispatcher;
   readonly clock: SteadyClock;
+  readonly counters = newCounters();
   isStopped = false;
   /** The product's bookkeeping, as RaftNode keeps it. */
   readonly invocation = new Invocation(() => !this.isStopped && this.member.arrangeAlarm());
@@ -146,7 +148,7 @@ export class Instance {
   constructor(cluster: Cluster, slot: number, sql: NodeSql) {
     this.slot = slot;
     this.clock = new SteadyClock(() => cluster.now(slot));
-    const counters = newCounters();
+    const { counters } = this;
     const code = cluster.codeOf(slot);
     const registerGauges = () => registerMember(cluster.tenant as TenantId, slot, counters);
     const platform = {
@@ -177,7 +179,6 @@ export class Cluster {
   readonly failedConversions = new Map<string, ConversionError>();
   readonly tenant: string;
   readonly doChores: ((instance: Instance) => void) | null;
-  readonly reportUse: Platform['reportUse'];
   readonly reportUsage: ClusterOptions['reportUsage'];
   readonly reportSilentVoter: ClusterOptions['reportSilentVoter'];
   readonly size: 1 | 3 | 5;
@@ -249,8 +250,10 @@ export class Cluster {
     this.hasGauges = options.hasGauges ?? false;
     this.tenant = options.tenant ?? 'sim';
     this.doChores = options.doChores ?? null;
-    this.reportUse = options.reportUse ?? null;
-    this.reportUsage = options.reportUsage;
+    const { reportUse } = options;
+    this.reportUsage = reportUse
+      ? async (_, { days, ...rest }) => !days || reportUse({ ...rest, days })
+      : options.reportUsage;
     this.reportSilentVoter = options.reportSilentVoter;
     this.size = options.size ?? 3;
     this.latencyMs = options.latencyMs ?? (() => 1);
@@ -584,7 +587,7 @@ export class Cluster {
 }
 
 function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Instance): Platform {
-  const { world, doChores, reportUse, reportUsage, checkFounding } = cluster;
+  const { world, doChores, reportUsage, checkFounding } = cluster;
   let { rowsWritten } = sql.counters;
   const commit = () => {
     const hasWritten = sql.counters.rowsWritten !== rowsWritten;
@@ -696,7 +699,6 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
     sockets: () => cluster.socketsAt(slot, instance),
     setPong: (text) => cluster.setPong(slot, text),
     ...(doChores && { runJobs: () => doChores(instance) }),
-    ...(reportUse && { reportUse }),
     ...(checkFounding && { checkFounding: () => checkFounding(instance) }),
     ...cluster.nodes,
     isBackedUp: cluster.isBackedUp,

@@ -19,7 +19,7 @@ import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
 import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/api/member.ts';
 import { hintsOfSlot } from '../../src/api/spread.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
-import type { TenantUsage } from '../../src/api/usage.ts';
+import type { MemberReport } from '../../src/api/usage.ts';
 import { memberPathOf } from '../../src/api/wire/short-messages.ts';
 import { watchVoters } from '../../src/control/members/replacement.ts';
 import { checkFounding } from '../../src/control/restore/founding.ts';
@@ -77,6 +77,8 @@ export class Fleet {
   readonly groups = new Map<string, Cluster>();
   /** Whether the leaders of tenants that are created from now on report to the registry. */
   reportsUsage = false;
+  /** Whether the reports' counters reach the registry too, which takes many more calls. */
+  countsUsage = false;
   /** Called at each write and each call. `crash` stops the router or member that makes it. */
   onCrashPoint: ((crash: () => void) => void) | null = null;
   /** The one-way latency between two members of a group, or from the router, which is number 0. */
@@ -158,6 +160,13 @@ export class Fleet {
     return isolate.isOver ? null : { status: response.status, headers: response.headers, body };
   }
 
+  /** Applies to the instances that start from now on. */
+  setUsageReports(USAGE_REPORTS: 'continuous' | 'daily'): void {
+    Object.assign(this.vars, { USAGE_REPORTS });
+    for (const group of this.groups.values())
+      group.settings = { ...group.settings, reportsDaily: USAGE_REPORTS === 'daily' };
+  }
+
   group(tenant: string): Cluster {
     const known = this.groups.get(tenant);
     if (known !== undefined) return known;
@@ -169,11 +178,16 @@ export class Fleet {
       this.jobRunner(this.envOf(instance), running).catch(() => {});
     };
     const isRegistry = tenant === systemTenant;
-    const report = (instance: Instance, usage: TenantUsage) =>
-      reportUsage(this.envOf(instance, tenant), usage).then(
+    const report = async (instance: Instance, sent: MemberReport) => {
+      if (!this.countsUsage && !('atMs' in sent)) return true;
+      return reportUsage(
+        this.envOf(instance, tenant),
+        this.countsUsage ? sent : { ...sent, days: [] },
+      ).then(
         () => true,
         () => false,
       );
+    };
     const reportSilentVoter = (instance: Instance, name: string, isDamaged: boolean) => {
       watchVoters(this.envOf(instance, tenant), tenant as TenantId, name, isDamaged).catch(
         () => {},
@@ -192,6 +206,7 @@ export class Fleet {
       ...work,
       ...this.optionsOf(tenant),
     });
+    group.settings = { ...group.settings, reportsDaily: this.vars.USAGE_REPORTS === 'daily' };
     group.hintFor = (slot) =>
       hintsOfSlot(this.vars.LOCATION_HINTS ?? '', tenant as TenantId, slot).hint;
     group.checkFounding = (instance) =>

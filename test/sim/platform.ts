@@ -21,7 +21,6 @@ export const noReports: Reports = {
   onMemberStart: () => {},
   runJobs: () => {},
   reportUsage: null,
-  reportUse: null,
   isBackedUp: false,
   reportUnresponsiveVoter: () => {},
   beginSpan: () => null,

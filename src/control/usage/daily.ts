@@ -6,29 +6,23 @@
  * repeated report counts once.
  */
 
-import { steadyMs } from '../../api/clock.ts';
 import { isScratchId } from '../../api/drill.ts';
 import type { CountedDay, CountedUse } from '../../api/usage.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
-import { startDeadline } from '../../group/deadline.ts';
 import { agreedTime } from '../agreed-time.ts';
-import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import {
   type ControlContext,
-  commit,
   type RegistryChange,
+  type RowReader,
   readRow,
-  retryOnConflict,
   tenantKey,
 } from '../registry.ts';
 import { mayBeImplicit } from '../rows/implicit.ts';
-import { deletedKey, retiredKey } from '../rows/record.ts';
-import { readRecord } from '../rows/records.ts';
+import { deletedKey, parseRecord, retiredKey } from '../rows/record.ts';
 import { type DailyUsage, parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 
 export const keptDays = 400;
-const workMs = 10_000;
 /**
  * Each member instance picks a counter ID for each day, and few members start and stop on one day.
  */
@@ -36,35 +30,37 @@ const instancesPerDayMax = 30;
 
 export const dayOf = (atMs: number) => Math.floor(atMs / dayMs);
 
-/** Called at the member that has counted. If this throws, the member reports again. */
-export async function reportUse(env: ControlEnv, use: CountedUse): Promise<void> {
-  if (isScratchId(use.id)) return;
-  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
+export type UsageWrites = Pick<RegistryChange, 'unchanged' | 'put'>;
+export const noWrites: UsageWrites = { unchanged: [], put: [] };
+
+/** The writes that store a report's counters. */
+export async function counterWrites(
+  context: ControlContext,
+  read: RowReader,
+  use: CountedUse,
+): Promise<UsageWrites> {
+  if (use.days.length === 0 || isScratchId(use.id)) return noWrites;
+  const guard = await recordOf(read, use);
+  // The registry does not know the tenant, or has wiped it.
+  if (guard === null) return noWrites;
   const key = usedKey(use.id);
-  return retryOnConflict(async () => {
-    const guard = await recordOf(context, use);
-    // The registry does not know the tenant, or has wiped it.
-    if (guard === null) return;
-    const row = await readRow(context, key);
-    const today = dayOf(await agreedTime(context));
-    const text = JSON.stringify(withReport(row && parseUsageHistory(row), use, today));
-    if (text === row?.text) return;
-    const unchanged = [guard, [key, row?.modRevision ?? 0n]] as const;
-    await commit(context, { unchanged, put: [[key, text]], drop: [] });
-  });
+  const row = await read(key);
+  const today = dayOf(await agreedTime(context));
+  const text = JSON.stringify(withReport(row && parseUsageHistory(row), use, today));
+  if (text === row?.text) return noWrites;
+  return { unchanged: [guard, [key, row?.modRevision ?? 0n]], put: [[key, text]] };
 }
 
 async function recordOf(
-  context: ControlContext,
+  read: RowReader,
   { id, name }: CountedUse,
 ): Promise<readonly [key: string, modRevision: bigint] | null> {
-  const holder = await readRecord(context, tenantKey(name));
-  if (holder?.tenant.id === id) return [tenantKey(name), holder.modRevision];
+  const holder = await read(tenantKey(name));
+  if (holder && parseRecord(holder).tenant.id === id) return [holder.key, holder.modRevision];
   const isImplicit = holder === null && mayBeImplicit({ id, name });
-  if (isImplicit && (await readRow(context, retiredKey(name))) === null)
-    return [retiredKey(name), 0n];
-  const deleted = await readRecord(context, deletedKey(id));
-  return deleted && [deletedKey(id), deleted.modRevision];
+  if (isImplicit && (await read(retiredKey(name))) === null) return [retiredKey(name), 0n];
+  const deleted = await read(deletedKey(id));
+  return deleted && [deleted.key, deleted.modRevision];
 }
 
 function withReport(
@@ -107,13 +103,10 @@ function withInstanceCounters(
 }
 
 /** The writes that close a purged tenant's usage, and schedule its expiry. */
-export async function closeUsageWrites(
-  context: ControlContext,
-  id: string,
-): Promise<Pick<RegistryChange, 'unchanged' | 'put'>> {
+export async function closeUsageWrites(context: ControlContext, id: string): Promise<UsageWrites> {
   const key = usedKey(id);
   const row = await readRow(context, key);
-  if (row === null) return { unchanged: [], put: [] };
+  if (row === null) return noWrites;
   const now = await agreedTime(context);
   const ended: UsageHistory = { ...parseUsageHistory(row), wipedOn: dayOf(now) };
   const expiryJob = [dueKey(now + keptDays * dayMs, jobIds.expiry(key)), ''] as const;

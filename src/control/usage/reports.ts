@@ -9,16 +9,18 @@ import { nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { foundingSlots } from '../../api/limits.ts';
 import { assignedRegion } from '../../api/location-hints.ts';
-import { isDefaultId, systemTenant } from '../../api/member.ts';
+import { isDefaultId, memberPaths, systemTenant, type TenantId } from '../../api/member.ts';
 import {
   isWorthStoring,
+  type MemberReport,
   type TenantUsage,
   usageEveryMs,
   votersOf,
   wasLimited,
 } from '../../api/usage.ts';
-import { startDeadline } from '../../group/deadline.ts';
+import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
+import { memberStub } from '../../group/post.ts';
 import { memberStatus } from '../../group/status.ts';
 import { missingFinalBackup } from '../backups/deleted.ts';
 import { backupStatusesOf, isUnsaved } from '../backups/status.ts';
@@ -27,57 +29,95 @@ import { dueKey } from '../jobs/job.ts';
 import { withVoters } from '../members/manual.ts';
 import { withMove } from '../members/move.ts';
 import { hasReplicasIn } from '../placement.ts';
-import { type ControlContext, commit, readRow, retryOnConflict, tenantKey } from '../registry.ts';
+import {
+  type ControlContext,
+  commit,
+  type RowReader,
+  readAhead,
+  readRow,
+  retryOnConflict,
+  tenantKey,
+} from '../registry.ts';
 import { alertsOf } from '../rows/alerts.ts';
 import { attentionReasonsOf, outageReasonsOf, reportedRegionRisk } from '../rows/attention.ts';
 import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
 import { lostChangeOf } from '../rows/outdated.ts';
 import {
+  parseRecord,
   placementOf,
   retiredKey,
   type Tenant,
   type TenantRecord,
   usageKey,
 } from '../rows/record.ts';
-import { readRecord, writeRecord } from '../rows/records.ts';
+import { writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
+import { usedKey } from '../rows/used.ts';
+import { counterWrites, noWrites } from './daily.ts';
 import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
 
 const workMs = 10_000;
+const leaderQueryMs = 1_000;
+/** This comes out of the 30 minutes that backups allow for clock skew. */
+const recentMs = 300_000;
 
 /**
- * Called at the tenant's leader (src/member-node.ts). A report from a tenant that has lost its name is
- * not stored. If this throws, the leader reports again.
+ * Called at a member (src/member-node.ts), which reports again if this throws. It usually takes one read and one
+ * commit. If the tenant has lost its name, only the counters are stored.
  */
-export async function reportUsage(env: ControlEnv, report: TenantUsage): Promise<void> {
+export async function reportUsage(env: ControlEnv, report: MemberReport): Promise<void> {
+  const { days = [], unlessReportedBy, ...rest } = report;
+  const { id, name, bytes } = rest;
+  const usage = 'atMs' in rest ? rest : null;
+  if (usage && unlessReportedBy && (await hasJustReported(env, usage, unlessReportedBy))) return;
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
-  // A change of the tenant causes a report, so the two often conflict. An idle leader would not
-  // report again until its next write.
+  if (usage && id === systemTenant) return retryOnConflict(() => saveBuiltInTokens(context, usage));
+  const keys = [tenantKey(name), retiredKey(name)];
+  if (usage) keys.push(usageKey(name), implicitReportKey(name));
+  if (days.length > 0) keys.push(usedKey(id));
+  // A change of the tenant causes a report, so the two often conflict.
   let attempts = 0;
-  await retryOnConflict(() => saveReport(context, report, attempts++ > 0));
+  await retryOnConflict(async () => {
+    const read = await readAhead(context, keys);
+    const counting = counterWrites(context, read, { id, name, bytes, days });
+    // An invalid usage row must not hold back the state, which backups need.
+    const writes = await counting.catch(() => noWrites);
+    const isSaved = usage && (await saveReport(context, usage, attempts++ > 0, read, writes));
+    if ((await counting) !== noWrites && !isSaved) await commit(context, { ...writes, drop: [] });
+  });
 }
 
-/** Throws Conflict. */
+async function hasJustReported(env: ControlEnv, { id, atMs }: TenantUsage, slot: number) {
+  const reportedAtMs = await withTimeout(leaderQueryMs, async () => {
+    const response = await memberStub(env, id as TenantId, slot).fetch(memberPaths.reportedAt);
+    return Number(await response.text());
+  }).catch(() => 0);
+  return Math.abs(atMs - reportedAtMs) < recentMs;
+}
+
+/** Returns whether it has stored the report, together with `writes`. Throws Conflict. */
 export async function saveReport(
   context: ControlContext,
   report: TenantUsage,
   isRetry: boolean,
-): Promise<void> {
+  read: RowReader = (key) => readRow(context, key),
+  writes = noWrites,
+): Promise<boolean> {
   const { env } = context;
   const { id, name } = report;
-  if (id === systemTenant) return saveBuiltInTokens(context, report);
-  const registered = await readRecord(context, tenantKey(name));
-  if (registered ? registered.tenant.id !== id : !mayBeImplicit(report)) return;
+  const registered = await read(tenantKey(name)).then((row) => row && parseRecord(row));
+  if (registered ? registered.tenant.id !== id : !mayBeImplicit(report)) return false;
   const key = registered ? usageKey(name) : implicitReportKey(name);
-  const row = await readRow(context, key);
-  if (!registered && (await readRow(context, retiredKey(name))) !== null) return;
+  const row = await read(key);
+  if (!registered && (await read(retiredKey(name))) !== null) return false;
   const previous = lastReport(row);
   // The member may now stay silent for an hour, and backups count on a report that is not much older.
   const isAging = previous !== null && report.atMs - previous.atMs >= usageEveryMs / 2;
   if (previous !== null) {
-    if (report.isReminder ? !isAging && previous.id === id : isOutdated(report, previous)) return;
+    if (report.isReminder ? !isAging && previous.id === id : isOutdated(report, previous))
+      return false;
     // The conflict may have been with a later report.
-    if (isRetry && !previous.isReminder && previous.atMs > report.atMs) return;
+    if (isRetry && !previous.isReminder && previous.atMs > report.atMs) return false;
   }
   const merged = mergedReport(report, previous);
   const record = registered ?? implicitRecordOf(merged);
@@ -90,10 +130,10 @@ export async function saveReport(
     !isWorthStoring(previous, usage) &&
     !(isAging && configOf(env).backupEvery)
   )
-    return;
+    return false;
   // A higher revision would hide a deletion that the registry has lost, and reopen the group.
   const isRaised = next.tenant.revision > record.tenant.revision;
-  if (isRaised && (await lostChangeOf(context, record)) === 'closure') return;
+  if (isRaised && (await lostChangeOf(context, record)) === 'closure') return false;
   const { modRevision } = record;
   const nowMs = dateMs();
   const former = registered ?? implicitRecordOf(previous ?? usage);
@@ -102,15 +142,18 @@ export async function saveReport(
   );
   const put = [
     [key, JSON.stringify(usage)] as const,
+    ...writes.put,
     ...alertsOf(env, record, before, attentionReasonsOf(env, next, usage, nowMs)),
   ];
   const unchanged = [
     [tenantKey(name), modRevision],
     [key, row?.modRevision ?? 0n],
+    ...writes.unchanged,
     ...(registered ? [] : [[retiredKey(name), 0n] as const]),
   ] as const;
   if (next === record) await commit(context, { unchanged, put, drop: [] });
   else await writeRecord(context, record, next, { put, unchanged });
+  return true;
 }
 
 function mergedReport(report: TenantUsage, previous: TenantUsage | null): TenantUsage {

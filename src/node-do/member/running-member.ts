@@ -88,6 +88,7 @@ export class RunningMember implements LocalMember {
   readonly leases: LeaseKeeper;
   readonly reclaimer: Reclaimer;
   readonly meter: Meter;
+  readonly usageReports: UsageReports;
   readonly tokenUse: TokenUse;
   readonly restartBarrier: RestartBarrier;
   private readonly host: MemberHost;
@@ -108,7 +109,6 @@ export class RunningMember implements LocalMember {
   /** These run after each turn, in this order. */
   private readonly components: readonly Component[];
   private readonly schedule: Schedule;
-  private readonly usageReports: UsageReports;
   private readonly idleSaver: IdleSaver;
   private readonly logCompactor: LogCompactor;
   private readonly logMemory: CacheAccount;
@@ -173,7 +173,9 @@ export class RunningMember implements LocalMember {
     this.hashCheck = new HashCheck(platform, this, peers, hashing, tuning.revisionsPerHashCheck);
     this.removedMembers = new RemovedMembers(platform, this);
     this.jobs = new DueJobs(platform, this);
+    this.meter = new Meter(platform, this);
     this.usageReports = new UsageReports(platform, this);
+    this.backups.onOpen = () => this.usageReports.onSnapshot();
     const checks = [this.removedMembers, this.jobs, this.usageReports];
     this.alarms = new AlarmScheduler(platform, identity.plan, firstCheckAt(checks));
     this.requests = new Requests(this, platform, counters, { waiters, proposals, reads });
@@ -198,7 +200,6 @@ export class RunningMember implements LocalMember {
     });
     this.machine.onGrantsSaved = (grants) => this.effects.saveDeadlines(grants);
     const compactor = new Compactor(platform, this);
-    this.meter = new Meter(platform, this);
     this.tokenUse = new TokenUse(platform, this.machine);
     this.idleSaver = new IdleSaver(platform, this, this.storage, (write) => this.attempt(write));
     this.logCompactor = new LogCompactor(platform, this.core, this.storage, () =>

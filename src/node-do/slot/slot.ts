@@ -437,6 +437,10 @@ export class Slot {
     return this.state.note();
   }
 
+  get reportedAtMs(): number {
+    return this.state.member?.usageReports.acceptedAtMs ?? 0;
+  }
+
   get isRunning(): boolean {
     return this.state.service !== null;
   }

@@ -218,7 +218,7 @@ export class AlarmScheduler {
     const now = this.platform.wallTime();
     this.planKeepAlive(isIdle, now);
     this.planRepair(needs, now);
-    this.planReading(readsLeases, now);
+    this.planReading(needs, now);
     // For example, the registry has accepted a report, so its retry must not wake the member.
     if (nextCheckAt !== this.nextCheckAt) this.markObsolete(this.nextCheckAt);
     this.nextCheckAt = nextCheckAt;
@@ -245,9 +245,11 @@ export class AlarmScheduler {
     if (now - this.workSince >= workMs) this.keepAliveAt ??= now + keepAliveMs;
   }
 
-  private planReading(readsLeases: boolean, now: number): void {
+  private planReading({ readsLeases, nextCheckAt }: AlarmNeeds, now: number): void {
     if (readsLeases) {
-      if (this.hasFired) this.loadRetryAt ??= now + retryAfterMs;
+      // A check that is hours away would otherwise replace the alarm for the first lease.
+      const replacesAlarm = nextCheckAt !== null && (this.at === null || nextCheckAt < this.at);
+      if (this.hasFired || replacesAlarm) this.loadRetryAt ??= now + retryAfterMs;
       return;
     }
     this.markObsolete(this.loadRetryAt);

@@ -4,28 +4,32 @@
  *
  * The totals are stored in a row, because most instances last only seconds. The row is written when
  * the member becomes idle and an eighth of this instance's requests is unsaved, and each minute
- * while the member is busy. A report is sent when the registry lacks an eighth of the day's
- * requests, and for each day that has ended. So a sleeping member needs no timer or alarm for this,
- * and a crash loses at most a minute, or an eighth of an instance's requests.
+ * while the member is busy. So a crash loses at most a minute, or an eighth of an instance's requests.
+ *
+ * The rows travel with the member's reports (report-outbox.ts). They are due when the registry lacks an eighth of
+ * the day's requests, and at the first save after the day's end, so a sleeping member needs no alarm. With
+ * USAGE_REPORTS=daily, the registry must also lack 64 requests, and the rest is due in the following night.
  *
  * A row for each instance would add a quarter to the cost of a sparse read. So a tenant that nobody
  * has registered counts only a random sample of such instances, and reports them less often.
  */
 import { nodeLoad } from '../../api/cluster/node-load.ts';
+import { systemTenant } from '../../api/member.ts';
 import type { CountedDay, CountedUse } from '../../api/usage.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { usedDayTable } from '../storage/schema.ts';
-import { reportedName } from './usage.ts';
 
 const parts = 8;
 /** An instance with fewer requests is sparse. One in this many is counted, with this weight. */
 const sampleEvery = 4;
 /** This many requests of each day are counted exactly. */
 const exactRequests = 8;
-/** A sparse instance reports only if the registry lacks this many requests. */
-const sparseReportMin = 64;
+/** A sparse instance, or one that reports daily, waits until the registry lacks this many requests. */
+const quietRequests = 64;
+/** Nightly reports are spread over this time after midnight. That leaves the longest backoff before 06:00. */
+const nightMs = 5 * 3_600_000;
 const savedWithinMs = 60_000;
 /** A longer pause between two turns counts as sleep. */
 const pauseMs = 1_000;
@@ -35,14 +39,43 @@ type Totals = Pick<CountedDay, 'requests' | 'rowsWritten' | 'awakeMs'>;
 interface Day extends CountedDay {
   /** The part of `requests` that has been reported to the registry. */
   readonly told: number;
+  /**
+   * The alarm was set for this day's nightly report. The row stores this as a negative `told`, which makes
+   * version 0.7.0 report the day and remove the mark, because that version does not keep the alarm.
+   */
+  readonly isNightly: boolean;
+}
+
+/** The counters for one report. */
+export interface Reading {
+  readonly use: CountedUse;
+  settle(isAccepted: boolean): void;
 }
 
 type ObservedMember = Pick<
   LocalMember,
-  'core' | 'counters' | 'machine' | 'stateBytes' | 'refusal' | 'isStopped' | 'isMute'
+  | 'core'
+  | 'counters'
+  | 'machine'
+  | 'stateBytes'
+  | 'refusal'
+  | 'isStopped'
+  | 'isMute'
+  | 'runEmptyTurn'
 >;
 
+/** The name under which a tenant reports, or '' if it has nothing to report. */
+export function reportedName({ tenant }: Platform, { machine }: Pick<LocalMember, 'machine'>) {
+  return (
+    machine.settings.current?.name || (tenant !== systemTenant && machine.isUsed ? tenant : '')
+  );
+}
+
 export class Meter {
+  /** Whether the counters should be reported at once. */
+  hasNews = false;
+  /** The wall time of the next nightly report, or null if no day is waiting for one. */
+  nightlyAt: number | null = null;
   private readonly platform: Platform;
   private readonly member: ObservedMember;
   /** This instance's totals when it last wrote a row. */
@@ -50,9 +83,9 @@ export class Meter {
   private savedAt: number;
   private updatedAt: number;
   private awakeMs = 0;
-  private isIdle = false;
-  /** The stored rows, or null if this instance has not read them. */
-  private days: Map<number, Day> | null = null;
+  private isIdle: boolean;
+  /** The stored rows. */
+  private readonly days: Map<number, Day>;
   private isSaving = false;
   private hasClosed = false;
   /** Whether this member has led since it last reported everything. */
@@ -64,8 +97,30 @@ export class Meter {
     const now = platform.now();
     this.savedAt = now;
     this.updatedAt = now;
+    // A serializable read may wake the member without a turn. A day is complete only if that read is saved too.
+    this.isIdle = platform.settings.reportsDaily;
     // The member may have counted some before it was reloaded.
     this.saved = this.totals;
+    this.days = platform.reportUsage ? this.read() : new Map();
+    this.planNightly();
+  }
+
+  /** Returns the saved counters. The caller must send them. */
+  takeReading(): Reading {
+    this.hasNews = false;
+    const { tenant: id } = this.platform;
+    const rows = [...this.days.values()];
+    const finished = rows.filter(({ day }) => this.hasClosed || day < this.today);
+    const days = rows.map(({ told: _told, isNightly: _isNightly, ...counted }) => counted);
+    return {
+      // An implicit tenant may have become empty since it was metered.
+      use: { id, name: this.name || id, bytes: this.member.stateBytes, days },
+      settle: (isAccepted) => {
+        if (isAccepted) this.forget(finished);
+        // The next save repeats the report.
+        else for (const [day, row] of this.days) this.days.set(day, { ...row, told: 0 });
+      },
+    };
   }
 
   /** Called after each turn, and after requests, because some of them take no turn. */
@@ -75,14 +130,14 @@ export class Meter {
     const passedMs = now - this.updatedAt;
     this.updatedAt = now;
     if (passedMs < pauseMs) this.awakeMs += passedMs;
-    if (this.isSaving || !this.platform.reportUse) return;
+    if (this.isSaving || !this.platform.reportUsage) return;
     this.hasLed ||= this.member.core.role === 'leader';
     if (!this.isDue(now) && !this.isClosing && !this.hasLostLeadership) return;
     if (!this.name) return;
     this.isSaving = true;
     // This turn's responses are sent first, because they would otherwise wait for the row.
     void this.pause()
-      .then(() => this.saveAndReport())
+      .then(() => this.saveTotals())
       // The member has already handled a refused write, and the next row will include these
       // totals.
       .catch(() => {})
@@ -130,13 +185,15 @@ export class Meter {
     return { requests: served, rowsWritten, awakeMs: this.awakeMs };
   }
 
-  private async saveAndReport(): Promise<void> {
+  private get today(): number {
+    return Math.floor(this.platform.wallTime() / dayMs);
+  }
+
+  private saveTotals(): void {
     const { member, platform } = this;
     if (member.isStopped || member.isMute || member.refusal) return;
-    const { isClosing, hasLostLeadership } = this;
+    const { isClosing, hasLostLeadership, nightlyAt, today: day } = this;
     if (hasLostLeadership) this.hasLed = false;
-    this.days ??= this.read();
-    const day = Math.floor(platform.wallTime() / dayMs);
     const isSparse = !isClosing && !hasLostLeadership && this.isSparse(day);
     if (isSparse && platform.random() * sampleEvery >= 1) {
       this.saved = this.totals;
@@ -144,46 +201,46 @@ export class Meter {
     }
     const today = this.updatedDay(day, isSparse ? sampleEvery : 1);
     const untold = today.requests - today.told;
-    const isPast = [...this.days.keys()].some((known) => known < day);
+    const isPast = [...this.days.values()].some((row) => row.day < day && !row.isNightly);
+    const isQuiet = (isSparse || today.isNightly) && untold < quietRequests;
     const shouldReport =
-      isClosing ||
-      hasLostLeadership ||
-      isPast ||
-      (untold * parts >= today.requests && (!isSparse || untold >= sparseReportMin));
+      isClosing || hasLostLeadership || isPast || (untold * parts >= today.requests && !isQuiet);
     if (today.requests > 0)
       this.save({ ...today, told: shouldReport ? today.requests : today.told });
     this.hasClosed = isClosing;
-    if (!shouldReport || this.days.size === 0) return;
-    if (await this.report()) this.forget(isClosing ? day + 1 : day);
-    // If the report fails, the next save repeats it.
-    else this.days.set(day, { ...today, told: 0 });
+    this.hasNews ||= shouldReport && this.days.size > 0;
+    // The turn sends the report, or sets the alarm, which becomes durable with the row.
+    if (this.hasNews || this.nightlyAt !== nightlyAt) member.runEmptyTurn();
   }
 
   private isSparse(day: number): boolean {
     const { counters, machine } = this.member;
     if (machine.settings.current !== null || counters.served >= sampleEvery) return false;
-    return (this.days?.get(day)?.requests ?? 0) >= exactRequests;
+    return (this.days.get(day)?.requests ?? 0) >= exactRequests;
   }
 
   /** Returns the day's row, plus what this instance has counted since it was saved. */
   private updatedDay(day: number, weight: number): Day {
     const { saved, totals: now } = this;
     const none = { requests: 0, rowsWritten: 0, awakeMs: 0, told: 0 };
-    const known = this.days?.get(day) ?? { day, life: this.platform.randomId(), ...none };
+    const known = this.days.get(day) ?? { day, life: this.platform.randomId(), ...none };
     return {
       ...known,
+      isNightly: this.platform.settings.reportsDaily,
       requests: known.requests + weight * (now.requests - saved.requests),
       rowsWritten: known.rowsWritten + weight * (now.rowsWritten - saved.rowsWritten),
       awakeMs: known.awakeMs + weight * (now.awakeMs - saved.awakeMs),
     };
   }
 
-  private async report(): Promise<boolean> {
-    const { name } = this;
-    const bytes = this.member.stateBytes;
-    const days = [...(this.days?.values() ?? [])].map(({ told: _, ...counted }) => counted);
-    const use: CountedUse = { id: this.platform.tenant, name, bytes, days };
-    return (await this.platform.reportUse?.(use)) ?? false;
+  /** A row's random ID gives every instance the same time. */
+  private planNightly(): void {
+    const times = [...this.days.values()]
+      .filter(({ isNightly }) => isNightly)
+      .map(
+        ({ day, life }) => (day + 1) * dayMs + (Number.parseInt(life.slice(0, 12), 16) % nightMs),
+      );
+    this.nightlyAt = times.length > 0 ? Math.min(...times) : null;
   }
 
   private read(): Map<number, Day> {
@@ -193,36 +250,48 @@ export class Meter {
     return new Map(
       rows.map(([day, life, requests = 0, rowsWritten = 0, awakeMs = 0, told = 0]) => [
         day,
-        { day, life, requests, rowsWritten, awakeMs, told },
+        {
+          day,
+          life,
+          requests,
+          rowsWritten,
+          awakeMs,
+          told: Math.max(told, -1 - told),
+          isNightly: told < 0,
+        },
       ]),
     );
   }
 
   private save(today: Day): void {
     const { sql } = this.platform;
-    const { day, life, requests, rowsWritten, awakeMs, told } = today;
+    const { day, life, requests, rowsWritten, awakeMs, told, isNightly } = today;
     const { totals } = this;
     this.platform.transaction(() => {
-      if (this.days?.size === 0) sql.run(usedDayTable.create);
+      if (this.days.size === 0) sql.run(usedDayTable.create);
       sql.run(
         `INSERT INTO used_day VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (day) DO UPDATE SET
-           requests = excluded.requests, rows_written = excluded.rows_written,
+           life = excluded.life, requests = excluded.requests, rows_written = excluded.rows_written,
            awake_ms = excluded.awake_ms, told = excluded.told`,
-        ...[day, life, requests, rowsWritten, awakeMs, told],
+        ...[day, life, requests, rowsWritten, awakeMs, isNightly ? -1 - told : told],
       );
     });
-    this.days?.set(day, today);
+    this.days.set(day, today);
     this.saved = totals;
     this.savedAt = this.platform.now();
+    this.planNightly();
   }
 
-  /** Deletes the days before this one, which the registry has received. */
-  private forget(before: number): void {
-    const known = [...(this.days?.keys() ?? [])].filter((day) => day < before);
-    if (known.length === 0 || this.member.isStopped || this.member.refusal) return;
+  /** Deletes the rows that the registry has received, unless they have changed since. */
+  private forget(rows: readonly Day[]): void {
+    const received = rows.filter((row) => this.days.get(row.day) === row);
+    for (const { day } of received) this.days.delete(day);
+    this.planNightly();
+    // A row that remains is reported again by the next instance, which does no harm.
+    if (received.length === 0 || this.member.isStopped || this.member.refusal) return;
     this.platform.transaction(() => {
-      this.platform.sql.run('DELETE FROM used_day WHERE day < ?', before);
+      for (const { day } of received)
+        this.platform.sql.run('DELETE FROM used_day WHERE day = ?', day);
     });
-    for (const day of known) this.days?.delete(day);
   }
 }

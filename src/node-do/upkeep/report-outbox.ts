@@ -1,25 +1,34 @@
 /**
- * Sends a member's reports (usage.ts), and remembers the last one in a row, so that a new instance need not
- * repeat it.
+ * Sends and retries a member's reports, which have the tenant's state (usage.ts), the meter's counters (meter.ts), or
+ * both. It remembers the last state in a row, so that a new instance need not repeat it.
  *
  * The row is written in the turn of the change that it reports, so it is durable before that change is
  * acknowledged. Until the registry accepts the report, the row has a time at which the alarm fires for another.
+ * Counters need no such row, because the meter keeps them until the registry has them.
  */
 
 import type { TenantUsage } from '../../api/usage.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { lastReportTable } from '../storage/schema.ts';
+import type { Meter } from './meter.ts';
 
 /** Longer than an attempt may take. It doubles with each retry. */
 const retryFirstMs = 15_000;
 const retryMaxMs = 600_000;
+/** With daily reports, every tenant that was active retries during an outage at night. */
+const dailyRetryMaxMs = 3_600_000;
 
 export interface Report {
   readonly usage: TenantUsage;
   readonly term: number;
   /** The revision of the tenant's settings, or '' if it has none. */
   readonly settings: string;
+  /**
+   * This leader has opened no snapshot since the report. The row stores this as a negative term, which makes
+   * version 0.7.0 replace the row, because that version does not record its snapshots here.
+   */
+  readonly isUnsaved: boolean;
 }
 
 interface SentReport extends Report {
@@ -30,6 +39,7 @@ interface SentReport extends Report {
 export interface ReportSender extends Pick<LocalMember, 'isStopped' | 'runEmptyTurn'> {
   /** False after the storage has refused a write. Reports are then remembered only in memory. */
   readonly isWritable: boolean;
+  readonly meter: Pick<Meter, 'hasNews' | 'nightlyAt' | 'takeReading'>;
 }
 
 export class ReportOutbox {
@@ -37,13 +47,19 @@ export class ReportOutbox {
   private readonly member: ReportSender;
   private sent: SentReport | null = null;
   private saved: SentReport | null = null;
+  private nightlyRetryAt = 0;
+  /** Concurrent reports of counters would conflict at the registry. */
+  private isSendingCounters = false;
 
   constructor(platform: Platform, member: ReportSender) {
     this.platform = platform;
     this.member = member;
     const { sql } = platform;
     if (!platform.reportUsage || !sql.first(lastReportTable.find)) return;
-    this.sent = JSON.parse(String(sql.first('SELECT report FROM last_report')?.[0] ?? null));
+    const row: SentReport | null = JSON.parse(
+      String(sql.first('SELECT report FROM last_report')?.[0] ?? null),
+    );
+    this.sent = row && { ...row, term: Math.abs(row.term), isUnsaved: row.term < 0 };
     this.saved = this.sent;
   }
 
@@ -55,33 +71,61 @@ export class ReportOutbox {
     return this.sent?.retry?.at ?? null;
   }
 
+  /** When the alarm must fire. A nightly report waits for a pending retry, and travels with it. */
+  get checkAt(): number | null {
+    const { nightlyAt } = this.member.meter;
+    return this.retryAt ?? (nightlyAt === null ? null : Math.max(nightlyAt, this.nightlyRetryAt));
+  }
+
+  get isNightlyDue(): boolean {
+    const { checkAt } = this;
+    return checkAt !== null && this.retryAt === null && checkAt <= this.platform.wallTime();
+  }
+
+  get areCountersDue(): boolean {
+    return this.member.meter.hasNews && !this.isSendingCounters;
+  }
+
   get isRetryDue(): boolean {
     const retry = this.sent?.retry;
     if (retry === undefined) return false;
     const leftMs = retry.at - this.platform.wallTime();
     // The clock may have been set back.
-    return leftMs <= 0 || leftMs > 2 * retryMaxMs;
+    return leftMs <= 0 || leftMs > 2 * this.waitMaxMs;
   }
 
   /** Sets the time at which a retry is due. */
   sendLater(report: Report): void {
     const factor = this.isRetryDue ? 2 : 1;
-    const waitMs = Math.min(retryMaxMs, factor * (this.sent?.retry?.waitMs ?? retryFirstMs));
-    this.sent = { ...report, retry: { at: this.platform.wallTime() + waitMs, waitMs } };
+    this.sent = { ...report, retry: this.retryAfter(factor * (this.sent?.retry?.waitMs ?? 0)) };
   }
 
-  send(report: Report): void {
-    this.sendLater(report);
-    const { sent } = this;
+  /** Sends the state, if there is one, with the counters that are due. */
+  send(report: Report | null, unlessReportedBy?: number): void {
+    if (report) this.sendLater(report);
+    const retry = report && this.sent?.retry;
+    const reading = this.takeCounters();
+    const message = reading
+      ? { ...reading.use, ...report?.usage }
+      : report && { ...report.usage, ...(unlessReportedBy && { unlessReportedBy }) };
+    if (!message) return;
     this.platform
-      .reportUsage?.(report.usage)
+      .reportUsage?.(message)
       .then((isAccepted) => {
-        if (!isAccepted || this.sent !== sent) return;
-        this.sent = report;
-        if (!this.member.isStopped) this.member.runEmptyTurn();
+        const { checkAt } = this;
+        if (isAccepted && retry && this.sent?.retry === retry)
+          this.sent = { ...this.sent, retry: undefined };
+        if (reading) this.isSendingCounters = false;
+        reading?.settle(isAccepted);
+        const hasWork = this.sent !== this.saved || this.checkAt !== checkAt || this.areCountersDue;
+        if (hasWork && !this.member.isStopped) this.member.runEmptyTurn();
       })
       // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
+  }
+
+  noteSnapshot(): void {
+    if (this.sent?.isUnsaved) this.sent = { ...this.sent, isUnsaved: false };
   }
 
   /** Gives up a report that the registry would ignore. */
@@ -93,13 +137,40 @@ export class ReportOutbox {
   save(): void {
     if (this.sent === this.saved || !this.member.isWritable) return;
     const { sql } = this.platform;
+    const { sent } = this;
+    const row = sent && {
+      ...sent,
+      term: sent.isUnsaved ? -sent.term : sent.term,
+      isUnsaved: undefined,
+    };
     this.platform.transaction(() => {
       sql.run(lastReportTable.create);
       sql.run(
         'INSERT INTO last_report VALUES (1, ?) ON CONFLICT (one) DO UPDATE SET report = excluded.report',
-        JSON.stringify(this.sent),
+        JSON.stringify(row),
       );
     });
-    this.saved = this.sent;
+    this.saved = sent;
+  }
+
+  private takeCounters() {
+    const { meter } = this.member;
+    const overdueMs = this.platform.wallTime() - (meter.nightlyAt ?? Number.POSITIVE_INFINITY);
+    if (overdueMs < 0 && !this.areCountersDue) return null;
+    // Waiting for as long as the report is overdue doubles the interval, even across instances.
+    if (overdueMs >= 0) this.nightlyRetryAt = this.retryAfter(overdueMs).at;
+    this.isSendingCounters = true;
+    return meter.takeReading();
+  }
+
+  private get waitMaxMs(): number {
+    return this.platform.settings.reportsDaily ? dailyRetryMaxMs : retryMaxMs;
+  }
+
+  /** Up to half of a longer wait is skipped at random, so that tenants that failed together retry apart. */
+  private retryAfter(wantedMs: number) {
+    const waitMs = Math.min(this.waitMaxMs, Math.max(retryFirstMs, wantedMs));
+    const skippedMs = waitMs < 2 * retryFirstMs ? 0 : (this.platform.random() * waitMs) / 2;
+    return { at: Math.round(this.platform.wallTime() + waitMs - skippedMs), waitMs };
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Reports this tenant's size, members and health to the registry, so that listing tenants wakes none of them. The
- * first report also makes a tenant that nobody has registered known (src/control/rows/implicit.ts).
+ * Reports this tenant's size, members, health and usage to the registry, so that listing tenants wakes none of them.
+ * The first report also makes a tenant that nobody has registered known (src/control/rows/implicit.ts).
  *
  * The leader reports a change in the same turn, unless its last report is less than an hour old. So no change is
  * much newer than the last report, which backups rely on (src/backup/rule.ts). Within the hour, it reports only
@@ -11,6 +11,10 @@
  *
  * The leader may be lost before the registry has its report, and an idle group elects no other. So if backups are
  * configured, followers send a reminder of a change, also at most once an hour.
+ *
+ * With USAGE_REPORTS=daily, a follower first asks the leader whether its reminder is needed. And if no backups are
+ * scheduled, the leader leaves changes to its nightly report (meter.ts) until it opens a snapshot: before that, no
+ * backup is newer than its last report, so none counts as current.
  */
 
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
@@ -24,6 +28,7 @@ import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { neededBytesOf } from './history-policy.ts';
+import { reportedName } from './meter.ts';
 import { quotaBytesOf } from './quota.ts';
 import { type Report, ReportOutbox, type ReportSender } from './report-outbox.ts';
 import { ReportedHealth } from './reported-health.ts';
@@ -34,13 +39,6 @@ type ObservedMember = Pick<LocalMember, 'birth' | 'core' | 'machine' | 'stateByt
     readonly tokenUse: TokenUse;
     readonly isIdle: boolean;
   };
-
-/** The name under which a tenant reports, or '' if it has nothing to report. */
-export function reportedName({ tenant }: Platform, { machine }: Pick<LocalMember, 'machine'>) {
-  return (
-    machine.settings.current?.name || (tenant !== systemTenant && machine.isUsed ? tenant : '')
-  );
-}
 
 export class UsageReports implements Component {
   private readonly platform: Platform;
@@ -70,9 +68,27 @@ export class UsageReports implements Component {
     this.records = this.recordChanges;
   }
 
-  /** When the alarm must fire to repeat a report, or null if the registry has them all. */
+  /** When the alarm must fire for a report, or null if none is waiting. */
   get checkAt(): number | null {
-    return this.outbox.retryAt;
+    return this.outbox.checkAt;
+  }
+
+  /** The time of this member's last report, if it sent that as the leader and the registry has accepted it, or 0. */
+  get acceptedAtMs(): number {
+    const { last, retryAt } = this.outbox;
+    return last && retryAt === null && !last.usage.isFromFollower ? last.usage.atMs : 0;
+  }
+
+  /** Called when a client opens a snapshot, which may become a backup. */
+  onSnapshot(): void {
+    const { outbox, member } = this;
+    if (!this.platform.reportUsage || !(this.skipsHours || outbox.last?.isUnsaved)) return;
+    const isLeader = member.core.role === 'leader';
+    // The leader will not remember this snapshot, so a report must keep it from counting as current.
+    if ((!isLeader || !member.isWritable) && outbox.retryAt === null && this.name)
+      outbox.send(this.build(!isLeader));
+    outbox.noteSnapshot();
+    member.runEmptyTurn();
   }
 
   /** A refused request takes no turn. */
@@ -89,7 +105,27 @@ export class UsageReports implements Component {
       if (this.member.core.role !== 'leader') this.scheduleReminder();
       else if (!this.hasAnnounced) this.announce();
     }
+    // Counters alone leave the time of the last report as it is, or a tenant that only reads would be backed up.
+    if (this.outbox.isNightlyDue)
+      this.outbox.send(this.hasSkippedChanges ? this.build(false) : null);
+    else if (this.outbox.areCountersDue) this.outbox.send(null);
     this.outbox.save();
+  }
+
+  private get skipsHours(): boolean {
+    return this.platform.settings.reportsDaily && !this.platform.isBackedUp;
+  }
+
+  private get hasSkippedChanges(): boolean {
+    const { core, machine } = this.member;
+    if (!this.skipsHours || core.role !== 'leader' || !core.isConfigurationSettled) return false;
+    return this.name !== '' && this.outbox.last?.usage.revision !== machine.revision;
+  }
+
+  /** Whether the last report covers new changes however old it is. */
+  private get isStillUnsaved(): boolean {
+    const { last } = this.outbox;
+    return last?.isUnsaved === true && last.term === this.member.core.term && this.skipsHours;
   }
 
   /**
@@ -134,7 +170,9 @@ export class UsageReports implements Component {
       return;
     }
     const report = this.build(isReminder === true);
-    if (isRetryDue || this.isNews(report)) this.outbox.send(report);
+    if (!isRetryDue && !this.isNews(report, this.isStillUnsaved && !hasHealthChanged)) return;
+    const leader = isReminder && this.platform.settings.reportsDaily ? core.leaderHint : null;
+    this.outbox.send(report, leader === null ? undefined : slotOf(leader));
   }
 
   /** Counts the changes that raise no revision: those of leases, users, tokens, settings and alarms. */
@@ -149,6 +187,7 @@ export class UsageReports implements Component {
 
   private get isCovered(): boolean {
     const { last } = this.outbox;
+    if (this.isStillUnsaved) return true;
     return last !== null && Math.abs(this.platform.wallTime() - last.usage.atMs) < usageEveryMs;
   }
 
@@ -173,9 +212,10 @@ export class UsageReports implements Component {
   }
 
   /** Another leader may have reported since, and a change of settings may have moved the registry's row. */
-  private isNews({ usage, term, settings }: Report): boolean {
+  private isNews({ usage, term, settings }: Report, ignoresAge: boolean): boolean {
     const { last } = this.outbox;
-    return last?.term !== term || last.settings !== settings || isWorthStoring(last.usage, usage);
+    if (last?.term !== term || last.settings !== settings) return true;
+    return isWorthStoring(last.usage, ignoresAge ? { ...usage, atMs: last.usage.atMs } : usage);
   }
 
   private build(isReminder: boolean): Report {
@@ -202,6 +242,11 @@ export class UsageReports implements Component {
       ...(isReminder && { isReminder }),
       ...this.health.report,
     };
-    return { usage, term: core.term, settings: String(machine.settings.current?.revision ?? '') };
+    return {
+      usage,
+      term: core.term,
+      settings: String(machine.settings.current?.revision ?? ''),
+      isUnsaved: core.role === 'leader' && this.skipsHours,
+    };
   }
 }

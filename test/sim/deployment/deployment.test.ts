@@ -28,6 +28,8 @@ test('a simulated deployment keeps its promises', { timeout: 900_000 }, async ()
     'token GET failed',
     'session ok',
     'progress while slow',
+    'continuous usage',
+    'daily usage',
   ];
   const required = [...responses, ...Object.keys(combinations)];
   expect(required.filter((event) => !events.has(event))).toEqual([]);

@@ -18,6 +18,7 @@ import {
 } from './placement.ts';
 import { type Run, Violation } from './run.ts';
 import { checkProgressWhileSlow } from './slowness.ts';
+import { checkUsage } from './usage.ts';
 
 /** Longer than the longest backoff of a job. */
 const settleMs = 2 * hour;
@@ -44,6 +45,7 @@ export async function checkRecovery(run: Run): Promise<void> {
   if (former.some((id) => needsOperator(run, id))) await fleet.sleep(finalBackupWaitMs);
   await checkJobs(run, settledAtMs);
   checkBackups(run);
+  await checkUsage(run);
   for (const name of names) checkMembers(run, name);
   if (run.hasNodes) await checkBuiltInGroups(run);
   if (run.events.has('cluster scaled')) checkPlacement(run);

@@ -167,6 +167,8 @@ export class Sites extends Deployment {
   readonly blocks = new Set<Block>();
   /** The nodes that are not running. */
   readonly down = new Set<number>();
+  /** The counters of every instance so far. The meter samples those of a tenant without settings. */
+  readonly served: { id: string; counters: Instance['counters']; isSampled: boolean }[] = [];
   beforeEvent: () => void = () => {};
   onDamageReport: (group: Cluster, slot: number) => void = () => {};
   private list: NodeList | null = null;
@@ -362,13 +364,13 @@ export class Sites extends Deployment {
         () => true,
         () => false,
       );
+    const served = { id, counters: instance.counters, isSampled: false };
+    this.served.push(served);
     const jobs: RunningJobs = new Map();
     const check = returnCheckOf(env, id, instance.slot);
     return {
       runJobs: () => start(() => runDueJobs(env, jobs)),
       reportUsage: (usage) => succeeds(() => reportUsage(env, usage)),
-      // Metering is not simulated: its reports would change what every recorded seed does.
-      reportUse: null,
       isBackedUp: group.isBackedUp,
       reportUnresponsiveVoter: (name, isDamaged = false) => {
         if (isDamaged) this.onDamageReport(group, instance.slot);
@@ -376,6 +378,7 @@ export class Sites extends Deployment {
       },
       onMemberStart: () =>
         queueMicrotask(() => {
+          served.isSampled ||= !runningMemberOf(instance)?.machine.settings.current;
           start(() => storeNodeList(env).then(() => growBuiltInGroups(env, id)));
           if (id === systemTenant) start(scheduleBackups);
           if (!this.hostedAt(site).has(id)) start(requestRebalance);

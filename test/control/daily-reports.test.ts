@@ -1,0 +1,157 @@
+/** USAGE_REPORTS=daily: what reaches the registry when, and what backups conclude from it. */
+import { afterEach, expect, test } from 'vitest';
+import { steadyMs } from '../../src/api/clock.ts';
+import type { MemberReport } from '../../src/api/usage.ts';
+import { dayMs } from '../../src/api/util/parse-time.ts';
+import { isUpToDate } from '../../src/backup/rule.ts';
+import { commit } from '../../src/control/registry.ts';
+import { reportUsage } from '../../src/control/usage/reports.ts';
+import { startDeadline } from '../../src/group/deadline.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { runningMemberOf } from '../sim/deployment/sites.ts';
+import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
+import { get } from '../sim/support.ts';
+import { restoreClock } from '../support/real-clock.ts';
+
+afterEach(restoreClock);
+
+/** It starts at midnight, with one write. */
+async function deploy(vars: Partial<RouterEnv> = {}) {
+  const site = new Deployment(new Bucket(), { USAGE_REPORTS: 'daily', BACKUP_EVERY: '', ...vars });
+  const { world } = site;
+  const startMs = world.now;
+  const group = site.group('acme');
+  const attempts: { atMs: number; slot: number; report: MemberReport }[] = [];
+  const registry = { isReachableFrom: (_slot: number) => true };
+  group.overrides = (instance) => ({
+    async reportUsage(report) {
+      attempts.push({ atMs: world.now, slot: instance.slot, report });
+      if (!registry.isReachableFrom(instance.slot)) return false;
+      return reportUsage(site.envOf(instance, 'acme'), report).then(() => true);
+    },
+  });
+  const sleep = (ms: number) => world.pass(ms).then(() => group.evictIdle());
+  const until = (hours: number) => sleep(startMs + hours * hour - world.now);
+  const write = async () => {
+    const { revision } = await site.must('PUT', '/t/acme/v1/kv/a', 1);
+    await sleep(minute);
+    return revision as number;
+  };
+  const listed = async () => {
+    const { usage } = await site.must('GET', '/admin/tenants/acme');
+    return { revision: usage.revision as number, atMs: Date.parse(usage.reported_at) };
+  };
+  const counted = async () =>
+    (await site.must('GET', '/admin/usage?from=2027-01-01&to=2027-01-01')).items[0]?.requests ?? 0;
+  await site.must('PUT', '/admin/tenants/acme', { size: 3 });
+  await write();
+  attempts.length = 0;
+  return { site, world, group, attempts, registry, sleep, until, write, listed, counted };
+}
+
+test('a quiet tenant reports once after an active day, and then never wakes', async () => {
+  const { group, attempts, until, write, listed, counted } = await deploy();
+  let revision = 0;
+  for (const hours of [2, 9, 23]) revision = await until(hours).then(write);
+  expect(attempts).toEqual([]);
+  await until(30);
+  expect(attempts).toHaveLength(1);
+  expect([await counted(), (await listed()).revision]).toEqual([4, revision]);
+  const fired = () => group.slots.map((slot) => group.alarms(slot).fired);
+  const before = fired();
+  await until(100);
+  expect(fired()).toEqual(before);
+});
+
+test('a tenant with 64 new requests reports them at once', async () => {
+  const { group, sleep, counted } = await deploy();
+  for (let n = 0; n < 80; n += 1) await get(group, 1, 'a');
+  await sleep(minute);
+  expect(await counted()).toBeGreaterThanOrEqual(64);
+});
+
+test('a deleted tenant reports at once, or else at night', async () => {
+  for (const isReachable of [true, false]) {
+    const { site, registry, until, counted } = await deploy();
+    registry.isReachableFrom = () => isReachable;
+    await site.must('DELETE', '/admin/tenants/acme');
+    await until(1);
+    expect(await counted()).toBe(isReachable ? 1 : 0);
+    registry.isReachableFrom = () => true;
+    await until(30);
+    expect(await counted()).toBe(1);
+  }
+});
+
+test.for([1, 2])('the reads of member %i do not make a backup necessary', async (slot) => {
+  const { group, until, listed, counted } = await deploy({ BACKUP_EVERY: '24h' });
+  const before = await listed();
+  await until(5);
+  await get(group, slot, 'a', { serializable: true });
+  await until(30);
+  expect([await listed(), await counted()]).toEqual([before, 2]);
+});
+
+test.for([1, 2])('a write makes a snapshot from member %i outdated', async (slot) => {
+  const { world, group, sleep, until, write, listed } = await deploy();
+  const backup = { revision: await until(5).then(write), atMs: world.now };
+  // A follower opens a snapshot only if it loses the leadership during the request.
+  group.instance(slot).begin(1);
+  expect(runningMemberOf(group.instance(slot))?.backups.open()).toBeInstanceOf(Uint8Array);
+  await sleep(minute);
+  await write();
+  expect(isUpToDate(await listed(), backup)).toBe(false);
+});
+
+test('followers remind the registry only if the leader has not reached it', async () => {
+  const { site, registry, until, write, listed } = await deploy({ BACKUP_EVERY: '24h' });
+  const { traffic } = site.group('_system');
+  await until(3);
+  traffic.length = 0;
+  await write();
+  expect(traffic).toHaveLength(2);
+  registry.isReachableFrom = (slot) => slot !== 1;
+  await until(6);
+  await write();
+  expect((await listed()).atMs).toBeGreaterThan(site.world.now - 2 * minute);
+});
+
+test.for(['counters', 'state'])('retries of %s slow down and spread out', async (kind) => {
+  const { attempts, registry, until, write, counted } = await deploy();
+  if (kind === 'state') await write();
+  registry.isReachableFrom = () => false;
+  for (let hours = 24; hours <= 53; hours += 0.5) await until(hours);
+  const times = attempts.map(({ atMs }) => atMs).slice(-11);
+  const waits = times.slice(1).map((atMs, at) => atMs - (times[at] as number));
+  expect(Math.min(...waits)).toBeGreaterThanOrEqual(hour / 2);
+  expect(new Set(waits).size).toBe(10);
+  registry.isReachableFrom = () => true;
+  await until(54);
+  expect(await counted()).toBe(kind === 'state' ? 2 : 1);
+});
+
+test.for([
+  ['continuous', 'daily'],
+  ['daily', 'continuous'],
+] as const)('a day that begins %s and ends %s is reported', async ([first, second]) => {
+  const { site, until, write, counted } = await deploy({ USAGE_REPORTS: first });
+  site.setUsageReports(second);
+  if (second === 'daily') await write();
+  await until(30);
+  expect(await counted()).toBe(second === 'daily' ? 2 : 1);
+});
+
+test('an invalid usage row does not hold back the state', async () => {
+  const { site, world, group, listed } = await deploy();
+  group.instance(1).begin(0);
+  const env = site.envOf(group.instance(1), 'acme');
+  const context = { env, deadline: startDeadline(10_000, steadyMs()) };
+  await world.settle(commit(context, { unchanged: [], put: [['used/acme', '{']], drop: [] }));
+  const day = Math.floor(world.now / dayMs);
+  const days = [{ day, life: 'a', requests: 1, rowsWritten: 0, awakeMs: 0 }];
+  const state = { id: 'acme', name: 'acme', atMs: world.now, members: [1, 2, 3], bytes: 1 };
+  await expect(world.settle(reportUsage(env, { ...state, revision: 9, days }))).rejects.toThrow(
+    'used/acme',
+  );
+  expect((await listed()).revision).toBe(9);
+});
