@@ -6,7 +6,7 @@ import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
 import { access, keys } from './clients.ts';
 import { during, startNode, stopNode } from './faults.ts';
 import type { Token } from './ledger.ts';
-import { hasSoundMajority, needsOperator } from './members.ts';
+import { hasSoundMajority, membersOf, needsOperator } from './members.ts';
 import { type Client, protocols } from './protocols.ts';
 import { type Run, Violation } from './run.ts';
 
@@ -64,8 +64,15 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
   if (fleet.down.size > 0 || !survives(holder) || !survives(systemTenant)) return;
   run.log(`node ${node} stops`);
   run.events.add('first request while a node is down');
+  // With local reads, a new leader serves nothing until the old read leases have expired.
+  const awaitsLeases = former.filter((id) =>
+    membersOf(fleet.group(id)).some(
+      ({ role, place, localReads }) =>
+        localReads && role === 'leader' && fleet.siteOf(id, place) === node,
+    ),
+  );
   stopNode(run, node);
-  await sendEach(former.filter((id) => !survives(id)));
+  await sendEach(former.filter((id) => !survives(id) || awaitsLeases.includes(id)));
   startNode(run, node);
 }
 
