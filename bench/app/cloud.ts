@@ -50,6 +50,8 @@ export class Cloud {
   readonly usage: Usage = { workerRequests: 0, objectRequests: 0, rowsWritten: 0, billedMs: 0 };
   /** Keyed by binding and name. */
   readonly objects = new Map<string, EmulatedObject>();
+  /** Receives the names of both objects of each call. A Worker's name is empty. */
+  onCall: (from: string, to: string) => void = () => {};
   private readonly deployment: Deployment;
 
   constructor(deployment: Deployment) {
@@ -138,6 +140,7 @@ export class Cloud {
     url: string,
     { signal, ...init }: RequestInit = {},
   ): Promise<Response> {
+    this.onCall(caller?.name ?? '', target.name);
     const oneWayMs = roundTripMs(from, target.region) / 2;
     const request = new Request(url, init);
     const response = new Promise<Response>((resolve, reject) => {

@@ -1,12 +1,13 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [prices]
  * By default, it runs the first three parts.
  */
 import { median } from '../support/statistics.ts';
 import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { bindingRows, measureBinding } from './binding.ts';
+import { customerRows, measureCustomers } from './customers.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
 import {
   locks,
@@ -131,6 +132,23 @@ const parts: Record<string, () => Promise<void>> = {
   transactions: () =>
     printTable(['Workload', ...billHeadings], transactions, async (workload) =>
       billCells(await measurePrice(workload)),
+    ),
+  customers: () =>
+    printTable(
+      ['Each customer', '`USAGE_REPORTS`', 'Latency', 'Registry calls', 'A million'],
+      customerRows,
+      async (row) => {
+        const { latencyMs, registryCalls, dollarsPerMillion } = await measureCustomers(
+          row,
+          row.perDay > 1 ? 20 : 100,
+        );
+        return [
+          `\`${row.reports}\``,
+          `${Math.round(latencyMs)} ms`,
+          registryCalls.toFixed(2),
+          `$${dollarsPerMillion.toFixed(0)}`,
+        ];
+      },
     ),
   async prices() {
     const cellsOf = async (workload: Workload) => billCells(await measurePrice(workload));

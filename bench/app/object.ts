@@ -29,6 +29,7 @@ const overloadedMs = 5_000;
 const hibernatesAfterMs = 10_000;
 
 export class EmulatedObject {
+  readonly name: string;
   readonly region: Region;
   readonly sql = new EmulatedSql((rows) => this.commit(rows));
   /** The longest that a request has waited in the queue. */
@@ -54,6 +55,7 @@ export class EmulatedObject {
   ) {
     this.world = world;
     this.usage = usage;
+    this.name = name;
     this.region = region;
     this.create = create;
     const storage = {

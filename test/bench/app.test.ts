@@ -6,6 +6,7 @@ import { type Application, applications, withSite } from '../../bench/app/applic
 import { firstGets, getsDuringPuts, measureBinding } from '../../bench/app/binding.ts';
 import type { Bundle } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
+import { measureCustomers } from '../../bench/app/customers.ts';
 import {
   measureFlood,
   measureHighestRate,
@@ -113,3 +114,10 @@ it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4), ...locks.slice
     ).toBeLessThan(0.15);
   },
 );
+
+it('quiet customers with daily reports seldom call the registry', async () => {
+  const row = { name: '', operation: 'pay', perDay: 24, reports: 'daily' } as const;
+  const { registryCalls } = await measureCustomers(row, 1);
+  expect(registryCalls).toBeGreaterThan(0);
+  expect(registryCalls).toBeLessThanOrEqual(0.25);
+});
