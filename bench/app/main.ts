@@ -140,7 +140,7 @@ const parts: Record<string, () => Promise<void>> = {
       async (row) => {
         const { latencyMs, registryCalls, dollarsPerMillion } = await measureCustomers(
           row,
-          row.perDay > 1 ? 20 : 100,
+          row.perDay > 1 ? 5 : 30,
         );
         return [
           `\`${row.reports}\``,
