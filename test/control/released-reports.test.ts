@@ -28,7 +28,7 @@ async function deploy(USAGE_REPORTS: string, old: RegExp) {
     }
     return { RaftNode };
   };
-  const vars = { USAGE_REPORTS, API_TOKEN: 'secret', MEMBERS: '1' };
+  const vars = { USAGE_REPORTS, ALLOW_ROLLBACK_TO: '0.7.0', API_TOKEN: 'secret', MEMBERS: '1' };
   const cloud = new Cloud({ bundle, classes: { RAFT_NODE: 'RaftNode' }, vars });
   onTestFinished(() => cloud.close());
   const { world } = cloud;

@@ -1,5 +1,8 @@
 /** The faults. Each resolves when it is over, so several overlap if they run in the background. */
+
 import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
+import { slotOf } from '../../../src/node-do/ids.ts';
+import { allMembers } from '../../../src/raft/configuration.ts';
 import { falsify, storedVersions } from '../../support/stored-versions.ts';
 import type { Cluster } from '../cluster.ts';
 import { busyTables, makeUnreadable, restartProcess } from '../damage.ts';
@@ -219,9 +222,12 @@ export function checkDamageReport(run: Run, group: Cluster, slot: number): void 
   const { mark } = group.markHolder(slot);
   const sql = group.sql(slot);
   if (!mark || sql.unreadable) return;
-  if (storedVersions(sql).some(({ value }) => value && wrongValueIn(group).equals(value)))
+  if (storedVersions(sql).some(({ value }) => value && wrongValueIn(group).equals(value))) {
     run.events.add('wrong member stopped');
-  else
+    // It may have copied the wrong value from its leader, which no fault has recorded.
+    for (const id of mark.members ? allMembers(mark.members) : [])
+      if (slotOf(id) === slot) run.harmed.get(group.tenant)?.add(id);
+  } else
     run.fail(
       new Violation(
         `a sound member was stopped as damaged: ${group.tenant}/${slot}: ${mark.reason}`,
