@@ -8,9 +8,11 @@ import { recordLocalTenant } from './api/cluster/local-tenants.ts';
 import { configOf, withConfig } from './api/config.ts';
 import { hintsAround } from './api/location-hints.ts';
 import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from './api/member.ts';
+import type { RegistryHealth } from './api/registry-health.ts';
 import { platform } from './api/tracing/spans.ts';
 import type { MemberReport } from './api/usage.ts';
 import { isSoleVotersClockWrong } from './control/agreed-time.ts';
+import { alertOnRegistry } from './control/alerts/registry.ts';
 import { scheduleBackups, warnOfLostData } from './control/backups/round.ts';
 import type { ControlEnv } from './control/env.ts';
 import { followRegistryReplicas } from './control/members/registry-move.ts';
@@ -20,6 +22,7 @@ import { requestRebalance, storeNodeList } from './control/nodes/change.ts';
 import { discoverLocalTenants } from './control/nodes/discovery.ts';
 import { checkFounding } from './control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './control/runner.ts';
+import { SurveyServer } from './control/survey/remote.ts';
 import { reportUsage } from './control/usage/reports.ts';
 import { RaftNodeBase } from './node-do/raft-node.ts';
 
@@ -28,6 +31,7 @@ platform.tracing = runtime.tracing;
 
 export class RaftNode extends RaftNodeBase {
   private readonly runningJobs: RunningJobs = new Map();
+  private readonly surveys = new SurveyServer();
 
   /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
   private controlEnv(): ControlEnv {
@@ -69,8 +73,13 @@ export class RaftNode extends RaftNodeBase {
     return isSoleVotersClockWrong(this.controlEnv(), isRecovered);
   }
 
-  protected override runJobs(): Promise<void> {
-    return runDueJobs(this.controlEnv(), this.runningJobs);
+  protected override runJobs(health: RegistryHealth): Promise<void> {
+    const env = this.controlEnv();
+    return alertOnRegistry(env, health, runDueJobs(env, this.runningJobs));
+  }
+
+  protected override surveyTenants(request: Request): Promise<Response> {
+    return this.surveys.serve(this.controlEnv(), request);
   }
 
   protected override reportUsage(report: MemberReport): Promise<boolean> {

@@ -1,7 +1,7 @@
 /**
  * Emulates Cloudflare in virtual time, for whole Workers: isolates and Durable Objects in several regions.
  * Unlike test/sim/fleet.ts, it runs a bundle as it would be deployed, so it can run any application.
- * It has no WebSockets and injects no faults.
+ * It has no WebSockets.
  */
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { World } from '../../test/sim/world.ts';
@@ -21,7 +21,7 @@ export interface Deployment {
   readonly bundle: Bundle;
   /** The class of each Durable Object binding. */
   readonly classes: Readonly<Record<string, string>>;
-  readonly vars?: Readonly<Record<string, string>>;
+  readonly vars?: Readonly<Record<string, unknown>>;
 }
 
 /** Sends a request to one isolate of a Worker. */
@@ -52,6 +52,8 @@ export class Cloud {
   readonly objects = new Map<string, EmulatedObject>();
   /** Receives the names of both objects of each call. A Worker's name is empty. */
   onCall: (from: string, to: string) => void = () => {};
+  /** Selects objects that never respond, and are not created. */
+  protected isSilent: (name: string) => boolean = () => false;
   private readonly deployment: Deployment;
 
   constructor(deployment: Deployment) {
@@ -110,7 +112,9 @@ export class Cloud {
       idFromName: (name: string) => name,
       get: (name: string, { locationHint = region }: { locationHint?: Region } = {}) => ({
         fetch: (url: string, init?: RequestInit) =>
-          this.call(caller, region, this.objectOf(binding, name, locationHint), url, init),
+          this.isSilent(name)
+            ? new Promise<Response>(() => {})
+            : this.call(caller, region, this.objectOf(binding, name, locationHint), url, init),
       }),
     });
     const { classes, vars } = this.deployment;

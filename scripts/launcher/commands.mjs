@@ -44,6 +44,9 @@ const tasks = {
   'bench:app': {
     steps: [['--single-threaded-gc', '--max-semi-space-size=64', 'bench/app/main.ts']],
   },
+  'bench:registry': {
+    steps: [['--single-threaded-gc', '--max-semi-space-size=64', 'bench/registry.ts']],
+  },
   'bench:control-planes': { steps: [['scripts/build.ts'], ['bench/control-planes.ts']] },
 };
 

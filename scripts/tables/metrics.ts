@@ -88,6 +88,7 @@ async function scrapeRegistry(): Promise<string> {
     records: [{ tenant: { name: 'a', id: 'a', state: 'deleted' } }],
     reports: new Map(),
     notes: new Map([['a', { last: { atMs: 1 }, fault: { times: 9 } }]]),
+    registryReasons: [],
     backupsDueMs: 0,
   };
   return (await clusterMetrics(env, null, () => {})) + snapshotMetrics(env, snapshot as never, []);

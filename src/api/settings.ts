@@ -78,7 +78,7 @@ function replaceAfterMs(text: string): number | 'off' {
 
 /** How much history is kept. */
 export type AutoCompaction =
-  | { readonly mode: 'revision'; readonly revisions: number }
+  | { readonly mode: 'revision'; readonly revisions: number; readonly atLeastMs?: number }
   | { readonly mode: 'periodic'; readonly retentionMs: number };
 
 function autoCompaction(text: string, given: string): AutoCompaction | null {

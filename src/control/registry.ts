@@ -14,7 +14,6 @@ import {
   DeleteRangeRequestSchema,
   PutRequestSchema,
   RangeRequestSchema,
-  RangeResponseSchema,
   RequestOpSchema,
   Compare_CompareResult as Result,
   Compare_CompareTarget as Target,
@@ -26,6 +25,7 @@ import { perIsolate } from '../api/isolate.ts';
 import { foundingSlots } from '../api/limits.ts';
 import { systemTenant } from '../api/member.ts';
 import { RecentMap } from '../api/util/recent-map.ts';
+import { readKeyList } from '../api/wire/records.ts';
 import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
@@ -34,7 +34,7 @@ import { setupAdvice, tooManyCalls } from '../group/platform-errors.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
 import { causeOf, type Refused, refused } from '../group/result.ts';
 import { readIfFounded } from '../group/send.ts';
-import { sendPrepared } from '../group/send-prepared.ts';
+import { type SendOptions, sendPrepared } from '../group/send-prepared.ts';
 import { findInRegions, groupStatus, isInitialized, memberStatus } from '../group/status.ts';
 import type { ControlEnv } from './env.ts';
 
@@ -52,6 +52,10 @@ export interface ControlContext {
   readonly env: ControlEnv;
   readonly deadline: Deadline;
   readonly credentials?: Credentials;
+  /** `readRow` returns these without a request (`withPrefetched`). */
+  readonly prefetched?: ReadonlyMap<string, Row | null>;
+  /** Rows are read from this member's own state, which must have reached the revision. That needs no quorum. */
+  readonly readsFrom?: { readonly slot: number; readonly minRevision: number };
 }
 
 export interface Row {
@@ -159,6 +163,11 @@ async function readRegistry(
   prepared: PreparedRequest,
 ): Promise<Uint8Array | null> {
   const { env, deadline } = context;
+  if (context.readsFrom) {
+    const { slot: via, minRevision } = context.readsFrom;
+    const freshness = { minRevision, maxStalenessMs: null };
+    return sendToRegistry(context, prepared, { withoutCount: true, via, freshness });
+  }
   const known = cache();
   const exists = registryExists(context);
   if (!known.isKnownToExist && !known.hasEarlyReadFailed && nodeList(env) === null) {
@@ -170,11 +179,22 @@ async function readRegistry(
     if (early.ok) return early.response;
     known.hasEarlyReadFailed = true;
   }
-  return (await exists) ? sendToRegistry(context, prepared) : null;
+  return (await exists) ? sendToRegistry(context, prepared, { withoutCount: true }) : null;
 }
 
 export async function readRow(context: ControlContext, key: string): Promise<Row | null> {
-  return (await readRows(context, key, '', 1))[0] ?? null;
+  const known = context.prefetched?.get(key);
+  return known === undefined ? ((await readRows(context, key, '', 1))[0] ?? null) : known;
+}
+
+/** Reads these keys together, for work that would read them one by one. Use the result for one commit only. */
+export async function withPrefetched(
+  context: ControlContext,
+  keys: readonly string[],
+): Promise<ControlContext> {
+  const prefetched = new Map<string, Row | null>(keys.map((key) => [key, null]));
+  for (const row of await readKeys(context, keys)) prefetched.set(row.key, row);
+  return { ...context, prefetched };
 }
 
 /**
@@ -207,7 +227,7 @@ export async function readFirstOf(
   context: ControlContext,
   keys: readonly string[],
 ): Promise<Row | null> {
-  return (await readEach(context, keys))[0] ?? null;
+  return (await readTogether(context, keys))[0] ?? null;
 }
 
 export type RowReader = (key: string) => Promise<Row | null>;
@@ -217,14 +237,25 @@ export async function readAhead(
   context: ControlContext,
   keys: readonly string[],
 ): Promise<RowReader> {
-  const rows = await readEach(context, keys);
-  return async (key) =>
-    keys.includes(key) ? (rows.find((row) => row.key === key) ?? null) : readRow(context, key);
+  const prefetched = await withPrefetched(context, keys);
+  return (key) => readRow(prefetched, key);
 }
 
-async function readEach(context: ControlContext, keys: readonly string[]): Promise<Row[]> {
+/** The most operations of a transaction. */
+export const keysPerRead = 128;
+
+/** Returns the rows of those keys that have one, in few requests. */
+export async function readKeys(context: ControlContext, keys: readonly string[]): Promise<Row[]> {
+  const reads: Promise<Row[]>[] = [];
+  for (let at = 0; at < keys.length; at += keysPerRead)
+    reads.push(readTogether(context, keys.slice(at, at + keysPerRead)));
+  return (await Promise.all(reads)).flat();
+}
+
+async function readTogether(context: ControlContext, keys: readonly string[]): Promise<Row[]> {
+  const serializable = context.readsFrom !== undefined;
   const success = keys.map((key) => ({
-    request: { case: 'requestRange' as const, value: { key: encoder.encode(key) } },
+    request: { case: 'requestRange' as const, value: { key: encoder.encode(key), serializable } },
   }));
   const reply = await readRegistry(context, prepareTxn(create(TxnRequestSchema, { success })));
   if (reply === null) return [];
@@ -267,10 +298,11 @@ export async function readPage(
     limit: BigInt(limit),
     revision: BigInt(revision),
     keysOnly,
+    serializable: context.readsFrom !== undefined,
   });
   const reply = await readRegistry(context, prepareRange(request));
   if (reply === null) return { rows: [], revision: 0 };
-  const { kvs, header } = fromBinary(RangeResponseSchema, reply);
+  const { kvs, header } = readKeyList(reply);
   return { rows: kvs.map(rowOf), revision: Number(header?.revision ?? 0) };
 }
 
@@ -383,10 +415,12 @@ function auditOf(context: ControlContext, [action, subject, detail]: AuditEvent)
 export async function sendToRegistry(
   { env, deadline }: ControlContext,
   prepared: PreparedRequest,
+  options: SendOptions = {},
 ): Promise<Uint8Array> {
   const result = await sendPrepared(
     { env, deadline, tenant: systemTenant, credentials: operator },
     prepared,
+    options,
   );
   if (!result.ok) throw new RegistryError(result);
   return result.response;

@@ -11,6 +11,7 @@ import type { ConversionError } from '../api/conversion.ts';
 import { protocolVersion } from '../api/limits.ts';
 import type { LocationHint } from '../api/location-hints.ts';
 import type { FoundingVerdict } from '../api/member.ts';
+import type { RegistryHealth } from '../api/registry-health.ts';
 import type { Span } from '../api/tracing/spans.ts';
 import type { MemberReport } from '../api/usage.ts';
 import { currentRulesVersion } from '../kv/common/rules-versions.ts';
@@ -118,7 +119,7 @@ export interface Reports {
   /** Called when a member starts in this slot. */
   onMemberStart(members: Configuration): void;
   /** Runs the control plane's due jobs (upkeep/due-jobs.ts). */
-  runJobs(): void;
+  runJobs(health: RegistryHealth): void;
   /** Sends a report (upkeep/usage.ts), and resolves to false if that failed. Null without a registry. */
   readonly reportUsage: ((report: MemberReport) => Promise<boolean>) | null;
   /** Whether scheduled backups are configured. They depend on the reports. */

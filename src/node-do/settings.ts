@@ -1,5 +1,7 @@
 /** A deployment's settings for its members. */
+
 import { type Config, configOf } from '../api/config.ts';
+import { maxQuotaBytes } from '../api/limits.ts';
 
 export type MemberSettings = Pick<
   Config,
@@ -13,7 +15,11 @@ export type MemberSettings = Pick<
 
 export const defaultSettings: MemberSettings = configOf();
 
-/** The registry's old revisions are never read, and each usage report creates one. */
-export function registrySettings(config: Config): MemberSettings {
-  return { ...config, autoCompaction: { mode: 'revision', revisions: 1_000 } };
+/**
+ * The registry inherits neither the tenants' quota nor their retention. Each report creates a revision, and
+ * only long scans read old ones. The longest is the registry's backup, which reads all records at one revision.
+ */
+export function registrySettings({ servingSince, readLeaseRenewalMs }: Config): MemberSettings {
+  const autoCompaction = { mode: 'revision', revisions: 1_000, atLeastMs: 600_000 } as const;
+  return { quotaBytes: maxQuotaBytes, autoCompaction, servingSince, readLeaseRenewalMs };
 }

@@ -24,6 +24,7 @@ import { type Envelope, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
 import { protocolVersion } from '../../src/api/limits.ts';
 import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/api/member.ts';
+import type { RegistryHealth } from '../../src/api/registry-health.ts';
 import type { CountedUse, MemberReport } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { Dispatcher } from '../../src/node-do/dispatch.ts';
@@ -68,7 +69,7 @@ export interface ClusterOptions {
   readonly world?: World;
   readonly tenant?: string;
   /** Runs in a registry member when its alarm signals that a job is due. */
-  readonly doChores?: ((instance: Instance) => void) | undefined;
+  readonly doChores?: ((instance: Instance, health: RegistryHealth) => void) | undefined;
   /** Receives the reports that have counters. All others are accepted. */
   readonly reportUse?: (use: CountedUse) => Promise<boolean>;
   readonly reportUsage?: (instance: Instance, report: MemberReport) => Promise<boolean>;
@@ -178,7 +179,7 @@ export class Cluster {
   readonly world: World;
   readonly failedConversions = new Map<string, ConversionError>();
   readonly tenant: string;
-  readonly doChores: ((instance: Instance) => void) | null;
+  readonly doChores: ((instance: Instance, health: RegistryHealth) => void) | null;
   readonly reportUsage: ClusterOptions['reportUsage'];
   readonly reportSilentVoter: ClusterOptions['reportSilentVoter'];
   readonly size: 1 | 3 | 5;
@@ -698,7 +699,7 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
       }),
     sockets: () => cluster.socketsAt(slot, instance),
     setPong: (text) => cluster.setPong(slot, text),
-    ...(doChores && { runJobs: () => doChores(instance) }),
+    ...(doChores && { runJobs: (health) => doChores(instance, health) }),
     ...(checkFounding && { checkFounding: () => checkFounding(instance) }),
     ...cluster.nodes,
     isBackedUp: cluster.isBackedUp,

@@ -17,10 +17,12 @@ import {
 import { configOf } from '../../src/api/config.ts';
 import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
 import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/api/member.ts';
+import type { RegistryHealth } from '../../src/api/registry-health.ts';
 import { hintsOfSlot } from '../../src/api/spread.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
 import type { MemberReport } from '../../src/api/usage.ts';
 import { memberPathOf } from '../../src/api/wire/short-messages.ts';
+import { alertOnRegistry } from '../../src/control/alerts/registry.ts';
 import { watchVoters } from '../../src/control/members/replacement.ts';
 import { checkFounding } from '../../src/control/restore/founding.ts';
 import { type RunningJobs, runDueJobs } from '../../src/control/runner.ts';
@@ -172,10 +174,11 @@ export class Fleet {
     if (known !== undefined) return known;
     // The jobs stop with the instance that runs them.
     const jobs = new WeakMap<Instance, RunningJobs>();
-    const doChores = (instance: Instance) => {
+    const doChores = (instance: Instance, health: RegistryHealth) => {
       const running = jobs.get(instance) ?? new Map();
       jobs.set(instance, running);
-      this.jobRunner(this.envOf(instance), running).catch(() => {});
+      const env = this.envOf(instance);
+      alertOnRegistry(env, health, this.jobRunner(env, running)).catch(() => {});
     };
     const isRegistry = tenant === systemTenant;
     const report = async (instance: Instance, sent: MemberReport) => {

@@ -113,6 +113,7 @@ export async function listAll<T = Json>(
       built_in?: T[];
       invalid?: { error: string }[];
       unchecked?: number;
+      totals?: { tenants: number; complete: boolean };
       next_cursor: string | null;
     } = await requestJson(endpoint, 'GET', `${path}?${query}`);
     // `default` and `_system` can need attention, but do not belong in other lists of tenants.
@@ -123,6 +124,8 @@ export async function listAll<T = Json>(
     }
     items.push(...page.items);
     cursor = page.next_cursor;
+    if (page.totals?.complete === false && cursor === null)
+      console.error(`only ${page.totals.tenants} tenants were checked, because there are too many`);
     if (page.unchecked && cursor === null)
       console.error(
         `tenants not yet checked for region-risk: ${page.unchecked}; run this command again`,

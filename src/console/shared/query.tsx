@@ -27,6 +27,8 @@ export function useQuery<T>(
   load: (signal: AbortSignal) => Promise<T>,
   dependencies: readonly unknown[],
   everyMs = 0,
+  /** Multiplies `everyMs` after a result that was expensive to load. */
+  slowdownAfter: (data: T) => number = () => 1,
 ): QueryResult<T> {
   const [{ data, fault }, set] = useState<Pick<QueryResult<T>, 'data' | 'fault'>>({
     data: null,
@@ -44,6 +46,7 @@ export function useQuery<T>(
       try {
         const data = await load(controller.signal);
         earlyRetries = 0;
+        nextMs *= slowdownAfter(data);
         if (!controller.signal.aborted) set({ data, fault: null });
       } catch (error) {
         const fault = error as RequestError;

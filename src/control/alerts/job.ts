@@ -41,6 +41,12 @@ const reasonTexts: Readonly<Record<Reason, string>> = {
   'region-risk': 'it may not survive the loss of a region',
 };
 
+const registryTexts: typeof reasonTexts = {
+  ...reasonTexts,
+  unfinished: 'its background jobs, including backups and alerts, cannot run',
+  full: 'it is full, so new tenants and usage reports are rejected',
+};
+
 export const alertReconciler: Reconciler = {
   isExclusive: true,
   async reconcile(context, { subject: id, state }) {
@@ -62,7 +68,13 @@ async function subjectOf(context: ControlContext, id: string, name: string) {
   return record?.tenant.id === id ? ((await withUsage(context, [record]))[0] ?? null) : null;
 }
 
-function bodyOf(env: ControlEnv, alert: Alert, atMs: number, subject: Subject): string {
+export function bodyOf(
+  env: ControlEnv,
+  alert: Pick<Alert, 'before' | 'after'>,
+  atMs: number,
+  subject: Subject,
+  label?: string,
+): string {
   const { before = [], after = [] } = alert;
   // The tenant may have changed again since the event.
   const attention = attentionReasons.filter(
@@ -70,31 +82,34 @@ function bodyOf(env: ControlEnv, alert: Alert, atMs: number, subject: Subject): 
       after.includes(reason) || (subject.attention?.includes(reason) && !before.includes(reason)),
   );
   const timestamp = new Date(atMs).toISOString();
-  const text = `${summaryOf({ ...subject, attention })} (${timestamp})`;
+  const text = `${summaryOf({ ...subject, attention }, label)} (${timestamp})`;
   if (configOf(env).isAlertText) return JSON.stringify({ text });
   const data = { ...subject, attention };
   return JSON.stringify({ type: 'tenant.attention', timestamp, text, data });
 }
 
+function labelOf({ name, attention = [] }: Subject): string {
+  if (name !== systemTenant) return `tenant ${name}`;
+  return attention.every((reason) => reason === 'token-expiring')
+    ? 'the admin API'
+    : 'the registry';
+}
+
 /** Omits token names, because customers choose them and chat services interpret markup. */
-function summaryOf({ name, attention = [], expiring_tokens: tokens = [] }: Subject): string {
-  const subjectLabel =
-    name === systemTenant
-      ? attention.includes('unsaved')
-        ? 'the registry'
-        : 'the admin API'
-      : `tenant ${name}`;
+function summaryOf(subject: Subject, subjectLabel = labelOf(subject)): string {
+  const { name, attention = [], expiring_tokens: tokens = [] } = subject;
+  const texts = name === systemTenant ? registryTexts : reasonTexts;
   if (attention.length === 0) return `Quorate: ${subjectLabel} no longer needs attention`;
   const expiries = tokens.map(({ id, expires_at }) => `${id} on ${expires_at.slice(0, 10)}`);
   const reasons = attention.map((reason) =>
     reason === 'token-expiring' && expiries.length > 0
-      ? `${reasonTexts[reason]}: ${expiries.join(', ')}`
-      : reasonTexts[reason],
+      ? `${texts[reason]}: ${expiries.join(', ')}`
+      : texts[reason],
   );
   return `Quorate: ${subjectLabel} needs attention: ${reasons.join('; ')}`;
 }
 
-async function send(
+export async function send(
   context: ControlContext,
   message: string,
   body: string,

@@ -8,38 +8,44 @@ import { reasonOf } from '../../backup/files.ts';
 import { writeMarker } from '../../backup/markers.ts';
 import { folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
-import { type ControlContext, readRow, tenantKey } from '../registry.ts';
-import { originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
+import { type ControlContext, readKeys, readRow, tenantKey } from '../registry.ts';
+import { hasServed, originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import type { TenantRef } from './save.ts';
 import {
   type BackupStatus,
+  backupStatusIn,
   backupStatusKey,
   finalBackupKey,
   parseBackupStatuses,
-  readBackupStatus,
 } from './status.ts';
 import { destinationFor, scheduleOf } from './storage.ts';
 
 const markerMs = 5_000;
 
-/** Returns null unless the tenant is deleted and still lacks its final backup. */
-export async function missingFinalBackup(
+/** Returns those of the tenants that are deleted and still lack their final backup, by ID. */
+export async function missingFinalBackups(
   context: ControlContext,
-  { tenant: { name, id, state, deleted_at, updated_at }, stateBefore }: TenantRecord,
-): Promise<{ readonly tenant: TenantRef; readonly backupStatus: BackupStatus } | null> {
-  // A successor that is being prepared is listed as deleted, and its record has never been updated.
-  const hasServed = stateBefore !== 'creating' && updated_at !== undefined && !isScratchId(id);
-  if (state !== 'deleted' || !hasServed || scheduleOf(context.env) === 'off') return null;
-  const tenant = { name, id, deletedAt: deleted_at };
-  const backupStatus = await readBackupStatus(context, tenant);
-  if (backupStatus.last) return null;
-  // A tenant that was restored as a deleted one still has the backup that it came from.
-  const row = await readRow(context, tenantRestoreKey(id));
-  const origin = row ? parseOrFailed(row).origin : undefined;
-  const isRestored = origin && !origin.id && origin.restoredMs >= Date.parse(deleted_at ?? '');
-  return isRestored ? null : { tenant, backupStatus };
+  records: readonly TenantRecord[],
+) {
+  const missing = new Map<string, { tenant: TenantRef; backupStatus: BackupStatus }>();
+  const deleted = records
+    .filter((record) => record.tenant.state === 'deleted' && hasServed(record))
+    .map(({ tenant: { name, id, deleted_at } }) => ({ name, id, deletedAt: deleted_at }))
+    .filter(({ id }) => !isScratchId(id) && scheduleOf(context.env) !== 'off');
+  const keys = deleted.flatMap(({ id }) => [finalBackupKey(id), tenantRestoreKey(id)]);
+  const rows = new Map((await readKeys(context, keys)).map((row) => [row.key, row]));
+  for (const tenant of deleted) {
+    const { id, deletedAt = '' } = tenant;
+    const backupStatus = backupStatusIn(context.env, rows.get(finalBackupKey(id)) ?? null, tenant);
+    // A tenant that was restored as a deleted one still has the backup that it came from.
+    const row = rows.get(tenantRestoreKey(id));
+    const origin = row && parseOrFailed(row).origin;
+    const isRestored = origin && !origin.id && origin.restoredMs >= Date.parse(deletedAt);
+    if (!backupStatus.last && !isRestored) missing.set(id, { tenant, backupStatus });
+  }
+  return missing;
 }
 
 /** Only logs a failure of the destination, which must not keep the data from being erased. */

@@ -9,6 +9,7 @@ import { isScratchId, isScratchName } from '../../api/drill.ts';
 import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
 import { groupStatus, isInitialized } from '../../group/status.ts';
+import { withDeadlinePerCall } from '../jobs/budget.ts';
 import { parseEach } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -16,6 +17,7 @@ import {
   keyAfter,
   prefixEnd,
   type Row,
+  readKeys,
   readPage,
   readRow,
   readRows,
@@ -26,7 +28,12 @@ import {
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import { deletedKey, parseRecord, retiredKey, usageKey } from '../rows/record.ts';
 import { reportsOf, usageOf } from '../rows/reports.ts';
-import { allTenantRestores, type TenantRestore, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import {
+  parseOrFailed,
+  type RestoreOrigin,
+  scanTenantRestores,
+  tenantRestoreKey,
+} from '../rows/tenant-restore.ts';
 import { parseUsageHistory, usedKey } from '../rows/used.ts';
 import { type Deployment, startOf } from './deployment.ts';
 import type { RegistryBatch, Secrets } from './registry-file.ts';
@@ -45,6 +52,8 @@ import { encodeTokens, readTokens, secretOf } from './tokens.ts';
 
 /** A tenant's usage has about 20 kB. */
 const pageSize = 100;
+/** Records must all be read before their revision is compacted (node-do/settings.ts). */
+const recordsPageSize = 500;
 const encoder = new TextEncoder();
 
 /** The key prefixes, in the order in which they appear in the file. */
@@ -67,51 +76,66 @@ export interface RegistrySummary {
 }
 
 export async function summarizeRegistry(
-  context: ControlContext,
+  base: ControlContext,
   own: Deployment,
   digest: 'records' | 'everything',
 ): Promise<RegistrySummary> {
-  const versions = (prefix: string) =>
-    linesOf(context, prefix, true, ({ key, modRevision }) => `${key} ${modRevision}`);
+  const context = withDeadlinePerCall(base);
+  const version = ({ key, modRevision }: Row) => `${key} ${modRevision}`;
+  const versions = (prefix: string) => digestRows(context, prefix, true, version);
+  const unlessScratch = (line: string) =>
+    line.split(/[/ ]/).some((part) => isScratchName(part) || isScratchId(part)) ? '' : line;
   const tenants = [
-    ...(await versions(tenantKey(''))),
-    ...(await versions(deletedKey(''))),
-    ...(await linesOf(context, implicitKey(''), true, ({ key }) => key)),
-  ].filter((line) => !line.split(/[/ ]/).some((part) => isScratchName(part) || isScratchId(part)));
+    await digestRows(context, tenantKey(''), true, (row) => unlessScratch(version(row))),
+    await digestRows(context, deletedKey(''), true, (row) => unlessScratch(version(row))),
+    await digestRows(context, implicitKey(''), true, ({ key }) => unlessScratch(key)),
+  ];
   const hasDefault = await isDefaultUsed(context);
   const secrets = await encryptedSecrets(context, own);
+  const ofRecords = [
+    ...tenants,
+    await versions(retiredKey('')),
+    await versions(tenantRestoreKey('')),
+  ];
   const records = await digestOf([
     String(hasDefault),
     secrets ?? '',
-    ...tenants,
-    ...(await versions(retiredKey(''))),
-    ...(await versions(tenantRestoreKey(''))),
+    ...ofRecords.flatMap(({ lines }) => lines),
   ]);
-  const summary = { tenants: tenants.length + Number(hasDefault), hasDefault, records, secrets };
+  const count = tenants.reduce((sum, part) => sum + part.count, Number(hasDefault));
+  const summary = { tenants: count, hasDefault, records, secrets };
   if (digest === 'records') return { ...summary, everything: '' };
   // A failing tenant's backup status changes with each attempt, but its newest backup does not.
   const lastBackup = (row: Row) =>
     String(parseBackupStatuses([row], context.env)[0]?.last?.atMs ?? '');
-  const everything = await digestOf([
-    records,
-    ...(await linesOf(context, backupStatusKey(''), false, lastBackup)).filter(Boolean),
-    ...(await linesOf(context, finalBackupKey(''), false, lastBackup)).filter(Boolean),
-    ...(await versions(usageKey(''))),
-    ...(await versions(usedKey(''))),
-  ]);
+  const others = [
+    await digestRows(context, backupStatusKey(''), false, lastBackup),
+    await digestRows(context, finalBackupKey(''), false, lastBackup),
+    await versions(usageKey('')),
+    await versions(usedKey('')),
+  ];
+  const everything = await digestOf([records, ...others.flatMap(({ lines }) => lines)]);
   return { ...summary, everything };
 }
 
-async function linesOf(
+const linesMax = 5_000;
+
+/** Returns a line for each row that has one. To bound memory, it replaces many lines with their digest. */
+async function digestRows(
   context: ControlContext,
   prefix: string,
   keysOnly: boolean,
   lineOf: (row: Row) => string,
-): Promise<string[]> {
-  const lines: string[] = [];
-  for await (const rows of scanRows(context, prefix, prefixEnd(prefix), 1_000, { keysOnly }))
-    lines.push(...rows.map(lineOf));
-  return lines;
+): Promise<{ readonly lines: string[]; readonly count: number }> {
+  let lines: string[] = [];
+  let count = 0;
+  const limit = keysOnly ? linesMax : 1_000;
+  for await (const rows of scanRows(context, prefix, prefixEnd(prefix), limit, { keysOnly }))
+    for (const line of rows.map(lineOf).filter(Boolean)) {
+      count += 1;
+      if (lines.push(line) === linesMax) lines = [await digestOf(lines)];
+    }
+  return { lines, count };
 }
 
 async function digestOf(lines: readonly string[]): Promise<string> {
@@ -186,7 +210,6 @@ export interface ExportSpec {
 export class RegistryContent {
   private readonly context: ControlContext;
   private readonly spec: ExportSpec;
-  private restores: ReadonlyMap<string, TenantRestore> | undefined;
 
   constructor(context: ControlContext, spec: ExportSpec) {
     this.context = context;
@@ -198,15 +221,16 @@ export class RegistryContent {
     cursor: string,
   ): Promise<{ readonly batch: RegistryBatch; readonly next: string | null }> {
     const { context, spec } = this;
-    this.restores ??= new Map((await allTenantRestores(context)).map((item) => [item.id, item]));
     if (cursor === '')
       return { batch: { entries: await this.entriesWithoutRecord() }, next: prefixes[0] as string };
     const at = prefixes.findIndex((item) => cursor.startsWith(item));
     const prefix = prefixes[at] as string;
     // The registry may have compacted that revision by the time all usage has been read.
     const revision = prefix === usedKey('') ? 0 : spec.revision;
-    const { rows } = await readPage(context, cursor, prefixEnd(prefix), pageSize, { revision });
-    const last = rows[pageSize - 1];
+    // Each deleted tenant takes a further read.
+    const limit = prefix === usedKey('') || prefix === deletedKey('') ? pageSize : recordsPageSize;
+    const { rows } = await readPage(context, cursor, prefixEnd(prefix), limit, { revision });
+    const last = rows[limit - 1];
     const next = last ? keyAfter(last.key) : (prefixes[at + 1] ?? null);
     return { batch: await this.batchOf(prefix, rows), next };
   }
@@ -244,7 +268,7 @@ export class RegistryContent {
    */
   private async entriesWithoutRecord(): Promise<BackupEntry[]> {
     const entries: BackupEntry[] = [];
-    for (const { state } of this.restores?.values() ?? [])
+    for await (const { state } of scanTenantRestores(this.context))
       if (state.step === 'held' && !(await this.isEntryOutdated(state.entry)))
         entries.push(state.entry);
     const backupStatus = await readBackupStatus(this.context, defaultRef);
@@ -252,7 +276,10 @@ export class RegistryContent {
       entries.some(({ id }) => id === defaultTenant) ||
       (await hasDefaultRecord(this.context, this.spec.revision));
     if (!isListed && (this.spec.hasDefault || backupStatus.last))
-      entries.push({ ...defaultRef, ...this.backupsOf(defaultRef, backupStatus) });
+      entries.push({
+        ...defaultRef,
+        ...this.backupsOf(defaultRef, await this.originsOf([defaultRef]), backupStatus),
+      });
     return entries.filter(({ id }) => this.isInFile(id));
   }
 
@@ -276,9 +303,10 @@ export class RegistryContent {
       this.context,
       reports.map((tenant) => ({ tenant })),
     );
+    const origins = await this.originsOf(reports);
     return reports.map((usage) => {
       const [name, id] = [usage.name, usage.id as TenantId];
-      return { name, id, usage, ...this.backupsOf({ name, id }, backupStatuses.get(id)) };
+      return { name, id, usage, ...this.backupsOf({ name, id }, origins, backupStatuses.get(id)) };
     });
   }
 
@@ -288,11 +316,12 @@ export class RegistryContent {
         state !== 'creating' && state !== 'purging' && !isScratchId(id) && this.isInFile(id),
     );
     const named = hasNames ? records : [];
-    const reports = await reportsOf(this.context, named);
-    const backupStatuses = await backupStatusesOf(
-      this.context,
-      records.toSorted((a, b) => (a.tenant.name < b.tenant.name ? -1 : 1)),
-    );
+    const byName = records.toSorted((a, b) => (a.tenant.name < b.tenant.name ? -1 : 1));
+    const [reports, backupStatuses, origins] = await Promise.all([
+      reportsOf(this.context, named),
+      backupStatusesOf(this.context, byName),
+      this.originsOf(records.map(({ tenant }) => tenant)),
+    ]);
     const finalStatuses = await Promise.all(
       (hasNames ? [] : records).map(({ tenant }) =>
         readBackupStatus(this.context, { ...tenant, deletedAt: tenant.deleted_at }),
@@ -306,9 +335,18 @@ export class RegistryContent {
         id,
         record: { tenant, growsWithNodes, stateBefore },
         usage: usage ?? reports.get(id),
-        ...this.backupsOf(tenant, status, Date.parse(created_at) || undefined),
+        ...this.backupsOf(tenant, origins, status, Date.parse(created_at) || undefined),
       };
     });
+  }
+
+  /** The backups that these tenants were restored from, by ID. */
+  private async originsOf(tenants: readonly { readonly id: string }[]) {
+    const rows = await readKeys(
+      this.context,
+      tenants.map(({ id }) => tenantRestoreKey(id)),
+    );
+    return new Map(rows.map(parseOrFailed).map(({ id, origin }) => [id, origin]));
   }
 
   /**
@@ -317,10 +355,11 @@ export class RegistryContent {
    */
   private backupsOf(
     tenant: TenantRef,
+    origins: ReadonlyMap<string, RestoreOrigin | undefined>,
     backupStatus: BackupStatus | undefined,
     createdMs = startOf(this.spec.deployment),
   ): Pick<BackupEntry, 'selectors' | 'newest' | 'fits'> {
-    const restored = this.restores?.get(tenant.id)?.origin;
+    const restored = origins.get(tenant.id);
     // A backup that was restored under a new ID is in another tenant's directory.
     const origin = restored?.id === undefined ? restored : undefined;
     const earlier = origin ? [origin.selector] : [];

@@ -12,8 +12,8 @@ import { type Files, reasonOf } from '../../backup/files.ts';
 import { noSavedParts, type SavedParts, savePart } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
 import { assertListed, isRestorable, nameOf } from '../../backup/saved.ts';
-import { withTimeout } from '../../group/deadline.ts';
-import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
+import { isExpired, withTimeout } from '../../group/deadline.ts';
+import { hasTime, withDeadlinePerCall, withOwnDeadline } from '../jobs/budget.ts';
 import { parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, readPage, readRow } from '../registry.ts';
 import { isRunning, parseRestore, restoreKey } from '../rows/restore.ts';
@@ -37,6 +37,8 @@ import { reportFailure } from './tenant.ts';
 
 const partBytes = 2 * 1024 * 1024;
 const frameBytes = 1024 * 1024;
+/** A restore records its progress only between frames. */
+const frameItems = 100;
 const callMs = 15_000;
 
 /** The registry's backup failures are recorded and alerted on like a tenant's. */
@@ -198,7 +200,7 @@ class RegistrySaver {
     };
     const header = { format: registryFormat, tenants, restoredFrom, jurisdictions, secrets };
     const unreadable =
-      jurisdiction === null ? await unreadableTenants(withOwnDeadline(context)) : undefined;
+      jurisdiction === null ? await unreadableTenants(withDeadlinePerCall(context)) : undefined;
     return { file, frames: [encodeFrame({ ...header, unreadable })] };
   }
 
@@ -211,22 +213,26 @@ class RegistrySaver {
     );
     this.cachedSummary = {
       own,
-      survey: await summarizeRegistry(withOwnDeadline(context), own, this.task.ifChanged),
+      survey: await summarizeRegistry(context, own, this.task.ifChanged),
     };
     return this.cachedSummary;
   }
 
-  /** Writes at least one part. */
+  /** Makes progress even if the step's time is over. */
   private async writeParts(files: Files, from: OpenFile, head: Uint8Array[]): Promise<OpenFile> {
     let [file, frames] = [from, head];
     do {
-      const content = new RegistryContent(withOwnDeadline(this.context), file);
+      const content = new RegistryContent(withDeadlinePerCall(this.context), file);
+      const { deadline } = withOwnDeadline(this.context);
       let { cursor } = file;
       while (cursor !== null && frames.reduce((sum, { length }) => sum + length, 0) < partBytes) {
         const { batch, next } = await content.read(cursor);
         frames.push(...framesOfBatch(batch));
         cursor = next;
+        // A jurisdiction may have too few of the tenants to fill a part.
+        if (isExpired(deadline)) break;
       }
+      if (frames.length === 0 && cursor !== null) return { ...file, cursor };
       const write = () => savePart(files, nameOfFile(file), frames, cursor === null, file.saved);
       [file, frames] = [{ ...file, cursor, saved: await withTimeout(callMs, write) }, []];
     } while (file.cursor !== null && hasTime(this.context));
@@ -247,13 +253,13 @@ class RegistrySaver {
 const nameOfFile = ({ jurisdiction, atMs, deployment: group, revision }: ExportSpec) =>
   nameOf(registryFolder(jurisdiction), { atMs, group, revision, since: null });
 
-/** Halves a batch until each frame is small enough to be restored in one transaction. */
+/** Splits a batch until each frame is small enough to be restored in one transaction. */
 function framesOfBatch(batch: RegistryBatch): Uint8Array[] {
   const [field, items] = Object.entries(batch)[0] as [keyof RegistryBatch, readonly unknown[]];
   if (items.length === 0) return [];
-  const frame = encodeFrame(batch);
-  if (frame.length <= frameBytes || items.length === 1) return [frame];
-  const half = Math.ceil(items.length / 2);
+  const frame = items.length <= frameItems ? encodeFrame(batch) : null;
+  if (frame && (frame.length <= frameBytes || items.length === 1)) return [frame];
+  const half = frame ? Math.ceil(items.length / 2) : frameItems;
   const halves = [items.slice(0, half), items.slice(half)];
   return halves.flatMap((part) => framesOfBatch({ [field]: part }));
 }

@@ -51,7 +51,7 @@ import { deletedKey, parseRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { reportsOf, usageOf } from '../rows/reports.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
-import { missingFinalBackup } from './deleted.ts';
+import { missingFinalBackups } from './deleted.ts';
 import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
@@ -305,7 +305,8 @@ class RoundStep {
       for (const record of this.validRows(rows, parseRecord)) {
         // A group that is still open may accept more writes, so it waits for the next round.
         const missing =
-          isClosed(record) && (await missingFinalBackup(withOwnDeadline(context), record));
+          isClosed(record) &&
+          (await missingFinalBackups(withOwnDeadline(context), [record])).get(record.tenant.id);
         const task = missing
           ? this.taskFor(missing.tenant, missing.backupStatus, false)
           : undefined;

@@ -80,9 +80,15 @@ export async function readBackupStatus(
   context: ControlContext,
   tenant: TenantRef,
 ): Promise<BackupStatus> {
-  const { id, deletedAt } = tenant;
-  const row = await readRow(context, keyOf(tenant));
-  const [status] = parseBackupStatuses(row ? [row] : [], context.env);
+  return backupStatusIn(context.env, await readRow(context, keyOf(tenant)), tenant);
+}
+
+export function backupStatusIn(
+  env: ControlEnv,
+  row: Row | null,
+  { id, deletedAt }: TenantRef,
+): BackupStatus {
+  const [status] = parseBackupStatuses(row ? [row] : [], env);
   return status?.id === id && status.deletedAt === deletedAt ? status : { id, deletedAt };
 }
 

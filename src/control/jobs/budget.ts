@@ -20,6 +20,14 @@ export const withOwnDeadline = (context: ControlContext): ControlContext => ({
   deadline: startDeadline(callMs, steadyMs()),
 });
 
+/** For a scan, whose duration grows with the number of tenants. */
+export const withDeadlinePerCall = (context: ControlContext): ControlContext => ({
+  ...context,
+  get deadline() {
+    return startDeadline(callMs, steadyMs());
+  },
+});
+
 /** For a call to a group that may be down. It leaves at least half of the time for what follows. */
 export const withPartOfDeadline = (context: ControlContext): ControlContext => ({
   ...context,

@@ -2,6 +2,7 @@
  * The first phase of a restore: copies the registry's backup into this registry. Secrets and usage take
  * effect at once. Each tenant becomes a waiting row, with a placeholder record if its name is free.
  */
+
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
 import { systemTenant, type TenantId } from '../../api/member.ts';
@@ -20,6 +21,7 @@ import {
   retryOnConflict,
   signingKeyPrefix,
   tenantKey,
+  withPrefetched,
 } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import { formerIdRows } from '../rows/former-id.ts';
@@ -36,10 +38,11 @@ import {
 import { parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 import { firstIdOf } from '../tenants/names.ts';
 import { keptDays } from '../usage/daily.ts';
+import { openFile } from './batches.ts';
 import { purgedUnrestoredNote } from './eligibility.ts';
 import { purgesSince, type WasPurged } from './purges.ts';
 import { isDeletedEntry, isExpired, placeholderOf } from './records.ts';
-import { openFile, secretsIn } from './source.ts';
+import { secretsIn } from './source.ts';
 
 type Writes = Pick<RegistryChange, 'unchanged' | 'put'> & Partial<Pick<RegistryChange, 'drop'>>;
 
@@ -81,37 +84,58 @@ export async function importBatch(
   restore: Restore,
   { entries = [], retired = [], used = [] }: RegistryBatch,
 ): Promise<void> {
-  const context = () => withOwnDeadline(base);
   const wasPurged = purgesSince(base.env, restore.source);
   // These go first, because their successors need the names.
   const [former, others] = [true, undefined].map((mark) =>
     entries.filter((item) => item.isSuperseded === mark),
   );
   for (const subset of [former, others])
-    await commitEach(context, subset ?? [], (item) =>
-      entryWrites(context(), restore, item, wasPurged),
+    await commitEach(
+      base,
+      subset ?? [],
+      ({ name, id }) => [
+        tenantRestoreKey(id),
+        purgedKey(name, id),
+        tenantKey(name),
+        deletedKey(id),
+      ],
+      (context, item) => entryWrites(context, restore, item, wasPurged),
     );
   // Routers send a name's requests to the name's first id until a tombstone there redirects them.
   const moved = entries
     .filter((item) => item.name !== item.id || isDeletedEntry(item))
     .map(({ name }) => name);
   const names = [...new Set([...moved, ...retired])];
-  await commitEach(context, names, (item) => retiredWrites(context(), restore.run, item));
-  await commitEach(context, used, ([id, item]) => usedWrites(context(), id, item));
+  await commitEach(
+    base,
+    names,
+    (name) => [tenantRestoreKey(firstIdOf(name))],
+    (context, item) => retiredWrites(context, restore.run, item),
+  );
+  await commitEach(
+    base,
+    used,
+    ([id]) => [usedKey(id)],
+    (context, [id, item]) => usedWrites(context, id, item),
+  );
 }
 
+/** `keysOf` returns the keys that `writesOf` usually reads. */
 async function commitEach<Item>(
-  context: () => ControlContext,
+  base: ControlContext,
   items: readonly Item[],
-  writesOf: (item: Item) => Promise<Writes>,
+  keysOf: (item: Item) => string[],
+  writesOf: (context: ControlContext, item: Item) => Promise<Writes>,
 ): Promise<void> {
   for (let at = 0; at < items.length; at += itemsPerCommit)
     await retryOnConflict(async () => {
-      const all = await Promise.all(items.slice(at, at + itemsPerCommit).map(writesOf));
+      const some = items.slice(at, at + itemsPerCommit);
+      const context = await withPrefetched(withOwnDeadline(base), some.flatMap(keysOf));
+      const all = await Promise.all(some.map((item) => writesOf(context, item)));
       const put = all.flatMap((item) => item.put);
       const unchanged = all.flatMap((item) => item.unchanged);
       const drop = all.flatMap((item) => item.drop ?? []);
-      if (put.length > 0) await commit(context(), { unchanged, put, drop });
+      if (put.length > 0) await commit(withOwnDeadline(base), { unchanged, put, drop });
     });
 }
 

@@ -8,6 +8,7 @@
  *
  * Scheduled backups pause until it is done, so a second disaster finds the same backups as the first.
  */
+
 import { dateMs } from '../../api/clock.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
 import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
@@ -26,8 +27,9 @@ import {
 } from '../registry.ts';
 import { parseRestore, type Restore, restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import { batchesOf } from './batches.ts';
 import { importBatch, importSecrets } from './import.ts';
-import { batchesOf, withSearchFailure } from './source.ts';
+import { withSearchFailure } from './source.ts';
 import { type RestoreStepResult, TenantRestorer } from './tenant.ts';
 import { UnlistedTenants } from './unlisted.ts';
 

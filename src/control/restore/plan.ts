@@ -1,4 +1,5 @@
 /** The dry run of a restore of the whole deployment. It writes nothing and creates no group. */
+
 import { reasonOf, StorageError } from '../../backup/files.ts';
 import { hasTime } from '../jobs/budget.ts';
 import { type ControlContext, readRow } from '../registry.ts';
@@ -11,6 +12,7 @@ import {
   type TenantRestore,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
+import { batchesOf } from './batches.ts';
 import { TenantBackups } from './choice.ts';
 import {
   changedSinceNote,
@@ -23,7 +25,7 @@ import {
 import { purgesSince, type WasPurged } from './purges.ts';
 import { isDeletedEntry, isExpired } from './records.ts';
 import { infoNote, joinNotes, lossNote } from './report.ts';
-import { batchesOf, chooseSource, type RestoreOptions, withSearchFailure } from './source.ts';
+import { chooseSource, type RestoreOptions, withSearchFailure } from './source.ts';
 import { UnlistedTenants } from './unlisted.ts';
 
 /** A line of the report. */
@@ -42,17 +44,22 @@ const plannedAtOnce = 32;
 export async function planRestore(context: ControlContext, options: RestoreOptions, from: number) {
   let source = await chooseSource(context, options);
   const unlisted = new UnlistedTenants(context.env, source, options.revive);
-  const byId = new Map<string, BackupEntry>();
+  const end = from + plannedAtOnce;
+  const positions = new Map<string, number>();
+  const page: BackupEntry[] = [];
   const add = (entries: readonly BackupEntry[] = []) => {
-    for (const entry of entries) if (!isExpired(entry)) byId.set(entry.id, entry);
+    for (const entry of entries.filter((candidate) => !isExpired(candidate))) {
+      const at = positions.get(entry.id) ?? positions.size;
+      positions.set(entry.id, at);
+      if (at >= from && at < end) page[at - from] = entry;
+    }
   };
   for await (const batch of batchesOf(context.env, source)) {
     unlisted.exclude(batch);
     add(batch.entries);
   }
-  const end = from + plannedAtOnce;
   // The search lists the whole destination, so only the last pages do it.
-  if (end >= byId.size)
+  if (end >= positions.size)
     try {
       for await (const { entries, position } of unlisted.search()) {
         add(entries);
@@ -60,15 +67,14 @@ export async function planRestore(context: ControlContext, options: RestoreOptio
           throw new StorageError('the destination is too large to list in a dry run');
       }
     } catch (error) {
-      if (!(error instanceof StorageError) || byId.size === 0) throw error;
+      if (!(error instanceof StorageError) || positions.size === 0) throw error;
       source = withSearchFailure(source, error.message);
     }
-  const page = [...byId.values()].slice(from, end);
   const wasPurged = purgesSince(context.env, source);
   const items = await Promise.all(
     page.map((entry) => planTenant(context, source, entry, options, wasPurged)),
   );
-  return { source, total: byId.size, items, next: end < byId.size ? end : null };
+  return { source, total: positions.size, items, next: end < positions.size ? end : null };
 }
 
 async function planTenant(

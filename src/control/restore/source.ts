@@ -1,4 +1,4 @@
-/** Chooses what a restore of the whole deployment reads, and reads it. Nothing here writes. */
+/** Chooses what a restore of the whole deployment reads. Nothing here writes. */
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
@@ -18,16 +18,13 @@ import {
 import {
   decodeSecrets,
   listRegistryBackups,
-  type RegistryBatch,
   type RegistryHeader,
-  readBatches,
   verifiedHeader,
 } from '../backups/registry-file.ts';
 import { configuredDestination, type Destination, noDestination } from '../backups/storage.ts';
 import { secretOf } from '../backups/tokens.ts';
 import type { ControlEnv } from '../env.ts';
 import type { ControlContext } from '../registry.ts';
-import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { RestoreSource, Search } from '../rows/restore.ts';
 import { pageOfBackups, UnlistedTenants } from './unlisted.ts';
 
@@ -330,29 +327,4 @@ async function withoutRegistry(
     destination,
     untilMs < sharedFromMs ? `${timestamp(untilMs)} or earlier` : undefined,
   );
-}
-
-/** Throws StorageError. */
-export function openFile(env: ControlEnv, { jurisdiction }: RestoreSource['files'][number]): Files {
-  const destination = configuredDestination(env, jurisdiction);
-  if (destination === 'none')
-    throw new StorageError('the backup destination is no longer configured');
-  return destination.open();
-}
-
-/** The registry's backup, always as the same batches in the same order. Each selector has both its times. */
-export async function* batchesOf(
-  env: ControlEnv,
-  source: RestoreSource,
-): AsyncGenerator<RegistryBatch> {
-  const bound = (entry: BackupEntry): BackupEntry => ({
-    ...entry,
-    selectors: entry.selectors.map(({ group, fromMs, untilMs }) => {
-      const openMs = group === 'any' ? source.sharedFromMs - 1 : source.untilMs;
-      return { group, fromMs, untilMs: Math.min(untilMs ?? openMs, source.untilMs) };
-    }),
-  });
-  for (const file of source.files)
-    for await (const batch of readBatches(openFile(env, file), file))
-      yield batch.entries ? { entries: batch.entries.map(bound) } : batch;
 }

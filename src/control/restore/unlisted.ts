@@ -18,6 +18,7 @@ import type { ControlEnv } from '../env.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { Tenant } from '../rows/record.ts';
 import type { RestoreSource, Search, SearchPosition } from '../rows/restore.ts';
+import { batchesOf } from './batches.ts';
 import { type Purges, readPurges } from './purges.ts';
 import { defaultRecord, isDeletedEntry } from './records.ts';
 
@@ -48,7 +49,9 @@ export class UnlistedTenants {
   private readonly source: RestoreSource;
   private readonly revives: readonly string[];
   private readonly ids = new Set<string>();
-  /** The tenant that has each name. */
+  /** The names that have a tenant in the registry's backup. All their entries would not fit in memory. */
+  private readonly heldNames = new Set<string>();
+  /** The tenant that has each name, for the names that the search has met. */
   private readonly holders = new Map<string, BackupEntry>();
 
   constructor(env: ControlEnv, source: RestoreSource, revives: readonly string[] = []) {
@@ -61,7 +64,7 @@ export class UnlistedTenants {
   exclude({ entries = [], retired = [] }: RegistryBatch): void {
     for (const entry of entries) {
       this.ids.add(entry.id);
-      if (!isDeletedEntry(entry)) this.holders.set(entry.name, entry);
+      if (!isDeletedEntry(entry)) this.heldNames.add(entry.name);
     }
     for (const firstId of retired) this.ids.add(firstId);
   }
@@ -91,10 +94,12 @@ export class UnlistedTenants {
     const untilMs = Math.min(source.untilMs, source.sharedFromMs - 1);
     const found = new Map<string, BackupEntry>();
     const names = new Set<string>();
-    for (const backup of backups) {
+    const candidates = backups.filter(({ atMs }) => atMs >= fromMs && atMs <= untilMs);
+    await this.loadHolders(candidates);
+    for (const backup of candidates) {
       const { name: file, atMs } = backup;
       const { name, id } = ownerOf(file) as Pick<Tenant, 'name' | 'id'>;
-      if (atMs < fromMs || atMs > untilMs || this.ids.has(id)) continue;
+      if (this.ids.has(id)) continue;
       this.ids.add(id);
       const selectors = [{ group: 'any', fromMs, untilMs }];
       const entry: BackupEntry =
@@ -121,10 +126,21 @@ export class UnlistedTenants {
         found.set(former.id, { ...this.asDeleted(former), isSuperseded: true });
       if (names.has(name)) continue;
       names.add(name);
-      this.holders.set(name, marked);
+      if (hasRegistry) this.holders.set(name, marked);
       found.set(id, marked);
     }
     return [...found.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  /** Reads the registry's backup again if a name that it lists has passed to a tenant that it does not. */
+  private async loadHolders(backups: readonly Backup[]): Promise<void> {
+    const names = new Set<string>();
+    for (const { name, id } of backups.flatMap((backup) => ownerOf(backup.name) ?? []))
+      if (!this.ids.has(id) && this.heldNames.has(name) && !this.holders.has(name)) names.add(name);
+    if (names.size === 0) return;
+    for await (const { entries = [] } of batchesOf(this.env, this.source))
+      for (const entry of entries)
+        if (names.has(entry.name) && !isDeletedEntry(entry)) this.holders.set(entry.name, entry);
   }
 
   /** The tenant has been deleted, but the time is unknown. So it is kept as if that happened now. */

@@ -8,10 +8,12 @@ import {
   commit,
   implicitKey,
   keyAfter,
+  keysPerRead,
   type RegistryChange,
   type Row,
+  readKeys,
   readRow,
-  scanRows,
+  readRows,
   tenantKey,
 } from '../registry.ts';
 import { formerIdRows } from './former-id.ts';
@@ -106,10 +108,12 @@ export async function relatedRows(
   keyOf: (name: string) => string,
   records: readonly { readonly tenant: { readonly name: string } }[],
 ): Promise<Row[]> {
-  const [first, last] = [records[0], records.at(-1)];
-  const found: Row[] = [];
-  if (first === undefined || last === undefined) return found;
-  const end = keyAfter(keyOf(last.tenant.name));
-  for await (const rows of scanRows(context, keyOf(first.tenant.name), end)) found.push(...rows);
-  return found;
+  const wanted = new Set(records.map(({ tenant }) => keyOf(tenant.name)));
+  const keys = [...wanted];
+  if (keys.length <= keysPerRead) return readKeys(context, keys);
+  // A range is cheaper, but many other tenants may lie between these.
+  const rows = await readRows(context, keys[0] ?? '', keyAfter(keys.at(-1) ?? ''), keys.length);
+  const reached = rows[keys.length - 1]?.key;
+  const rest = reached === undefined ? [] : keys.filter((key) => key > reached);
+  return [...rows.filter(({ key }) => wanted.has(key)), ...(await readKeys(context, rest))];
 }

@@ -229,12 +229,10 @@ export function parseOrFailed(row: Row): TenantRestore {
 }
 
 /** Returns all rows, sorted by id. */
-export async function allTenantRestores(context: ControlContext): Promise<TenantRestore[]> {
+export async function* scanTenantRestores(context: ControlContext): AsyncGenerator<TenantRestore> {
   const prefix = tenantRestoreKey('');
-  const all: TenantRestore[] = [];
-  for await (const rows of scanRows(context, prefix, prefixEnd(prefix), 500))
-    all.push(...rows.map(parseOrFailed));
-  return all;
+  for await (const rows of scanRows(context, prefix, prefixEnd(prefix)))
+    yield* rows.map(parseOrFailed);
 }
 
 /**

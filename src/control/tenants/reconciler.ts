@@ -1,6 +1,6 @@
 /** A tenant's job: finishes the creation, change, move or deletion that a request has left unfinished. */
 import { dateMs } from '../../api/clock.ts';
-import { missingFinalBackup } from '../backups/deleted.ts';
+import { missingFinalBackups } from '../backups/deleted.ts';
 import { advanceRound } from '../backups/round.ts';
 import { scheduleOf } from '../backups/storage.ts';
 import { Paused, type Reconciler, Unfinished } from '../jobs/job.ts';
@@ -64,7 +64,7 @@ async function awaitsFinalBackup(context: ControlContext, record: TenantRecord):
   const lateMs = dateMs() - Date.parse(purge_at);
   const isRare = 2 * schedule.everyMs > Date.parse(purge_at) - Date.parse(deleted_at);
   if (!isRare || lateMs < 0 || lateMs >= finalBackupWaitMs || !isClosed(record)) return false;
-  return (await missingFinalBackup(context, record)) !== null;
+  return (await missingFinalBackups(context, [record])).size > 0;
 }
 
 const awaitsNodes = ({ founders, tenant }: TenantRecord) =>

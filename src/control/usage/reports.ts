@@ -22,7 +22,7 @@ import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { memberStub } from '../../group/post.ts';
 import { memberStatus } from '../../group/status.ts';
-import { missingFinalBackup } from '../backups/deleted.ts';
+import { missingFinalBackups } from '../backups/deleted.ts';
 import { backupStatusesOf, isUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
@@ -32,6 +32,7 @@ import { hasReplicasIn } from '../placement.ts';
 import {
   type ControlContext,
   commit,
+  RegistryError,
   type RowReader,
   readAhead,
   readRow,
@@ -84,6 +85,11 @@ export async function reportUsage(env: ControlEnv, report: MemberReport): Promis
     const writes = await counting.catch(() => noWrites);
     const isSaved = usage && (await saveReport(context, usage, attempts++ > 0, read, writes));
     if ((await counting) !== noWrites && !isSaved) await commit(context, { ...writes, drop: [] });
+  }).catch(async (error) => {
+    // A full registry refuses the counters, but accepts the state alone.
+    const isFull = error instanceof RegistryError && error.refused.error === 'NoSpace';
+    if (isFull && usage && days.length > 0) await saveReport(context, usage, true);
+    throw error;
   });
 }
 
@@ -281,9 +287,9 @@ export async function withUsage(
   const backupStatuses = configOf(context.env).backupEvery
     ? await backupStatusesOf(context, undeleted)
     : null;
-  const unsaved = await Promise.all(records.map((record) => missingFinalBackup(context, record)));
+  const unsaved = await missingFinalBackups(context, records);
   const nowMs = dateMs();
-  return records.map((record, at) => {
+  return records.map((record) => {
     const tenant = {
       ...record.tenant,
       ...(record.growsWithNodes && { grows_with_nodes: true as const }),
@@ -295,7 +301,7 @@ export async function withUsage(
       record,
       usage,
       nowMs,
-      unsaved[at] !== null || isUnsaved(backupStatuses?.get(tenant.id)),
+      unsaved.has(tenant.id) || isUnsaved(backupStatuses?.get(tenant.id)),
       outageReasonsOf(context.env, record, usage, context.unreachableNodes),
     );
     const attention = reasons.length > 0 ? { attention: reasons } : {};

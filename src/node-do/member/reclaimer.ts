@@ -104,6 +104,11 @@ export class Reclaimer implements Component {
     return room === 'ready' && isRaised() ? this.clearAlarm(deadline) : room;
   }
 
+  /** Prepares a write that the quota does not apply to. */
+  async exceedQuota(deadline: number): Promise<Room> {
+    return this.mayClearAlarm ? this.clearAlarm(deadline) : 'ready';
+  }
+
   private inBackground(work: (deadline: number) => Promise<unknown>): void {
     const { platform } = this;
     const deadline = platform.now() + backgroundMs;

@@ -15,6 +15,7 @@ import { mayWriteKeyTwice } from '../../api/etcd/checks.ts';
 import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
 import { AlarmType } from '../../api/gen/maintenance_pb.js';
 import { leasesMax, maxOnceReplyBytes, maxVersionsPerEntry } from '../../api/limits.ts';
+import { systemTenant } from '../../api/member.ts';
 import { tagOf } from '../../api/wire/encoded-fields.ts';
 import { tryDecode } from '../../api/wire/try-decode.ts';
 import { needsOfRevert } from '../../kv/access/needs.ts';
@@ -41,6 +42,7 @@ import type { Platform } from '../platform.ts';
 import { sharedVersionsMax } from '../queues/proposals.ts';
 import { fitShare } from '../upkeep/history-policy.ts';
 import { quotaBytesOf } from '../upkeep/quota.ts';
+import { growsRegistry } from './registry-growth.ts';
 import { onceTag } from './windows.ts';
 
 /**
@@ -140,7 +142,7 @@ export class WriteGate {
     const { responses } = member.machine;
     if (member.machine.hasStoredResult(command)) return null;
     const response = command.op.case === 'once' ? responses.valueBytesOf(operationsOf(command)) : 0;
-    if (added > 0) return this.makeRoom(added + response, deadline);
+    if (added > 0) return this.makeRoom(command, added + response, deadline);
     // A full tenant must accept deletes, so they are refused only if large responses alone would exceed the quota.
     if (response <= bytesPerCommand) return null;
     if (!responses.exceed(quotaBytesOf(member, platform) - response, platform.wallTime()))
@@ -149,10 +151,19 @@ export class WriteGate {
   }
 
   /** Resolves to null if the bytes fit, or if the alarm is raised because they don't. */
-  private async makeRoom(bytes: number, deadline: number): Promise<GateRefusal | null> {
+  private async makeRoom(
+    command: Command,
+    bytes: number,
+    deadline: number,
+  ): Promise<GateRefusal | null> {
     const isRaised = () => this.member.machine.alarms.isRaised(AlarmType.NOSPACE);
     if (!isRaised() && this.hasRoomFor(bytes)) return null;
-    const room = await this.reclaimer.makeRoom(bytes, deadline);
+    const isRegistry = this.platform.tenant === systemTenant;
+    const room = await (isRegistry && !growsRegistry(this.member.machine, command)
+      ? this.reclaimer.exceedQuota(deadline)
+      : this.reclaimer.makeRoom(bytes, deadline));
+    // The alarm would also block the writes that delete tenants.
+    if (room === 'full' && isRegistry) return 'NoSpace';
     if (room === 'full') return isRaised() ? null : this.raise(deadline);
     if (room === 'held') return this.whileHeld();
     return room === 'ready' ? null : room;

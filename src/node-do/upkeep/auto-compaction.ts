@@ -150,9 +150,10 @@ export class AutoCompaction {
     const now = this.platform.now();
     const isExact = machine.revision !== searched.revision && now >= searched.nextAt;
     const revision = this.due(isExact);
-    if (!isExact || current?.mode !== 'periodic') return revision;
+    const keptMs = current?.mode === 'periodic' ? current.retentionMs : current?.atLeastMs;
+    if (!isExact || keptMs === undefined) return revision;
     const waitMs = revision > Math.max(1, machine.compactRevision) ? exactEveryMs : searchEveryMs;
-    const nextAt = now + Math.min(waitMs, current.retentionMs / parts);
+    const nextAt = now + Math.min(waitMs, keptMs / parts);
     this.searched = { revision: machine.revision, nextAt };
     return revision;
   }
@@ -163,10 +164,15 @@ export class AutoCompaction {
     const { revision, compactRevision } = this.machine;
     switch (autoCompaction?.mode) {
       case 'revision': {
-        const { revisions } = autoCompaction;
-        const due = revision - revisions;
+        const { revisions, atLeastMs } = autoCompaction;
         const least = Math.max(minRevisions, Math.ceil(revisions / parts));
-        return due - Math.max(0, compactRevision) >= least ? due : 0;
+        const ifWorthwhile = (due: number) =>
+          due - Math.max(0, compactRevision) >= least ? due : 0;
+        const due = ifWorthwhile(revision - revisions);
+        if (due === 0 || atLeastMs === undefined) return due;
+        if (!usesRevisionTimes) return 0;
+        const lastOld = this.machine.lastRevisionUntil(this.platform.wallTime() - atLeastMs);
+        return ifWorthwhile(Math.min(due, lastOld));
       }
       case 'periodic': {
         if (this.member.leases.keys.clockCheck.verdict !== 'agreed') return 0;

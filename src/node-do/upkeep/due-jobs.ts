@@ -5,13 +5,19 @@
  *
  * The leader goes first. The others check a minute later, and find nothing if the leader has done
  * the work.
+ *
+ * Each run also checks the registry's health (src/control/alerts/registry.ts). So while the registry is
+ * crowded, its leader starts a run after changes, even if no job is due.
  */
+
 import { create } from '@bufbuild/protobuf';
 import { RangeRequestSchema } from '../../api/gen/rpc_pb.js';
 import { systemTenant } from '../../api/member.ts';
 import { drain } from '../../kv/reads/range.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
+import { fitShare } from './history-policy.ts';
+import { quotaBytesOf } from './quota.ts';
 
 /** The delay after an attempt of the same job, and for a member that is not the leader. */
 const delayMs = 60_000;
@@ -25,23 +31,33 @@ const firstDue = create(RangeRequestSchema, {
   keysOnly: true,
 });
 
+type Member = Pick<LocalMember, 'core' | 'machine' | 'stateBytes'>;
+
 export class DueJobs {
   private readonly platform: Platform;
-  private readonly member: Pick<LocalMember, 'core' | 'machine'>;
+  private readonly member: Member;
   private revision = 0;
   private dueAt: number | null = null;
   private dueKey = '';
-  private tried = { key: '', at: Number.NEGATIVE_INFINITY };
+  private usedShare = 0;
+  private tried = { key: '', at: Number.NEGATIVE_INFINITY, usedShare: 0 };
 
-  constructor(platform: Platform, member: Pick<LocalMember, 'core' | 'machine'>) {
+  constructor(platform: Platform, member: Member) {
     this.platform = platform;
     this.member = member;
   }
 
-  /** When the alarm must fire for the next job, or null if there is none. */
+  /** When the alarm must fire for the next run, or null if none is needed. */
   get checkAt(): number | null {
     if (this.platform.tenant !== systemTenant) return null;
     this.readDue();
+    const { jobAt, usedShare, tried } = this;
+    const isNews = usedShare !== tried.usedShare && Math.max(usedShare, tried.usedShare) > fitShare;
+    if (!isNews || this.member.core.role !== 'leader') return jobAt;
+    return Math.min(jobAt ?? Number.POSITIVE_INFINITY, Math.max(0, tried.at) + delayMs);
+  }
+
+  private get jobAt(): number | null {
     if (this.dueAt === null) return null;
     const isLeader = this.member.core.role === 'leader';
     const at = this.dueAt + (isLeader ? 0 : delayMs);
@@ -53,14 +69,18 @@ export class DueJobs {
     const now = this.platform.wallTime();
     const at = this.checkAt;
     if (at === null || at > now) return;
-    this.tried = { key: this.dueKey, at: now };
-    this.platform.runJobs();
+    const { usedShare } = this;
+    const isJobDue = (this.jobAt ?? Number.POSITIVE_INFINITY) <= now;
+    this.tried = { key: isJobDue ? this.dueKey : '', at: now, usedShare };
+    const isLeader = this.member.core.role === 'leader';
+    this.platform.runJobs({ usedShare: isLeader ? usedShare : null, firstDueMs: this.dueAt });
   }
 
   private readDue(): void {
     const { machine } = this.member;
     if (machine.revision === this.revision) return;
     this.revision = machine.revision;
+    this.usedShare = this.member.stateBytes / quotaBytesOf(this.member, this.platform);
     const found = drain(machine.range(firstDue, false));
     const key = found.ok ? found.response.kvs[0]?.key : undefined;
     this.dueKey = key === undefined ? '' : decoder.decode(key);

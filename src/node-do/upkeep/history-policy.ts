@@ -1,6 +1,6 @@
 /** Decides how much history a tenant keeps (consensus-rules.md 20). */
 import { type AlarmMember, AlarmType } from '../../api/gen/maintenance_pb.js';
-import type { HistoryStatus } from '../../api/member.ts';
+import { type HistoryStatus, systemTenant } from '../../api/member.ts';
 import type { AutoCompaction } from '../../api/settings.ts';
 import { durationMs } from '../../api/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
@@ -21,6 +21,7 @@ export function retentionOf(history: string, { settings }: Platform): AutoCompac
 
 /** Whether the oldest history is compacted when the quota is nearly reached. */
 export function fitsHistory({ machine, birth }: Member, platform: Platform): boolean {
+  if (platform.tenant === systemTenant) return true;
   const settings = machine.settings.current;
   if (settings?.history) return settings.history === 'fit';
   if (platform.settings.autoCompaction) return false;
@@ -32,6 +33,7 @@ export function fitsHistory({ machine, birth }: Member, platform: Platform): boo
 /** Whether a tenant without a record would lose its default when the audit log drops entries, unless it has rules 18. */
 export function mayForgetDefault(member: Member, platform: Platform): boolean {
   const { machine } = member;
+  if (platform.tenant === systemTenant) return false;
   return !machine.settings.current && machine.isAuditNearlyFull && fitsHistory(member, platform);
 }
 

@@ -8,19 +8,24 @@ import { pingAllNodes } from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
 import { defaultTenant, systemTenant } from '../../api/member.ts';
 import { tenantStates } from '../../api/responses/tenant.ts';
-import { type InvalidRow, ignoreInvalidRow, parseEach } from '../../control/parse-row.ts';
+import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
+import { readRegistryHealth, registryReasonsOf } from '../../control/registry-attention.ts';
+import { readAnyRecord } from '../../control/rows/implicit.ts';
+import type { Tenant, TenantRecord } from '../../control/rows/record.ts';
 import {
-  type ControlContext,
-  keyAfter,
-  prefixEnd,
-  scanRows,
-  tenantKey,
-} from '../../control/registry.ts';
-import { parseAnyRecord, readAnyRecord, scanAllRecords } from '../../control/rows/implicit.ts';
-import { deletedKey, type Tenant, type TenantRecord } from '../../control/rows/record.ts';
+  type Filter,
+  includesDefault,
+  includesImplicit,
+  keyRangeOf,
+  matchesFilter,
+  pageMax,
+  pagesOf,
+} from '../../control/survey/records.ts';
+import { surveyNearRegistry } from '../../control/survey/remote.ts';
+import { regionCheckFor } from '../../control/survey/survey.ts';
 import { currentRecord } from '../../control/tenants/current.ts';
 import { noSuchTenant } from '../../control/tenants/errors.ts';
-import { RegionCheck } from '../../control/usage/region-check.ts';
+import type { RegionCheck } from '../../control/usage/region-check.ts';
 import { type UsageContext, withUsage } from '../../control/usage/reports.ts';
 import { builtInTokens } from '../../control/usage/tokens.ts';
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
@@ -33,11 +38,8 @@ import { invalidField } from './invalid-rows.ts';
 import { tenantResponse } from './tenant-schemas.ts';
 
 const pageDefault = 100;
-const pageMax = 1_000;
 /** The most records that one request scans. A filter may match only a few of them. */
 const scannedMax = 5_000;
-/** The most records that an overview scans, which takes a few seconds. */
-const overviewMax = 20_000;
 const cursorMismatch = 'the cursor belongs to a different query';
 
 export const tenantsQuery = {
@@ -45,6 +47,11 @@ export const tenantsQuery = {
     { type: 'string' },
     (given) => (given === '' || given.startsWith('=') ? null : given),
     'a label name, or name=value',
+  ),
+  search: param(
+    { type: 'string' },
+    (given) => (given.length > 256 ? null : given),
+    'at most 256 characters',
   ),
   state: choice(...tenantStates),
   include: choice('default', 'implicit', 'all'),
@@ -130,14 +137,16 @@ async function builtInAttention(
   query: QueryOf<typeof tenantsQuery>,
   check?: RegionCheck,
 ) {
-  const { cursor, label, state } = query;
-  if (cursor !== null || label !== null || state !== null) return {};
+  const { cursor, label, state, search } = query;
+  if (cursor !== null || label !== null || state !== null || search !== null) return {};
   const both = await Promise.all(
     [defaultTenant, systemTenant].map(async (name) => {
       const record =
         name === defaultTenant ? await readAnyRecord(call, name).catch(ignoreInvalidRow) : null;
       const [tenant] = record ? await withUsage(call, [record], check?.reportsOf) : [];
-      const { attention, expiring_tokens } = tenant ?? (await builtInTokens(call, name));
+      const { attention, expiring_tokens } =
+        tenant ??
+        (await (name === systemTenant ? registryAttention(call) : builtInTokens(call, name)));
       const entry = { name, attention, expiring_tokens, region_risk: tenant?.region_risk };
       // A list wakes no tenant unless the caller has asked for `default`.
       if (tenant || !check || (name === defaultTenant && !includesDefault(query))) return entry;
@@ -150,6 +159,15 @@ async function builtInAttention(
   );
   const built_in = both.filter(({ attention }) => attention !== undefined);
   return built_in.length > 0 ? { built_in } : {};
+}
+
+async function registryAttention(call: UsageContext) {
+  const [reasons, tokens] = await Promise.all([
+    readRegistryHealth(call).then(registryReasonsOf),
+    builtInTokens(call, systemTenant),
+  ]);
+  const attention = [...reasons, ...(tokens.attention ?? [])];
+  return attention.length > 0 ? { ...tokens, attention } : tokens;
 }
 
 /**
@@ -165,129 +183,24 @@ async function overview(
   if (query.cursor !== null && bySize !== (size !== ''))
     throw new Refusal('bad-request', cursorMismatch);
   const pageSize = query.limit ?? pageDefault;
-  const keyRange = keyRangeOf(query);
-  const totals = { tenants: 0, bytes: 0, attention: 0, complete: false };
-  const storedSize = ({ usage }: Tenant) => usage?.bytes ?? 0;
-  const compare = (a: SortKey, b: SortKey) =>
-    (bySize ? b.bytes - a.bytes : 0) || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0);
-  const before = query.cursor === null ? null : { name: last, bytes: Number(size) };
-  let found: (SortKey & { readonly tenant: Tenant })[] = [];
-  const invalid: InvalidRow[] = [];
-  const check = query.attention && !configOf(call.env).isSelfHosted ? new RegionCheck() : undefined;
-  for await (const { tenants, isLast, ...scanned } of scanTenants(call, query, check)) {
-    if (before === null) invalid.push(...scanned.invalid);
-    for (const tenant of tenants) {
-      const needsAttention = tenant.attention !== undefined;
-      totals.tenants += 1;
-      totals.bytes += storedSize(tenant);
-      totals.attention += Number(needsAttention);
-      const entry = { name: keyRange.nameOf(tenant) ?? '', bytes: storedSize(tenant), tenant };
-      if ((needsAttention || !query.attention) && (before === null || compare(before, entry) < 0))
-        found.push(entry);
-    }
-    // The extra item shows whether a next page exists.
-    found = found.sort(compare).slice(0, pageSize + 1);
-    totals.complete = isLast;
-  }
+  const after = query.cursor === null ? null : { name: last, bytes: Number(size) };
+  const check = regionCheckFor(call, query);
+  // The survey may extend the deadline, so nothing waits for it. The extra item shows whether a next page exists.
+  const [builtIn, { found, totals, invalid, unchecked }] = await Promise.all([
+    builtInAttention(call, query, check),
+    surveyNearRegistry(call, { ...query, bySize, after, limit: pageSize + 1 }),
+  ]);
   const page = found.slice(0, pageSize);
   const end = found.length > pageSize ? page.at(-1) : undefined;
   const next_cursor = end === undefined ? null : bySize ? `${end.bytes}.${end.name}` : end.name;
-  const items = page.map(({ tenant }) => tenant);
+  const uncheckedBuiltIn = includesDefault(query) ? 0 : (check?.unchecked.size ?? 0);
   return json({
-    items,
+    items: page.map(({ tenant }) => tenant),
     next_cursor,
     totals,
     ...invalidField(invalid),
     ...implicitField(call, query),
-    ...(await builtInAttention(call, query, check)),
-    unchecked: check?.unchecked.size || undefined,
+    ...builtIn,
+    unchecked: unchecked + uncheckedBuiltIn || undefined,
   });
-}
-
-/**
- * Yields the tenants that match `query`, in pages. If there are too many to scan, no page has
- * `isLast`.
- */
-export async function* scanTenants(
-  context: UsageContext,
-  query: Filter,
-  check?: RegionCheck,
-): AsyncGenerator<{
-  readonly tenants: readonly Tenant[];
-  readonly invalid: readonly InvalidRow[];
-  readonly isLast: boolean;
-}> {
-  let scannedRows = 0;
-  for await (const { records, rows, invalid, isLast } of pagesOf(context, query, null)) {
-    const matching = records.filter((record) => matchesFilter(record, query));
-    yield { tenants: await withUsage(context, matching, check?.reportsOf), invalid, isLast };
-    scannedRows += rows.length;
-    if (scannedRows >= overviewMax) return;
-  }
-}
-
-type Filter = Pick<QueryOf<typeof tenantsQuery>, 'label' | 'state' | 'include'>;
-
-/**
- * Yields the records after the cursor. If the query includes `default`, it is yielded even if it
- * has no row yet.
- */
-async function* pagesOf(context: ControlContext, query: Filter, cursor: string | null) {
-  const keyRange = keyRangeOf(query);
-  const isAhead = includesDefault(query) && !keyRange.isGone && (cursor ?? '') < defaultTenant;
-  const known = isAhead
-    ? await currentRecord(context, defaultTenant).catch(ignoreInvalidRow)
-    : null;
-  let implicitDefault = known?.modRevision === 0n ? known : null;
-  const hasImplicit = !keyRange.isGone && includesImplicit(query);
-  const pages = hasImplicit
-    ? scanAllRecords(context, cursor, pageMax)
-    : scanRows(context, keyRange.after(cursor), keyRange.end, pageMax);
-  for await (const rows of pages) {
-    const { valid: records, invalid } = parseEach(rows, parseAnyRecord);
-    const isLast = rows.length < pageMax;
-    const at = records.findIndex(({ tenant }) => tenant.name >= defaultTenant);
-    if (implicitDefault && (at >= 0 || isLast)) {
-      if (records[at]?.tenant.name !== defaultTenant)
-        records.splice(at < 0 ? records.length : at, 0, implicitDefault);
-      implicitDefault = null;
-    }
-    yield { records, rows, invalid, isLast };
-  }
-}
-
-const includesDefault = ({ include }: Filter) => include === 'default' || include === 'all';
-const includesImplicit = ({ include }: Filter) => include === 'implicit' || include === 'all';
-
-interface SortKey {
-  readonly name: string;
-  readonly bytes: number;
-}
-
-/**
- * Returns the registry key range to scan. Live tenants are keyed by name, and deleted tenants by
- * ID.
- */
-function keyRangeOf({ state }: Pick<QueryOf<typeof tenantsQuery>, 'state'>) {
-  const isGone = state === 'deleted' || state === 'purging';
-  const prefix = isGone ? deletedKey('') : tenantKey('');
-  return {
-    isGone,
-    end: prefixEnd(prefix),
-    after: (last: string | null) => (last === null ? prefix : keyAfter(prefix + last)),
-    nameOf: (tenant: Tenant | undefined) => tenant?.[isGone ? 'id' : 'name'] ?? null,
-  };
-}
-
-function matchesFilter({ tenant }: TenantRecord, filter: Filter): boolean {
-  const { label, state } = filter;
-  if (tenant.name === defaultTenant && !includesDefault(filter)) return false;
-  return (state === null || tenant.state === state) && (label === null || hasLabel(tenant, label));
-}
-
-function hasLabel({ labels }: Tenant, label: string): boolean {
-  const equals = label.indexOf('=');
-  if (equals < 0) return Object.hasOwn(labels, label);
-  const name = label.slice(0, equals);
-  return Object.hasOwn(labels, name) && labels[name] === label.slice(equals + 1);
 }

@@ -7,7 +7,8 @@ import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
 import { dateMs, steadyMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
-import { defaultTenant } from '../../api/member.ts';
+import { defaultTenant, systemTenant } from '../../api/member.ts';
+import type { RegistryHealth } from '../../api/registry-health.ts';
 import type { TenantUsage } from '../../api/usage.ts';
 import { roundDueMs } from '../../control/backups/round.ts';
 import {
@@ -20,6 +21,11 @@ import { scheduleOf } from '../../control/backups/storage.ts';
 import { possibleImplicitTenants } from '../../control/nodes/discovery.ts';
 import { ignoreInvalidRow, parseEach } from '../../control/parse-row.ts';
 import { type ControlContext, prefixEnd, RegistryError, scanRows } from '../../control/registry.ts';
+import {
+  readRegistryHealth,
+  registryReasonsOf,
+  stalledForMs,
+} from '../../control/registry-attention.ts';
 import { attentionReasonsOf } from '../../control/rows/attention.ts';
 import { parseAnyRecord, readAnyRecord, scanAllRecords } from '../../control/rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../../control/rows/record.ts';
@@ -46,6 +52,8 @@ interface Snapshot {
   /** The names of deleted tenants. Only read if there can be implicit tenants. */
   readonly retired: ReadonlySet<string>;
   readonly backupsDueMs: number | null;
+  readonly health: RegistryHealth;
+  readonly registryReasons: readonly string[];
 }
 
 const cache = perIsolate(() => ({
@@ -86,6 +94,8 @@ function isRefreshDue(revision: number | null): boolean {
   const now = steadyMs();
   if (now < state.pausedUntil) return false;
   if (state.hasFailed || revision !== state.revision) return true;
+  // Jobs that cannot run change no revision.
+  if (state.snapshot && stalledForMs(state.snapshot.health) >= 0) return true;
   return revision === null && now - state.readAt >= pauseWithoutMemberMs;
 }
 
@@ -123,7 +133,10 @@ async function read(context: ControlContext): Promise<Snapshot> {
     for await (const rows of scan(retiredKey('')))
       for (const { key } of rows) retired.add(key.slice(retiredKey('').length));
   const backupsDueMs = hasBackups ? await roundDueMs(context).catch(ignoreInvalidRow) : null;
+  const health = await readRegistryHealth(context);
   return {
+    health,
+    registryReasons: registryReasonsOf(health),
     records,
     reports: await reportsOf(
       context,
@@ -166,6 +179,8 @@ export function snapshotMetrics(
     );
     return reasons.map((reason): Sample => [{ tenant: name, reason }, 1]);
   });
+  for (const reason of snapshot.registryReasons)
+    attention.push([{ tenant: systemTenant, reason }, 1]);
   const backupSamples = (read: (backupStatus: BackupStatus) => number | undefined) =>
     tenants.flatMap(({ name, id }): Sample[] => {
       const backupStatus = backupStatuses.get(id);

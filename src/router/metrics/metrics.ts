@@ -11,10 +11,11 @@ import { perIsolate } from '../../api/isolate.ts';
 import { isDefaultId, type TenantId, withMetrics } from '../../api/member.ts';
 import { attentionReasons } from '../../api/responses/tenant.ts';
 import { RegistryError } from '../../control/registry.ts';
+import { readRegistryHealth, registryReasonsOf } from '../../control/registry-attention.ts';
+import { surveyNearRegistry } from '../../control/survey/remote.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import { groupStatus, isInitialized, memberStatus } from '../../group/status.ts';
-import { scanTenants } from '../admin/list.ts';
 import type { RouterEnv } from '../env.ts';
 import { etcdHeaders, getOnly, plainText } from '../etcd/headers.ts';
 import { acceptsGzip } from '../http/accept.ts';
@@ -107,17 +108,17 @@ const cache = perIsolate(() => ({ text: '', until: Number.NEGATIVE_INFINITY }));
 async function tenantMetrics(env: RouterEnv): Promise<string> {
   const now = steadyMs();
   if (now < cache().until) return cache().text;
-  const counts = new Map(attentionReasons.map((reason) => [reason, 0]));
   const context = { env, deadline: startDeadline(scanTimeoutMs, now) };
-  for await (const { tenants } of scanTenants(context, {
-    label: null,
-    state: null,
-    include: 'implicit',
-  }))
-    for (const reason of tenants.flatMap(({ attention = [] }) => attention))
-      counts.set(reason, (counts.get(reason) ?? 0) + 1);
-  const help = 'Number of tenants that need attention.';
-  const samples = [...counts].map(([reason, count]): Sample => [{ reason }, count]);
+  const filter = { label: null, state: null, search: null, include: 'implicit' } as const;
+  const query = { ...filter, attention: false, bySize: false, after: null, limit: 0 };
+  const [{ reasons }, ofRegistry] = await Promise.all([
+    surveyNearRegistry(context, query),
+    readRegistryHealth(context).then(registryReasonsOf),
+  ]);
+  const help = 'Number of tenants that need attention, including the registry.';
+  const samples = attentionReasons.map(
+    (reason): Sample => [{ reason }, (reasons[reason] ?? 0) + Number(ofRegistry.includes(reason))],
+  );
   const text = family('quorate_tenants_unwell', 'gauge', help, samples);
   Object.assign(cache(), { text, until: now + cacheTtlMs });
   return text;

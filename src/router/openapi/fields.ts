@@ -43,7 +43,7 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   blocked_by:
     'Present if the oldest key under the name is an ordinary key, which blocks every client. Its value and its lease are not shown',
   built_in:
-    '`default`, and `_system` for the registry and operator tokens, if they need attention. Only on the first page, without `label` or `state`',
+    '`default`, and `_system` for the registry and operator tokens, if they need attention. Only on the first page, without `label`, `search` or `state`',
   omits_implicit:
     'Present if `OPEN_TENANTS` is on. Tenants that were created by their first request are listed only with `include=all`, or after you adopt them',
   unchecked:

@@ -39,6 +39,7 @@ const orders: Readonly<Record<string, Order>> = {
   control: [
     ['runner.ts'],
     ['restore', 'rebuild'],
+    ['survey'],
     ['tenants', 'alerts'],
     ['usage'],
     ['backups'],
@@ -46,6 +47,7 @@ const orders: Readonly<Record<string, Order>> = {
     ['members'],
     ['membership.ts'],
     ['placement.ts'],
+    ['registry-attention.ts'],
     ['rows'],
     ['jobs'],
     ['nearby.ts', 'agreed-time.ts'],

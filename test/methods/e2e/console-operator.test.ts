@@ -87,6 +87,20 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
+  it('find the tenants that a truncated list leaves out', async () => {
+    await open('deployment/', async (page) => {
+      await page.route(/admin\/tenants\?limit=1000&include=implicit/, (route) =>
+        route.fulfill({ json: { items: [], next_cursor: 'a' } }),
+      );
+      await page.goto(`${server.url}/console/#/tenants/`);
+      await page.getByText('1 of 2 tenants checked need attention').waitFor();
+      await page.getByRole('row', { name: /^acme/ }).waitFor();
+      expect(await page.getByRole('row', { name: /^shop/ }).count()).toBe(0);
+      await page.getByLabel('Search names and labels').fill('HOP');
+      await page.getByRole('row', { name: /^shop/ }).waitFor();
+    });
+  });
+
   it('show the deployment and its backups without calling a tenant but default, and restore a backup', async () => {
     await open('deployment/', async (page) => {
       await card(page, 'Needs attention')

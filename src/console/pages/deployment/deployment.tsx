@@ -30,6 +30,8 @@ import {
 } from './summary.ts';
 
 const everyMs = 60_000;
+/** The summary scans all tenants, so a deployment with more than these refreshes it less often. */
+const scannedPerRefresh = 10_000;
 
 const tenantLink = (path: string, options = {}) =>
   hrefOf({ tenant: null, page: 'tenants', path, options });
@@ -37,7 +39,9 @@ const tenantLink = (path: string, options = {}) =>
 export function Deployment(): JSX.Element {
   const nodes = useNodes();
   const outage = outageKey(nodes.data);
-  const listed = useQuery(fetchSummary, [outage], everyMs);
+  const listed = useQuery(fetchSummary, [outage], everyMs, ({ totals }) =>
+    Math.max(1, totals.tenants / scannedPerRefresh),
+  );
   const defaultQuery = useQuery(fetchDefaultTenant, [outage], everyMs);
   const summary = { ...listed, data: listed.data && withDefault(listed.data, defaultQuery.data) };
   const reload = () => {
@@ -298,6 +302,9 @@ function overallHealth({ nodes, summary, hasFailingJobs }: HealthProps): [State,
   const { totals, troubled, builtIn } = summary.data;
   const states = troubled.map(displayState);
   const worst = states.find((state) => toneClass(state) === 'tone-bad') ?? 'degraded';
+  const registry = builtIn.find(({ name }) => name === '_system');
+  if (registry && (needsSpace(registry) || registry.attention?.includes('unfinished')))
+    return [displayState({ state: 'active', ...registry }), 'The registry needs attention'];
   if (totals.attention > 0)
     return [worst, `${pluralize(totals.attention, 'tenant needs', 'tenants need')} attention`];
   if (builtIn.some(({ region_risk }) => region_risk?.command))

@@ -71,25 +71,31 @@ export interface Tenants {
   readonly deleted: readonly Tenant[];
   /** The built-in tenants that need attention. */
   readonly builtIn: readonly BuiltIn[];
-  /** Whether the list was truncated. Tenants that need attention are always included. */
+  /** Whether there are more tenants than these. `fetchMatches` then finds the others. */
   readonly isTruncated: boolean;
 }
 
 const pageItems = 1_000;
-const pagesMax = 20;
+const pagesMax = 5;
 
 export async function fetchTenants(signal: AbortSignal): Promise<Tenants> {
   const [all, deleted] = await Promise.all([
     list('&include=implicit', signal),
     list('&include=default&state=deleted', signal),
   ]);
-  const { builtIn, isTruncated } = all;
-  const rest = { deleted: deleted.items, builtIn, isTruncated };
-  if (!all.isTruncated) return { all: all.items, ...rest };
-  const troubled = await list('&include=implicit&attention=1', signal);
-  const known = new Set(all.items.map(({ id }) => id));
-  const others = troubled.items.filter(({ id }) => !known.has(id));
-  return { all: [...all.items, ...others], ...rest };
+  const isTruncated = all.isTruncated || deleted.isTruncated;
+  return { all: all.items, deleted: deleted.items, builtIn: all.builtIn, isTruncated };
+}
+
+/** Returns the largest tenants that match, and the totals. The server scans all tenants for this. */
+export function fetchMatches(filter: Record<string, string>, signal: AbortSignal) {
+  const query = new URLSearchParams({
+    include: 'implicit',
+    sort: 'bytes',
+    limit: String(pageItems),
+    ...filter,
+  });
+  return call<Admin['tenants']>(`${adminBase}/tenants?${query}`, { signal });
 }
 
 async function list(filter: string, signal: AbortSignal) {
@@ -150,8 +156,18 @@ export function displayState({
   return states.find((found) => toneClass(found) === 'tone-bad') ?? states[0] ?? state;
 }
 
-export const advice = ({ attention = [], region_risk }: Omit<BuiltIn, 'name'>): string[] =>
+const registryAdvice: Partial<Record<Reason, string>> = {
+  unfinished:
+    'Background jobs, including backups and alerts, are over 15 minutes late. Check the logs.',
+  full: 'The registry is full, so new tenants and usage reports are rejected. Purge unused tenants.',
+  'nearly-full':
+    'The registry is nearly full. Purge unused tenants, or create new ones in another deployment.',
+};
+
+export const advice = ({ name, attention = [], region_risk }: Partial<BuiltIn>): string[] =>
   attention.map(
     (reason) =>
-      (reason === 'region-risk' && region_risk?.detail) || (reasons[reason]?.[1] ?? reason),
+      (name === '_system' && registryAdvice[reason]) ||
+      (reason === 'region-risk' && region_risk?.detail) ||
+      (reasons[reason]?.[1] ?? reason),
   );

@@ -22,6 +22,7 @@ import {
   unreachableOf,
   useNodes,
 } from '../deployment/nodes.tsx';
+import { useBeyondList } from './beyond-list.ts';
 import { fetchDefaultTenant } from './default-tenant.ts';
 import { NewTenant } from './new-tenant.tsx';
 import {
@@ -70,6 +71,7 @@ export function Tenants(): JSX.Element {
   const refetch = () => {
     reloadList();
     defaultQuery.refetch();
+    beyond.refetch();
   };
   const down = unreachableOf(nodes);
   const { data: scope } = useQuery(fetchScope, []);
@@ -79,11 +81,14 @@ export function Tenants(): JSX.Element {
   const [isCreating, setCreating] = useState(false);
   const { path, options } = route.value;
   const [view, , isShown] = views.find(([name]) => name === options.show) ?? views[0];
-  const known = useMemo(
-    () =>
-      data ? [...(defaultQuery.data ? [defaultQuery.data] : []), ...data.all, ...data.deleted] : [],
-    [data, defaultQuery.data],
-  );
+  const isBySize = order === 'Largest first';
+  const beyond = useBeyondList(data?.isTruncated ?? false, { view, search, isBySize, path });
+  const known = useMemo(() => {
+    const all = data
+      ? [beyond.tenants, defaultQuery.data ?? [], data.all, data.deleted].flat()
+      : [];
+    return [...new Map(all.map((tenant) => [tenant.id, tenant])).values()];
+  }, [data, defaultQuery.data, beyond.tenants]);
   const found = useMemo(() => {
     const words = search.toLowerCase().split(/\s+/).filter(Boolean);
     const isFound = (tenant: Tenant) => words.every((label) => textOf(tenant).includes(label));
@@ -110,7 +115,7 @@ export function Tenants(): JSX.Element {
     <main class={`tenants ${chosen ? 'has-side' : ''}`}>
       <section class="page tenants-list">
         <h1>Tenants</h1>
-        <Stale fault={fault ?? defaultQuery.fault} />
+        <Stale fault={fault ?? defaultQuery.fault ?? beyond.fault} />
         {down.length > 0 && (
           <p class={`tenants-advice ${toneClass('unreachable')}`}>
             <b>{outageText(down)}.</b> <NodeAdvice />
@@ -130,7 +135,7 @@ export function Tenants(): JSX.Element {
             name="Show"
             options={views.map(([name, label, has]) => [
               name,
-              `${label} ${count(known.filter(has).length)}`,
+              data.isTruncated ? label : `${label} ${count(known.filter(has).length)}`,
             ])}
             value={view}
             onChange={(show) => navigate({ path: '', options: show === 'all' ? {} : { show } })}
@@ -166,12 +171,19 @@ export function Tenants(): JSX.Element {
             <MoveCommand risk={builtIn.region_risk} />
           </p>
         ))}
+        {data.isTruncated && (
+          <p class="hint" role="status">
+            {beyond.isLoading || !beyond.totals
+              ? 'Searching all tenants…'
+              : `${count(beyond.totals.attention)} of ${count(beyond.totals.tenants)} tenants checked need attention. Only ${count(known.length)} are loaded; search to find any other.`}
+          </p>
+        )}
         <Table name="tenants" headings={headings}>
           {rows.map((tenant) => (
             <TenantRow key={tenant.id} tenant={tenant} isChosen={tenant === chosen} />
           ))}
         </Table>
-        {rows.length === 0 && (
+        {rows.length === 0 && !beyond.isLoading && (
           <p class="hint">{known.length === 0 ? 'No tenants yet.' : 'No tenants match.'}</p>
         )}
         {found.length > rows.length && (
@@ -180,11 +192,6 @@ export function Tenants(): JSX.Element {
               Show more ({count(found.length)} in total)
             </button>
           </div>
-        )}
-        {data.isTruncated && (
-          <p class="hint">
-            Only {count(known.length)} tenants are loaded, including all that need attention.
-          </p>
         )}
       </section>
       {chosen && (

@@ -3,6 +3,7 @@ import { dateMs } from '../../../api/clock.ts';
 import { tenantPattern, tenantRule } from '../../../api/member.ts';
 import { endOfRange, parsePointInTime } from '../../../api/util/parse-time.ts';
 import { readDeployment, updateDeployment } from '../../../control/backups/deployment.ts';
+import { withDeadlinePerCall } from '../../../control/jobs/budget.ts';
 import { failureKey, parseFailure } from '../../../control/jobs/job.ts';
 import { readRow } from '../../../control/registry.ts';
 import { planRestore, type ReportItem } from '../../../control/restore/plan.ts';
@@ -14,7 +15,7 @@ import {
   type RestoreSource,
   readRestore,
 } from '../../../control/rows/restore.ts';
-import { allTenantRestores, resultOf } from '../../../control/rows/tenant-restore.ts';
+import { resultOf, scanTenantRestores } from '../../../control/rows/tenant-restore.ts';
 import { type Call, json } from '../../routing/call.ts';
 import { param, type QueryOf, timeout } from '../../routing/params.ts';
 import { type ProblemCode, Refusal } from '../../routing/problems.ts';
@@ -121,28 +122,34 @@ export async function serveRestoreDismissal(call: Call): Promise<Response> {
 
 async function progressOf(call: Call, restore: Restore, after: string) {
   const { run, due, source, startedMs, finishedMs } = restore;
-  // A tenant that an earlier restore has failed on is still unavailable.
-  const tenants = (await allTenantRestores(call))
-    .filter(
-      ({ run: tenantRun, state: { step } }) =>
-        step !== 'retiring' && (tenantRun === run || tenantRun === '' || step === 'held'),
-    )
-    .map(({ name, id, state, note, failures, origin }): ReportItem => {
-      const result = resultOf(state);
-      const retried = failures && { detail: failures.error, isIncomplete: false };
-      const backup = result === 'restored' ? origin?.backup : undefined;
-      return { name, id, result, backup, note: retried ?? note };
-    });
-  const failure = due === null ? null : await readRow(call, failureKey(due));
-  const noted = tenants.filter(({ id, note }) => note !== undefined && id > after);
+  const counts = countsOf([]);
+  const noted: ReportItem[] = [];
+  let isIncomplete = source.isIncomplete ?? false;
+  // By default, the time grows with the number of tenants.
+  const context = call.deadline.byClient ? call : withDeadlinePerCall(call);
+  for await (const tenant of scanTenantRestores(context)) {
+    const { name, id, state, failures, origin } = tenant;
+    // A tenant that an earlier restore has failed on is still unavailable.
+    const isListed = tenant.run === run || tenant.run === '' || state.step === 'held';
+    if (!isListed || state.step === 'retiring') continue;
+    const result = resultOf(state);
+    const note = failures ? { detail: failures.error, isIncomplete: false } : tenant.note;
+    const backup = result === 'restored' ? origin?.backup : undefined;
+    counts.total += 1;
+    counts[result] += 1;
+    if (note?.isIncomplete) isIncomplete = true;
+    if (note && id > after && noted.length <= pageSize)
+      noted.push({ name, id, result, backup, note });
+  }
+  const failure = due === null ? null : await readRow(context, failureKey(due));
   const items = noted.slice(0, pageSize).map(itemOf);
   return {
     state: isRunning(restore) ? 'running' : 'done',
-    ...sourceFields(source, tenants),
+    ...sourceFields({ ...source, isIncomplete }, []),
     started_at: timestamp(startedMs),
     finished_at: timestamp(finishedMs),
     error: failure ? parseFailure(failure).error : undefined,
-    counts: countsOf(tenants),
+    counts,
     items,
     next_cursor: noted.length > pageSize ? (items.at(-1)?.id ?? null) : null,
   };

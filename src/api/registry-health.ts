@@ -1,0 +1,7 @@
+/** What one member of the registry knows about the registry's health. */
+export interface RegistryHealth {
+  /** The share of the quota that is in use. Null if it is unknown, or the member does not lead. */
+  readonly usedShare: number | null;
+  /** The wall time at which the first job is due, or null if there is no job. */
+  readonly firstDueMs: number | null;
+}

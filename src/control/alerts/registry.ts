@@ -1,0 +1,87 @@
+/**
+ * Alerts about the registry's own storage and jobs. Other alerts are jobs, which must write before they run.
+ * These are sent first, and recorded afterwards if that is possible.
+ */
+import * as v from 'valibot';
+import { dateMs, steadyMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
+import { perIsolate } from '../../api/isolate.ts';
+import { systemTenant } from '../../api/member.ts';
+import type { RegistryHealth } from '../../api/registry-health.ts';
+import { startDeadline } from '../../group/deadline.ts';
+import type { ControlEnv } from '../env.ts';
+import { callMs, withDeadlinePerCall } from '../jobs/budget.ts';
+import { openEnum, parseOrLog, parseRow } from '../parse-row.ts';
+import { type ControlContext, commit, readRow } from '../registry.ts';
+import { stalledForMs, storageReasonsOf } from '../registry-attention.ts';
+import type { Reason } from '../rows/alerts.ts';
+import { builtInTokens } from '../usage/tokens.ts';
+import { bodyOf, send } from './job.ts';
+import { deliver } from './webhook.ts';
+
+const alertedKey = 'alerts/registry';
+const alertedSchema = v.array(openEnum<Reason>());
+const registry = { id: systemTenant, name: systemTenant };
+/** Compaction makes the size vary, so a reason ends only this far below its threshold. */
+const marginShare = 0.05;
+/**
+ * A member may lose its memory between two attempts to run the jobs, which are a minute apart. So it
+ * alerts only in the first minutes of each hour of a stall, with the same `webhook-id` as the others.
+ */
+const stall = { repeatMs: 3_600_000, windowMs: 300_000 };
+
+/** `stallId` is the last delivered alert about a stall that has not ended. */
+const memory = perIsolate(() => ({ stallId: '', checkedAt: Number.NEGATIVE_INFINITY }));
+
+/** Waits for a run of the jobs, and sends the alerts that follow from it and from `health`. */
+export async function alertOnRegistry(
+  env: ControlEnv,
+  health: RegistryHealth,
+  run: Promise<void>,
+): Promise<void> {
+  if (!configOf(env).alertUrl) return run;
+  try {
+    await run;
+  } catch (error) {
+    await alertOfStall(env, health);
+    throw error;
+  }
+  // Runs overlap, and each would send the same alert.
+  if (steadyMs() < memory().checkedAt + 3 * callMs) return;
+  memory().checkedAt = steadyMs();
+  try {
+    const context = withDeadlinePerCall({ env, deadline: startDeadline(callMs, steadyMs()) });
+    await alertOfChange(context, health);
+  } finally {
+    memory().checkedAt = Number.NEGATIVE_INFINITY;
+  }
+}
+
+/** Makes no call to the registry, which may have no quorum. */
+async function alertOfStall(env: ControlEnv, health: RegistryHealth): Promise<void> {
+  const stalledMs = stalledForMs(health);
+  if (stalledMs < 0 || stalledMs % stall.repeatMs >= stall.windowMs) return;
+  const id = `msg_stalled_${health.firstDueMs}_${Math.floor(stalledMs / stall.repeatMs)}`;
+  if (memory().stallId === id) return;
+  const after: Reason[] = ['unfinished', ...storageReasonsOf(health.usedShare ?? 0)];
+  const delivery = await deliver(env, id, bodyOf(env, { after }, dateMs(), registry));
+  if (delivery.status === 'retry') console.error(`an alert was not sent: ${delivery.error}`);
+  else memory().stallId = id;
+}
+
+/** If the delivery fails, the next run repeats it. */
+async function alertOfChange(context: ControlContext, { usedShare }: RegistryHealth) {
+  const row = await readRow(context, alertedKey);
+  const before = parseOrLog(row, (stored) => parseRow(alertedSchema, stored)) ?? [];
+  const isSameAt = (share: number) => storageReasonsOf(share).join() === before.join();
+  const isSame = usedShare === null || isSameAt(usedShare) || isSameAt(usedShare + marginShare);
+  if (isSame && memory().stallId === '') return;
+  const after = isSame ? before : storageReasonsOf(usedShare);
+  const subject = { ...registry, ...(await builtInTokens(context, systemTenant)) };
+  const body = bodyOf(context.env, { after }, dateMs(), subject, 'the registry');
+  const outcome = await send(context, `msg_${crypto.randomUUID()}`, body, dateMs());
+  if (outcome.status === 'retry') return console.error(`an alert was not sent: ${outcome.error}`);
+  memory().stallId = '';
+  const put = [[alertedKey, JSON.stringify(after)] as const, ...(outcome.writes?.put ?? [])];
+  await commit(context, { unchanged: [], put, drop: [] });
+}

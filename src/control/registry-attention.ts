@@ -1,0 +1,41 @@
+/** Decides why the registry itself needs attention. It relies on no stored report, because writes may be failing. */
+import { dateMs } from '../api/clock.ts';
+import { systemTenant, withMetrics } from '../api/member.ts';
+import type { RegistryHealth } from '../api/registry-health.ts';
+import { groupOf } from '../group/group.ts';
+import { isInitialized, memberStatus } from '../group/status.ts';
+import { duePrefix, parseJobKey } from './jobs/job.ts';
+import { type ControlContext, prefixEnd, readPage } from './registry.ts';
+import type { Reason } from './rows/alerts.ts';
+import { nearlyFull } from './rows/attention.ts';
+
+/** Even a job that fails is rescheduled within a few minutes. */
+const stalledAfterMs = 15 * 60_000;
+/** A write is refused if it would exceed the quota, so the quota may never be reached. */
+const full = 0.99;
+
+/** How long the jobs have counted as stalled. Negative if they don't. */
+export const stalledForMs = ({ firstDueMs }: RegistryHealth) =>
+  dateMs() - stalledAfterMs - (firstDueMs ?? Number.POSITIVE_INFINITY);
+
+export function storageReasonsOf(usedShare: number): Reason[] {
+  if (usedShare >= full) return ['full'];
+  return usedShare >= nearlyFull ? ['nearly-full'] : [];
+}
+
+export function registryReasonsOf(health: RegistryHealth): Reason[] {
+  const storage = storageReasonsOf(health.usedShare ?? 0);
+  return stalledForMs(health) >= 0 ? ['unfinished', ...storage] : storage;
+}
+
+/** Throws RegistryError. */
+export async function readRegistryHealth(context: ControlContext): Promise<RegistryHealth> {
+  const { rows, revision } = await readPage(context, duePrefix, prefixEnd(duePrefix), 1);
+  const firstDueMs = rows[0] ? parseJobKey(rows[0].key).dueMs : null;
+  if (revision === 0) return { usedShare: null, firstDueMs };
+  const leader = groupOf(systemTenant).hint?.slot ?? 1;
+  const status = await memberStatus(context.env, systemTenant, leader, { [withMetrics]: '1' });
+  if (!isInitialized(status) || !status.metrics) return { usedShare: null, firstDueMs };
+  const { alarms, stateBytes, quotaBytes } = status.metrics;
+  return { usedShare: alarms?.includes('NOSPACE') ? 1 : stateBytes / quotaBytes, firstDueMs };
+}
