@@ -19,7 +19,7 @@ export const defaultSettings: MemberSettings = configOf();
  * The registry inherits neither the tenants' quota nor their retention. Each report creates a revision, and
  * only long scans read old ones. The longest is the registry's backup, which reads all records at one revision.
  */
-export function registrySettings({ servingSince, readLeaseRenewalMs }: Config): MemberSettings {
+export function registrySettings(config: Config): MemberSettings {
   const autoCompaction = { mode: 'revision', revisions: 1_000, atLeastMs: 600_000 } as const;
-  return { quotaBytes: maxQuotaBytes, autoCompaction, servingSince, readLeaseRenewalMs };
+  return { ...config, quotaBytes: maxQuotaBytes, autoCompaction };
 }

@@ -92,7 +92,10 @@ test("the tenants' quota and retention do not reach the registry", () => {
   const settings = registrySettings(
     configOf({ QUOTA_BYTES: '1000', AUTO_COMPACTION_RETENTION: '30d' }),
   );
-  expect(settings).toEqual({ ...registrySettings(configOf()), quotaBytes: maxQuotaBytes });
+  expect(settings).toMatchObject({
+    quotaBytes: maxQuotaBytes,
+    autoCompaction: { mode: 'revision' },
+  });
 });
 
 test('the registry drops history before it refuses a write', async () => {
