@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
+import { AlarmScheduler } from '../../src/node-do/upkeep/alarms.ts';
 import { UsageReports } from '../../src/node-do/upkeep/usage.ts';
 
 function member(role: string, name: string | null = 'acme') {
@@ -104,4 +105,17 @@ test('an implicit tenant reports once it holds data, and then its changes once a
   expect(sentReports).toHaveLength(1);
   machine.revision += 1;
   expect(await after(1)).toMatchObject({ revision: 8 });
+});
+
+test('a nightly report does not postpone the alarm of leases that are still being loaded', () => {
+  const alarms: unknown[] = [];
+  const platform = { now: () => 0, wallTime: () => 0, setAlarm: (at: unknown) => alarms.push(at) };
+  const plan = { repairAt: 0, repairMs: 0, watchAt: 0, watchMs: 0 };
+  const loading = { isIdle: false, needsRepair: false, hasHeldBack: false, readsLeases: true };
+  new AlarmScheduler(platform as never, plan, null).arrange({
+    ...loading,
+    leaseEndsAt: null,
+    nextCheckAt: 86_400_000,
+  });
+  expect(alarms).toEqual([60_000]);
 });
