@@ -14,23 +14,23 @@ const copiesPerCommit = 32;
 /** A round pauses this long between its steps. */
 const stepPauseMs = 5_000;
 
-/** As long as a UUID. Neighbors are written by different commits, so a scan finds their rows scattered. */
-export const nameOf = (index: number) =>
-  `${10 + (index % copiesPerCommit)}-${String(index).padStart(33, '0')}`;
+/** As long as a UUID. */
+export const nameOf = (index: number) => String(index).padStart(36, '0');
 
 export class ManyTenants extends Cloud {
   readonly bucket: Bucket;
   private readonly registry = this.newIsolate('weur', direct);
 
   /** `members` is the code of the Durable Objects. */
-  constructor(bucket = new Bucket(), members: Bundle = quorate, MEMBERS = '3') {
+  constructor(bucket = new Bucket(), members: Bundle = quorate) {
     const BACKUPS = bucket.binding(() => new Promise((resolve) => setTimeout(resolve, bucketMs)));
     const vars = {
       API_TOKEN: 'secret',
       LOCATION_HINTS: '1=weur,2=eeur,3=enam',
       BACKUP_EVERY: '24h',
       BACKUPS,
-      MEMBERS,
+      // Followers would triple the benchmark's CPU time.
+      MEMBERS: '1',
     };
     super({ bundle: members, classes: { RAFT_NODE: 'RaftNode' }, vars });
     this.bucket = bucket;
@@ -87,10 +87,10 @@ export class ManyTenants extends Cloud {
     if (progress !== 'done') throw new Error("the registry's backup has failed");
   }
 
-  /** The deployment that follows the loss of this one. Its registry has one member, which saves CPU time. */
+  /** The deployment that follows the loss of this one. */
   successor(members?: Bundle): ManyTenants {
     this.close();
-    const next = new ManyTenants(this.bucket, members, '1');
+    const next = new ManyTenants(this.bucket, members);
     next.world.now = this.world.now + 60_000;
     return next;
   }

@@ -16,7 +16,7 @@ test('a large registry is surveyed by its leader, and version 0.7.0 restores its
   timeout: 300_000,
 }, async () => {
   vi.spyOn(console, 'error').mockImplementation(() => {});
-  const site = new ManyTenants(undefined, undefined, '1');
+  const site = new ManyTenants();
   await site.populate(count);
   // From Asia, this is too short for a scan by the router.
   expect(
@@ -34,7 +34,7 @@ test('a large registry is surveyed by its leader, and version 0.7.0 restores its
     tenants: count,
     complete: true,
   });
-  const { items } = await next.admin('weur', 'GET', 'tenants?search=001099+21-');
+  const { items } = await next.admin('weur', 'GET', 'tenants?search=001099+99');
   expect(items.map(({ name }) => name)).toEqual([nameOf(1_099)]);
   next.close();
 });
