@@ -4,7 +4,6 @@ import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts'
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive, RequestOptions } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';
-import type { OnlyTenant } from './http/path.ts';
 
 export interface RouterEnv extends ControlEnv {
   /**
@@ -17,6 +16,9 @@ export interface RouterEnv extends ControlEnv {
   /** The Workers KV namespace that is being moved. */
   readonly QUORATE_OLD_KV?: KVNamespace;
 }
+
+/** A tenant's name, or its ID. */
+export type OnlyTenant = string | { readonly id: string };
 
 export interface RouterOptions extends RequestOptions {
   /** Admits any caller, but only to this tenant. The application has authenticated the caller. */

@@ -4,8 +4,8 @@ import { tenantOfId } from '../control/tenants/by-id.ts';
 import { idOf, nameResolvesTo } from '../control/tenants/names.ts';
 import { confirmedIdOf } from '../control/tenants/refusal.ts';
 import type { RouterEnv } from './env.ts';
+import { copiedBytesMax } from './http/body.ts';
 import type { Site } from './http/path.ts';
-import { copiedBytesMax } from './successor.ts';
 
 /** Each of these paths begins with a client call, which a missing or closed group refuses. */
 const keyPaths =

@@ -15,11 +15,9 @@ import { afterRefusal } from '../control/tenants/refusal.ts';
 import { type Group, groupOf, isDeleted } from '../group/group.ts';
 import { refused } from '../group/result.ts';
 import type { RouterEnv } from './env.ts';
+import { copiedBytesMax } from './http/body.ts';
 import { type NamedSite, selectorOf } from './http/path.ts';
 import type { Surface } from './surfaces.ts';
-
-/** Copies are not counted in the memory budget, so a larger body is not copied. */
-export const copiedBytesMax = 64 * 1024;
 
 type Repeat = (request: Request) => Response | Promise<Response>;
 type Site = Pick<NamedSite, 'name' | 'id' | 'namedBy' | 'path'>;

@@ -9,7 +9,9 @@
  * A group that starts from a snapshot has one founder, which creates the group when it has the whole snapshot. Its
  * record never has both `founders` and the state `creating`, for which any version would run step 3.
  */
+
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { dateMs } from '../../api/clock.ts';
 import {
   furtherSlots,
   isNeededToFound,
@@ -189,6 +191,7 @@ export async function haveJoined(
     size: voters.length,
     founding: { voters },
     foundersAreWitnesses: true,
+    successorMs: BigInt(dateMs()),
   };
   const slots = voters.map(({ place: slot }) => slot);
   const replies = await querySlots(env, id, slots, { birth }).catch(() => null);

@@ -32,6 +32,9 @@ const copiesOfBody = 4;
  */
 export const loginBytesMax = 128 * 1024;
 
+/** The largest body that is kept to repeat its request (../successor.ts). The memory budget does not count such copies. */
+export const copiedBytesMax = 64 * 1024;
+
 const empty = new Uint8Array(0);
 
 export interface BodySource {

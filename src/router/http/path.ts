@@ -1,5 +1,6 @@
 import { defaultTenant } from '../../api/member.ts';
 import type { Selector } from '../../control/tenants/verdict.ts';
+import type { OnlyTenant } from '../env.ts';
 import { subdomainOf } from './host.ts';
 
 /** The parsed URL of a request. */
@@ -46,9 +47,6 @@ export function siteOf(url: string, prefix: string, domain: string | undefined):
   const [, , name = '', ...rest] = path.split('/');
   return { name, namedBy: 'path', path: `/${rest.join('/')}`, query, base: `${prefix}/t/${name}` };
 }
-
-/** A tenant's name, or its ID. */
-export type OnlyTenant = string | { readonly id: string };
 
 /**
  * Confines a site to one tenant, as if the request had come to that tenant's own host. A path that names

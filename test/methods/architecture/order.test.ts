@@ -71,7 +71,7 @@ const orders: Readonly<Record<string, Order>> = {
     ['chaos.ts'],
     ['etcd'],
     ['locks'],
-    ['auth'],
+    ['auth', 'site-tenant.ts'],
     ['http'],
     ['txn-parts.ts'],
     ['request-trace.ts'],
