@@ -96,7 +96,8 @@ async function statusOfAll(url: string): Promise<StatusSnapshot> {
 }
 
 function withoutStatusCounters(member: MemberStatus): Partial<MemberStatus> {
-  const { counters, ...rest } = member;
+  // A slow commit is forgotten by the clock alone. The counters would show a new one.
+  const { counters, commitMs: _, ...rest } = member;
   const requestsIn = { ...counters.requestsIn, status: 0 };
   return { ...rest, counters: { ...counters, requestsIn, rowsRead: 0 } };
 }
