@@ -218,10 +218,15 @@ describe('a socket for watches', () => {
 
 describe('a put that nobody watches', () => {
   it('writes no additional rows at a member with watches of other keys', async () => {
+    // The meter's row and the reports are written in the background, after some of the puts.
     const rowsOfPut = async (tenant: string) => {
-      const before = (await statusOf(tenant, 1)).counters.rowsWritten;
-      await put(tenant, 'a', '1');
-      return (await statusOf(tenant, 1)).counters.rowsWritten - before;
+      const counts = [];
+      for (let puts = 0; puts < 24; puts++) {
+        const before = (await statusOf(tenant, 1)).counters.rowsWritten;
+        await put(tenant, 'a', '1');
+        counts.push((await statusOf(tenant, 1)).counters.rowsWritten - before);
+      }
+      return Math.min(...counts);
     };
     await put('without', 'first', '0');
     await watching('with', 1, 'z');
