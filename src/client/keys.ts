@@ -443,8 +443,8 @@ export class Keys {
    */
   txn(txn: Txn, options?: TxnOptions): Promise<TxnResponse<TxnResult>>;
   /**
-   * A transaction can also contain increments, touches and comparisons of ranges. Don't set `Derived`.
-   * It leaves the comparisons in `Parameters<Client['txn']>` untyped, so that a wrapper can read their `key`.
+   * A transaction can also contain increments, touches and comparisons of ranges. Omit `Derived`. It exists only
+   * to leave the comparisons in `Parameters<Client['txn']>` untyped, so that a wrapper can read their `key`.
    */
   txn<Derived extends boolean = false>(
     txn: AnyTxn<Derived>,

@@ -124,6 +124,7 @@ async function postIfFounded(to: Address, path: string, body: Uint8Array): Promi
     throw new NotSent(cause.message, { cause });
   });
   if (!isTenant) throw new NoSuchTenant();
+  groupOf(tenant).exists = true;
   return postAlways(to, path, body);
 }
 

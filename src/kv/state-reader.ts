@@ -12,7 +12,7 @@ import { overdueLeases } from './access/overdue.ts';
 import { type Caller, permit } from './access/permit.ts';
 import { rightsOf } from './access/rights.ts';
 import { Browse } from './browse/browse.ts';
-import { auditPage, hasMigration, isAuditNearlyFull } from './commands/audit.ts';
+import { auditPage, hasMigration, isAuditNearlyFull, wasReopened } from './commands/audit.ts';
 import { downgradeRefusal, downgradeTarget } from './commands/downgrade.ts';
 import type { FastPathCommand } from './commands/fast-path.ts';
 import { type KeptValues, keptValues } from './commands/kept-values.ts';
@@ -182,6 +182,11 @@ export class StateReader {
 
   auditPage(request: ReadAudit): AuditPage {
     return auditPage(this.store.records, request);
+  }
+
+  /** Only the audit log remembers when a deletion was undone. */
+  wasReopened(timeMs: number, withinMs: number): boolean {
+    return wasReopened(this.store.records, timeMs, withinMs);
   }
 
   /** Null if no downgrade is announced. */

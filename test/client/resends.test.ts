@@ -124,6 +124,22 @@ describe('rule 26: late resends', () => {
     expect(await debitAcross('response', recreate)).toEqual([unknown, undefined]);
   });
 
+  test('a resend does not reach an undeleted tenant, but outlasts a change of settings', async () => {
+    const path = '/admin/tenants/default';
+    await fleet.world.settle(
+      fleet
+        .request('DELETE', path)
+        .then(() => db.put('credits', 50))
+        .then(wait),
+    );
+    const undelete = () =>
+      fleet.request('POST', `${path}/undelete`, { id: 'default', replace: true });
+    expect(await debitAcross('response', undelete)).toEqual([unknown, 100]);
+    await fleet.world.pass(1_000);
+    const change = () => fleet.request('PATCH', path, { quota_bytes: 1 << 24 });
+    expect(await debitAcross('request', change)).toEqual(['ok', 90]);
+  });
+
   test('a late resend is authorized and compared like any other', async () => {
     const settle = fleet.world.settle.bind(fleet.world);
     const { id, token } =

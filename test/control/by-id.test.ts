@@ -70,6 +70,17 @@ describe.each([
     expect(await get(site, id)).toBe('first');
   });
 
+  test('gets past a former group that is down, at the second attempt', async () => {
+    const { site, id } = await signUp();
+    await replace(site, 'second');
+    site.group(id).refuse = () => true;
+    const isolate = new Isolate();
+    enterIsolate(isolate);
+    expect((await site.world.settle(send(site, id))).status).toBe(503);
+    await site.world.pass(1_000);
+    expect(await get(site, id, isolate)).toBe('second');
+  });
+
   test('never reaches another customer of its name', async () => {
     const { site, id } = await signUp();
     const warm = new Isolate();
@@ -136,7 +147,7 @@ test('an ID that 0.7.0 has replaced and purged, and that has no row, is followed
   expect([site.registryKeys('former/'), await get(site, id)]).toEqual([[], 'third']);
 });
 
-test.each(['nobody', `_${'1'.repeat(32)}`, '_system', 'No ID', ''])(
+test.each(['nobody', `_${'1'.repeat(32)}`, '_system', 'default', 'No ID', ''])(
   'the ID "%s" creates nothing through any route',
   { tags: 'long' },
   async (id) => {

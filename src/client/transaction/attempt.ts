@@ -2,7 +2,7 @@
 import { Conflict } from '../conflict.ts';
 import type { Increment } from '../counter.ts';
 import { invalid } from '../errors.ts';
-import { encodeValue, Item, type Key, type Value, type WireItem } from '../item.ts';
+import { encodeValue, type Key, type Value, type WireItem } from '../item.ts';
 import type { MaybeTyped } from '../schema.ts';
 import { encodeForSchema, encodeTyped, itemOf } from '../typed.ts';
 import { keyExists, type Reads, tooLarge } from './commit.ts';
@@ -130,7 +130,8 @@ export class TransactionAttempt {
     const id = idOf(key);
     const earlier = this.writes.get(id);
     const item = earlier && itemAfter(id, earlier);
-    if (item) throw new Conflict(keyExists(item), new Item(item));
+    // The error has no item, because this value will never be stored.
+    if (item) throw new Conflict(keyExists(item), undefined);
     // After this transaction's own delete, the stored key does not matter.
     if (!earlier) this.reads.created.add(id);
     return this.put(key, value, options);

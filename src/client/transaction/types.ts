@@ -99,7 +99,7 @@ export interface Transaction {
     options: TransactionPutOptions & { readonly schema: S },
   ): void;
   /**
-   * Like `put`, for a key that must not exist. It needs no read, because the commit checks that. If
+   * Like `put`, for a key that must not exist. The commit checks this, so it needs no read. If
    * the key exists, the transaction throws `Conflict` with the key in `details.key`, and writes nothing.
    *
    * @example

@@ -6,13 +6,7 @@ import { steadyMs } from '../../api/clock.ts';
 import { perEnv, withConfig } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { foundingSlots } from '../../api/limits.ts';
-import {
-  defaultTenant,
-  isDefaultId,
-  isTenantId,
-  type TenantId,
-  withMetrics,
-} from '../../api/member.ts';
+import { isDefaultId, isTenantId, type TenantId, withMetrics } from '../../api/member.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
@@ -33,7 +27,7 @@ import { type FormerId, readFormerId } from '../rows/former-id.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
 import { originOf } from '../rows/record.ts';
 import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
-import { findHolder, idOf, learnClosed, learnOpen, learnRecord, notCreatedError } from './names.ts';
+import { findHolder, learnClosed, learnOpen, learnRecord, notCreatedError } from './names.ts';
 import { shareLookup } from './shared-lookup.ts';
 
 /** The name that an ID has had, and its origin if that is known. */
@@ -50,8 +44,8 @@ export function tenantOfId(
   id: string,
   mayGuess = false,
 ): TenantId | null | Promise<TenantId | null> {
-  if (!isTenantId(id)) return null;
-  if (isDefaultId(id)) return idOf(env, defaultTenant);
+  // Any call creates `default`, which is no customer's store.
+  if (!isTenantId(id) || isDefaultId(id)) return null;
   const last = replacements().get(id) ?? id;
   const { exists, isDeleted: isClosed } = groupOf(last);
   if (!isClosed && (exists || mayGuess)) return last;
@@ -69,7 +63,12 @@ export function tenantOfId(
   });
 }
 
-const mayFound = async (env: ControlEnv, id: TenantId) => (await tenantOfId(env, id)) === id;
+async function mayFound(env: ControlEnv, id: TenantId): Promise<boolean> {
+  // A former member creates no group. It redirects the call, which is quicker than finding the group first.
+  const first = await shareLookup(env, `first slot ${id}`, () => memberStatus(env, id, 1, {}));
+  const hasLeft = 'born' in first && !first.isDeleted && first.voters.length > 0;
+  return hasLeft || (await tenantOfId(env, id)) === id;
+}
 
 /** Returns an env whose client calls create no group for an ID that has no tenant (group/post.ts). */
 export const neverFounding = perEnv((env: ControlEnv) => ({

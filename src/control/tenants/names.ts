@@ -238,7 +238,9 @@ export type Caller = { readonly env: ControlEnv; readonly tenant: TenantId };
 
 /** Call this after a request has failed with this HTTP status, to find out whether its group is closed. */
 export async function checkForDeletion({ env, tenant }: Caller, by: Selector, status: number) {
-  const mayStayDown = (status === 503 || status === 504) && nodeList(env) !== null;
+  // A stored ID sends every new isolate to its first group, however long ago that was replaced.
+  const isById = typeof by === 'object' && 'id' in by;
+  const mayStayDown = (status === 503 || status === 504) && (isById || nodeList(env) !== null);
   if ((status !== 500 && !mayStayDown) || tenant === systemTenant || isDeleted(tenant)) return;
   const last = fates().get(tenant);
   if (last && last.id === undefined && steadyMs() - last.atMs < check.everyMs) return;

@@ -127,6 +127,23 @@ export function hasMigration(records: Records): 'yes' | 'no' | 'unknown' {
   }
 }
 
+/** Whether the tenant was undeleted, or has been opened as a successor, within `ms` of this time. */
+export function wasReopened(records: Records, timeMs: number, ms: number): boolean {
+  let hasRecentSettings = false;
+  for (let number = lastNumber(records); number > 0; number -= 1) {
+    const data = records.get(kinds.audit, keyOf(number));
+    if (data === null) break;
+    const entry = fromBinary(AuditEntrySchema, data);
+    const isRecent = Math.abs(timeMs - Number(entry.timeMs)) < ms;
+    if (entry.action === 'settings-apply') {
+      const isDeletion = entry.detail.includes('"state":"deleted"');
+      if (isDeletion || !isRecent) return isDeletion && hasRecentSettings;
+      hasRecentSettings = true;
+    } else if (!isRecent && !hasRecentSettings) break;
+  }
+  return false;
+}
+
 function isMigration({ action }: AuditEntry): boolean {
   return action.startsWith('migration-');
 }

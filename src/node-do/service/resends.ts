@@ -29,10 +29,11 @@ export async function settleResend(
   deadline: number,
 ): Promise<ProposeOutcome | null> {
   const ageMs = platform.now() - firstSentAt;
-  // A predecessor may have applied the command, and a restore does not always bring the response along.
-  const bornMs = Number(member.birth.successorMs);
-  const isOlderThanGroup = bornMs > 0 && Math.abs(platform.wallTime() - bornMs) < ageMs;
-  if (ageMs < youngMs && !isOlderThanGroup) return null;
+  const { machine } = member;
+  const isYoung = ageMs < youngMs;
+  // A new leader may not have applied an undeletion yet.
+  const isOpen = machine.settings.closed !== 'TenantDeleted';
+  if (isYoung && isOpen && !hasTakenOver(platform, member, firstSentAt)) return null;
   const command = fromBinary(CommandSchema, encoded);
   if (command.op.case !== 'once') return null;
   // This member may not have applied the first attempt, or its eviction.
@@ -40,7 +41,8 @@ export async function settleResend(
   if (point === 'notLeader') return { type: 'notProposed' };
   if (point !== 'ready')
     return { type: 'refused', error: point === 'timeout' ? 'Timeout' : 'TooManyRequests' };
-  const { machine } = member;
+  const isOlderThanGroup = hasTakenOver(platform, member, firstSentAt);
+  if (isYoung && !isOlderThanGroup) return null;
   const denied = machine.permit(credentials, needsOfCommand(command));
   if (denied) return { type: 'refused', error: denied };
   // Responses have the routers' times, so the earlier clock counts.
@@ -51,4 +53,11 @@ export async function settleResend(
   if (result) return { type: 'applied', result, queueMs: 0, applyMs: 0 };
   const mayBeForgotten = isOlderThanGroup || !machine.responses.areCompleteSince(firstSentMs);
   return mayBeForgotten ? { type: 'refused', error: 'ResendTooLate' } : null;
+}
+
+/** Whether another group may have had the tenant's name since this time, and so may have applied the command. */
+function hasTakenOver(platform: Platform, { birth, machine }: LocalMember, since: number): boolean {
+  const [nowMs, ageMs] = [platform.wallTime(), platform.now() - since];
+  const isNew = birth.successorMs > 0n && Math.abs(nowMs - Number(birth.successorMs)) < ageMs;
+  return isNew || machine.wasReopened(nowMs, ageMs);
 }

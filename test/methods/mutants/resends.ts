@@ -57,4 +57,12 @@ export const resendMutants: readonly Mutant[] = [
     replace: '<= time',
     foundBy: 'only slightly older',
   },
+  {
+    rule: 26,
+    bug: 'resend: an undeleted tenant applies it',
+    within: 'hasTakenOver',
+    find: '|| machine.wasReopened(nowMs, ageMs)',
+    replace: '',
+    foundBy: 'does not reach an undeleted tenant',
+  },
 ];
