@@ -105,18 +105,11 @@ describe('rule 26: late resends', () => {
   });
 
   test('a leader without a quorum does not decide from its own state', async () => {
-    const group = fleet.group('default');
-    const outage = async () => {
-      await wait();
-      await db.get('credits');
-      group.drop = ({ from }) => from > 0;
-      void wait().then(() => {
-        group.drop = () => false;
-      });
-    };
-    const startedMs = Date.now();
-    expect(await debitAcross('response', outage)).toEqual(['ok', 90]);
-    expect(Date.now() - startedMs).toBeGreaterThan(6 * minute);
+    const headers = { ...operator, 'idempotency-key': 'k', prefer: 'resend-age=600' };
+    const put = () => fleet.world.settle(fleet.fetch('/v1/kv/a', { method: 'PUT', headers }));
+    expect((await put())?.status).toBe(201);
+    fleet.group('default').drop = ({ from }) => from > 0;
+    expect((await put())?.status).toBeGreaterThanOrEqual(503);
   });
 
   test('a resend does not reach the next tenant of its name', async () => {
