@@ -1,4 +1,4 @@
-/** What one member of the registry knows about the registry's health. */
+/** The registry's health, as one of its members sees it. */
 export interface RegistryHealth {
   /** The share of the quota that is in use. Null if it is unknown, or the member does not lead. */
   readonly usedShare: number | null;

@@ -173,7 +173,7 @@ function isOlder(storedAt: number, ageMs: number, time: number): boolean {
   return Math.abs(time - storedAt) >= ageMs;
 }
 
-/** What the leader needs to know about the records before it proposes. */
+/** The leader queries the records through this class before it proposes a command. */
 export class StoredResponses {
   private readonly store: Store;
   private measured = { state: '', recent: 0, older: 0 };
