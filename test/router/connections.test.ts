@@ -173,6 +173,19 @@ test('an unused batch socket creates no implicit tenant', async () => {
 });
 
 test.each(['', '?purge=1'])(
+  'a batch socket gets 404 for a deleted tenant with OPEN_TENANTS (DELETE%s)',
+  async (query) => {
+    const site = new Deployment(new Bucket(), { BACKUP_EVERY: '', OPEN_TENANTS: 'true' });
+    await site.must('PUT', path, {});
+    await site.must('DELETE', path + query);
+    beginIsolate();
+    const headers = { ...operator, upgrade: 'websocket' };
+    const opening = site.stream(new Request(`http://app${base}/v3/batch`, { headers }));
+    expect((await site.world.settle(opening)).status).toBe(404);
+  },
+);
+
+test.each(['', '?purge=1'])(
   'a batch socket passes over a former customer with OPEN_TENANTS (DELETE%s)',
   async (query) => {
     const site = new Deployment(new Bucket(), { BACKUP_EVERY: '', OPEN_TENANTS: 'true' });

@@ -67,7 +67,10 @@ async function mayFound(env: ControlEnv, id: TenantId): Promise<boolean> {
   // A former member creates no group. It redirects the call, which is quicker than finding the group first.
   const first = await shareLookup(env, `first slot ${id}`, () => memberStatus(env, id, 1, {}));
   const hasLeft = 'born' in first && !first.isDeleted && first.voters.length > 0;
-  return hasLeft || (await tenantOfId(env, id)) === id;
+  if (hasLeft || (await tenantOfId(env, id)) === id) return true;
+  // The call is not sent, so the tombstone cannot refuse it.
+  if (hasDeletionTombstone(first)) learnClosed(id);
+  return false;
 }
 
 /** Returns an env whose client calls create no group for an ID that has no tenant (group/post.ts). */
