@@ -132,7 +132,7 @@ it.for(releases)(
   'an upgrade from %s and a rollback, node by node, keep every write and lock',
   options,
   async (release) => {
-    const nodes = await startReleasedCluster(release);
+    const nodes = await startReleasedCluster(release, { ALLOW_ROLLBACK_TO: '0.7.0' });
     const { db, old, untilWritten, finish } = await startClients(
       release,
       nodes.map(({ url }) => url),
