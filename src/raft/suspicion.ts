@@ -91,7 +91,6 @@ export function verifyLeader(state: State, leader: MemberId): void {
   startCheck(state, leader, false);
 }
 
-/** The first campaign is staggered by rank, so that two members rarely split the vote. */
 function scheduleCampaign(state: State): void {
   const { suspicion } = state;
   if (!suspicion) return;
@@ -104,9 +103,20 @@ function scheduleCampaign(state: State): void {
   suspicion.check = null;
   // A member that cannot campaign forwards the suspicion at once, and again after each failed
   // check, because an earlier message may be lost.
-  const delay = canCampaign ? rankOf(state, state.self) * state.settings.staggerMs : 0;
+  const delay = canCampaign ? firstCampaignDelayMs(state) : 0;
   suspicion.campaignAt = state.now + delay;
   if (delay === 0) campaign(state);
+}
+
+/**
+ * Staggers campaigns by rank, so that two members rarely split the vote. A slow member also lets others finish an
+ * election that they have begun. Otherwise a slow leader would win again whenever they deposed it.
+ */
+function firstCampaignDelayMs(state: State): Millis {
+  const { links, log, settings, term, termLeader, vote } = state;
+  const isElectionOpen = term > log.lastTerm && termLeader === null && vote === null;
+  const yieldMs = isElectionOpen ? Math.min(links.slackMs(), 4 * settings.electionTimeoutMs) : 0;
+  return rankOf(state, state.self) * settings.staggerMs + yieldMs;
 }
 
 /** Begins an election, or forwards the suspicion if this member may not campaign. */

@@ -68,6 +68,20 @@ describe('a suspicion', () => {
     expect(sentBy(group, 'C')).toContain('preVote');
   });
 
+  it.each([
+    [0, 0],
+    [800, 800],
+    [10_000, 2_000],
+  ])('of a deposed leader with a slack of %i ms gives the others %i ms to win', (slack, waitMs) => {
+    const group = groupLedBy('A');
+    group.slackMs.set('A', slack);
+    group.step(voteReply({ from: 'B', to: 'A', term: 2 }, { granted: false }));
+    const began = group.now;
+    group.suspect('A');
+    expect(group.pass(5_000, () => group.core('A').role === 'leader')).toBe(true);
+    expect(group.now - began).toBe(waitMs);
+  });
+
   it('retries an unreachable leader once, then campaigns without waiting', () => {
     const group = groupLedBy('A');
     group.isolate('A');

@@ -10,7 +10,7 @@ import { type ProposeResult, RaftCore } from '../../../src/raft/core.ts';
 import { joinEffects } from '../../../src/raft/effects.ts';
 import type { TransferResult } from '../../../src/raft/leadership.ts';
 import type { MembershipResult } from '../../../src/raft/membership.ts';
-import type { Settings } from '../../../src/raft/settings.ts';
+import { type Settings, unlimitedLinks } from '../../../src/raft/settings.ts';
 import type {
   Configuration,
   Effects,
@@ -90,6 +90,8 @@ export class Group extends Network {
   appliesMax = Number.POSITIVE_INFINITY;
   /** Clients wait at every member for what is committed. */
   isAwaited = false;
+  /** The slack of each slow member. */
+  readonly slackMs = new Map<string, number>();
 
   constructor(options: GroupOptions = {}) {
     const configuration = {
@@ -432,6 +434,7 @@ export class Group extends Network {
       log: ownedReader(storage, owner),
       settings: this.settings,
       isAwaited: () => this.isAwaited,
+      links: { ...unlimitedLinks, slackMs: () => this.slackMs.get(id) ?? 0 },
     };
     const core = new RaftCore(config, boot, () => this.random.next(), this.now);
     const flags = { ended: false, bootSaved: false, stoodDown: false };
