@@ -324,6 +324,18 @@ for (const calls of [0, 40, 80])
     },
   );
 
+scenario('an interrupted removal leaves no unstarted member behind', 3, async (run) => {
+  const peerURLs = ['http://n4:2380'];
+  const { ID } = (await run.ok('POST', '/v3/cluster/member/add', { peerURLs })).member;
+  const removal = run.send('POST', '/v3/cluster/member/remove', { ID }, { site: 1 });
+  await run.untilLeaving();
+  run.fleet.crashRouterLater(1, 0);
+  expect((await removal).status).not.toBe(200);
+  await run.expectSettled();
+  const { members } = await run.ok('POST', '/v3/cluster/member/list', { linearizable: true });
+  expect(members).toHaveLength(3);
+});
+
 scenario('a removal that cannot finish reports why, and can be repeated', 3, async (run) => {
   await run.create('usual', {});
   const removal = run.remove(3);

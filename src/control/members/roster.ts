@@ -38,12 +38,21 @@ export function requestMemberList({ env, tenant, deadline }: Target): Promise<Gr
   return sendToGroup({ env, tenant, deadline, credentials: operator, kind: 'read', op });
 }
 
-/** Removes the members whose nodes a rebuild has dropped before they joined, which block `member add`. Throws Unfinished. */
-export async function dropUnjoinedMembers(context: ControlContext, tenant: TenantId) {
-  const members = await listedMembers({ ...context, tenant });
-  const { nodes } = nodeList(context.env) as NodeList;
-  for (const { ID, name, peerURLs } of members ?? []) {
-    if (name !== '' || nodes.some(({ url }) => peerURLs.includes(url))) continue;
+/** Removes the members whose nodes a rebuild has dropped before they joined. Throws Unfinished. */
+export function dropUnjoinedMembers(context: ControlContext, tenant: TenantId) {
+  return dropUnstarted(context, tenant, ({ peerURLs }) =>
+    (nodeList(context.env) as NodeList).nodes.every(({ url }) => !peerURLs.includes(url)),
+  );
+}
+
+/** No move removes an unstarted member, and one without a node blocks `member add`. Throws Unfinished. */
+export async function dropUnstarted(
+  context: ControlContext,
+  tenant: TenantId,
+  isSelected: (member: Member) => boolean,
+) {
+  const members = (await listedMembers({ ...context, tenant })) ?? [];
+  for (const { ID } of members.filter((member) => member.name === '' && isSelected(member))) {
     const value = create(ClusterSchema, { request: { case: 'remove', value: { ID } } });
     await submit(context, tenant, { kind: 'write', op: { case: 'cluster', value } });
   }

@@ -17,7 +17,13 @@ import {
   stayingNodes,
 } from '../../api/cluster/node-list.ts';
 import { hasFullDisk, tenantsOnNode } from '../../api/cluster/nodes.ts';
-import { isDefaultId, systemTenant, type TenantId, withMetrics } from '../../api/member.ts';
+import {
+  defaultTenant,
+  isDefaultId,
+  systemTenant,
+  type TenantId,
+  withMetrics,
+} from '../../api/member.ts';
 import { inParallel } from '../../api/util/in-parallel.ts';
 import {
   type Deadline,
@@ -30,9 +36,11 @@ import { withoutLagging } from '../../group/lag.ts';
 import { type GroupStatus, groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
+import { dropUnstarted } from '../members/roster.ts';
 import { isWiped } from '../placement.ts';
-import type { ControlContext } from '../registry.ts';
+import { type ControlContext, tenantKey } from '../registry.ts';
 import { hasServed } from '../rows/record.ts';
+import { readRecord } from '../rows/records.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, newestNodes, withLeavingNode, withoutNode } from './change.ts';
 import { readSizes, type Sizes } from './sizes.ts';
@@ -107,7 +115,7 @@ export async function finishRemoval(
   await moveOff(context, survey, (id) => !isDefaultId(id));
   const others = survey.tenants.filter((id) => !isDefaultId(id));
   await checkTenants(context, { ...survey, tenants: others }, leftoverProblem);
-  await request?.removeMember();
+  await (request?.removeMember() ?? removeUnstartedMember(context, survey));
   await moveOff(context, survey, isDefaultId);
   let isFirst = true;
   await changeNodes(context, async (newest) => {
@@ -119,6 +127,14 @@ export async function finishRemoval(
     return withoutNode(node.number)(newest);
   });
   if (isFirst) console.log(`Removed ${labelOf(node)} from the cluster`);
+}
+
+/** While a node is down, `default` may be unable to change, which must not block the removal. */
+async function removeUnstartedMember(context: ControlContext, { node, down }: Survey) {
+  const id = (await readRecord(context, tenantKey(defaultTenant)))?.tenant.id ?? defaultTenant;
+  await dropUnstarted(context, id, ({ ID }) => String(ID) === node.leaving).catch((error) => {
+    if (down.length === 0) throw error;
+  });
 }
 
 /** Throws Unfinished if a tenant's quorum needs the node, and RegistryError. */
