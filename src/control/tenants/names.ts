@@ -224,8 +224,14 @@ async function follow(
 }
 
 /** A group that is damaged or down cannot report that it is closed. Another tenant of its name proves it (rule 19). */
-export async function askRegistry(env: ControlEnv, id: TenantId, selected: string) {
-  const context = { env, deadline: startDeadline(check.timeoutMs, steadyMs()) };
+export async function askRegistry(
+  env: ControlEnv,
+  id: TenantId,
+  selected: string,
+  isAwaited = true,
+) {
+  // In the background, there is time for the registry to elect a leader.
+  const context = { env, deadline: startDeadline(isAwaited ? check.timeoutMs : null, steadyMs()) };
   const readNamed = async () => {
     const name = (await readFormerId(context, id))?.name ?? selected;
     return tenantPattern.test(name) ? readRecord(context, tenantKey(name)) : null;
@@ -246,7 +252,7 @@ export async function checkForDeletion({ env, tenant }: Caller, by: Selector, st
   if (last && last.id === undefined && steadyMs() - last.atMs < check.everyMs) return;
   fates().set(tenant, { atMs: steadyMs() });
   const name = typeof by === 'string' ? tenant : 'name' in by ? by.name : by.id;
-  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name);
+  await askRegistry(env, tenant, isDefaultId(tenant) ? defaultTenant : name, status === 500);
 }
 
 /** The ID that the tenant was created with. An unknown tenant counts as its own origin. */
