@@ -98,12 +98,21 @@ export class Route {
   restored = '';
   /** The group whose slots were wiped. */
   wiped = '';
+  private readonly batched = new Set<string>();
+
+  /** Records the request now. An abandoned attempt may be delivered after the request has moved on. */
+  addBatched(id: string): void {
+    this.batched.delete(id);
+    this.add(id, memberPaths.client);
+    this.batched.add(id);
+  }
 
   add(id: string, url: string): void {
     if (id === systemTenant) return;
     this.called.add(id);
     const { client, ifFounded, watch } = memberPaths;
-    if ([client, ifFounded, watch].some((path) => url.startsWith(path))) {
+    const paths = this.batched.has(id) ? [watch] : [client, ifFounded, watch];
+    if (paths.some((path) => url.startsWith(path))) {
       if (this.last && this.last !== id) this.moves.push(id);
       this.last = id;
     }
@@ -117,7 +126,7 @@ export function recordBatchedRoutes(): () => void {
   const { add } = MemberBatches.prototype;
   MemberBatches.prototype.add = function (request, keep) {
     const { env, tenant } = request.to;
-    (env as { route?: Route }).route?.add(tenant, memberPaths.client);
+    (env as { route?: Route }).route?.addBatched(tenant);
     return add.call(this, request, keep);
   };
   return () => {
