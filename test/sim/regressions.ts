@@ -384,4 +384,9 @@ export const regressions: readonly {
     hasDeadlines: true,
     hasCountersInTransactions: true,
   },
+  {
+    seed: 1000000270534,
+    found: 'the lag of a superseded instance did not count as a jump of the clock (oracle)',
+    hasSlowdowns: true,
+  },
 ];

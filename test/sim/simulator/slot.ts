@@ -176,6 +176,7 @@ export class SimSlot {
     if (!instance) return null;
     this.flush(instance);
     instance.superseded = true;
+    instance.countClockLag();
     instance.party = firstSupersededParty + instance.slot.number;
     this.instance = null;
     this.breakSockets('superseded');
@@ -308,6 +309,7 @@ export class Instance {
   private gated: (() => void)[] = [];
   /** The wall time for which a late timer was set. */
   private heldAt: number | null = null;
+  private countedLagMs = 0;
   private timer: { readonly at: number; readonly event: Cancellable } | null = null;
 
   constructor(simulation: Simulation, slot: SimSlot) {
@@ -436,9 +438,16 @@ export class Instance {
     return Math.min(this.slot.now(), this.heldAt ?? Number.POSITIVE_INFINITY);
   }
 
-  /** To leases, a clock that catches up looks like one that is set ahead. */
+  /** To leases, a clock that catches up looks like one that is set ahead. So does the next instance's. */
+  countClockLag(): void {
+    const lagMs = this.slot.now() - this.wallTime();
+    this.simulation.leases.aheadMs += Math.max(0, lagMs - this.countedLagMs);
+    this.countedLagMs = lagMs;
+  }
+
   private releaseClock(): void {
-    this.simulation.leases.aheadMs += this.slot.now() - this.wallTime();
+    this.countClockLag();
+    this.countedLagMs = 0;
     this.heldAt = null;
   }
 
