@@ -128,6 +128,22 @@ test('an abandoned job stays listed for a week', async () => {
   expect(await jobs()).toEqual([]);
 });
 
+test('a clone with a generated ID that starts over keeps its complete copy with OPEN_TENANTS', async () => {
+  fleet = new ManualFleet({ MEMBERS: '1', OPEN_TENANTS: 'true' });
+  for (const name of ['acme', 'copy']) await send('PUT', `/admin/tenants/${name}`);
+  await send('DELETE', '/admin/tenants/copy?purge=1');
+  const { id } = (await send('POST', '/admin/tenants/acme/clone', { as: 'copy' })).json;
+  const record = JSON.parse((await fleet.run(readRow(context(), 'tenants/copy')))?.text ?? '');
+  const due = dueKey(Date.now(), id);
+  const copy = { from: 'acme', revision: 1, stream: null };
+  await put(
+    ['tenants/copy', JSON.stringify({ ...record, state: 'creating', due, copy })],
+    [due, 'copy'],
+  );
+  await runAfter(0);
+  expect((await send('GET', '/admin/tenants/copy')).json).toMatchObject({ id, state: 'active' });
+});
+
 test('the list is paginated, and omits errors whose job an older version has finished', async () => {
   const failure = JSON.stringify({ error: 'x', count: 1, sinceMs: 0 });
   const keys = ['a', 'b', 'c'].map((id, at) => dueKey(Date.now() + minute + at, id));

@@ -140,15 +140,21 @@ const occupied = { kind: 'occupied' } as const;
 
 /**
  * Whether the existing group came from an earlier snapshot of this copy. Nothing else creates a
- * group for a name that is being created, unless OPEN_TENANTS is set and no founder was appointed.
+ * group for a name that is being created, unless OPEN_TENANTS is set, the ID is the name, and no
+ * founder was appointed. Throws Unfinished.
  */
 async function isCopied(
   { env }: ControlContext,
-  { id }: Tenant,
+  { id, name }: Tenant,
   { founders }: Copy,
 ): Promise<boolean> {
+  if (!founders && configOf(env).openTenants && id === name) return false;
   const { members } = await groupStatus(env, id);
-  return (founders !== undefined || !configOf(env).openTenants) && members.some(isInitialized);
+  if (members.some(isInitialized)) return true;
+  // Without its record, nothing would purge the group.
+  if (!founders && members.some((member) => 'error' in member))
+    throw new Unfinished(`a member of ${id} is unreachable`);
+  return false;
 }
 
 function sourceOf({ env, deadline }: ControlContext, tenant: TenantId) {
