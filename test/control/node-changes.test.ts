@@ -9,6 +9,7 @@ import { vacate } from '../../src/control/restore/vacate.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
+import { addNode } from '../sim/deployment/nodes.ts';
 import { type Block, runningMemberOf } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -335,6 +336,25 @@ scenario('an interrupted removal leaves no unstarted member behind', 3, async (r
   const { members } = await run.ok('POST', '/v3/cluster/member/list', { linearizable: true });
   expect(members).toHaveLength(3);
 });
+
+scenario(
+  'several changes of the nodes leave one job that repeats a failing pass',
+  3,
+  async (run) => {
+    await run.create('usual', {});
+    const block: Block = { how: 'refuse', affects: (id) => id === 'usual' };
+    run.fleet.blocks.add(block);
+    await addNode(run);
+    await addNode(run);
+    await run.fleet.sleep(20_000);
+    const jobs = () => run.fleet.registryKeys('due/').filter((key) => key.endsWith('*nodes'));
+    expect(jobs()).toHaveLength(1);
+    run.fleet.blocks.delete(block);
+    await run.fleet.sleep(100_000);
+    expect(jobs()).toEqual([]);
+    run.expectOn(['default'], [1, 2, 3, 4, 5]);
+  },
+);
 
 scenario('a removal that cannot finish reports why, and can be repeated', 3, async (run) => {
   await run.create('usual', {});

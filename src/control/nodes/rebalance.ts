@@ -18,12 +18,21 @@ import {
 } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
-import { type JobOutcome, type Reconciler, Unfinished } from '../jobs/job.ts';
+import {
+  dueKey,
+  duePrefix,
+  failureKey,
+  type JobOutcome,
+  parseJobKey,
+  type Reconciler,
+  Unfinished,
+} from '../jobs/job.ts';
 import { continuePass, type PassItem } from '../jobs/pass.ts';
 import { startMembers } from '../members/roster.ts';
 import { parseRow } from '../parse-row.ts';
-import type { ControlContext } from '../registry.ts';
+import { type ControlContext, readRows } from '../registry.ts';
 import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
+import { unlessUnavailable } from '../tenants/names.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
@@ -42,6 +51,8 @@ const removalWithinMs = 45_000;
  */
 const fastRetryWindowMs = 25_000;
 const repeatAfterMs = 1_000;
+/** The rows of this many jobs fit in one transaction. */
+const coveredJobsMax = 32;
 /** An operator is waiting for a removal, so it does not back off. */
 const removalRetryMs = 10_000;
 
@@ -121,13 +132,27 @@ async function rebalanceAll(
   }
   const best =
     before.best && before.best.failures <= failures ? before.best : { failures, atMs: dateMs() };
-  if (!hasBackedOff && dateMs() - best.atMs < fastRetryWindowMs)
-    return proceed({ ...start, best }, repeatAfterMs);
+  if (!hasBackedOff && dateMs() - best.atMs < fastRetryWindowMs) {
+    const drop = await coveredJobRows(withOwnDeadline(step));
+    return { ...proceed({ ...start, best }, repeatAfterMs), writes: { put: [], drop } };
+  }
   return {
     status: 'retry',
     error: `${failures} of ${tenants.length} tenants have not been rebalanced yet: ${error}`,
     state: JSON.stringify(start),
   };
+}
+
+/**
+ * Each change of the nodes adds a job, and all of them would repeat the same pass. The next pass covers those that
+ * are due before it. They are dropped in the commit that schedules it, so one job always remains.
+ */
+async function coveredJobRows(context: ControlContext): Promise<string[]> {
+  const end = dueKey(dateMs() + repeatAfterMs, '');
+  const rows = await readRows(context, duePrefix, end, coveredJobsMax).catch(unlessUnavailable);
+  return (rows ?? [])
+    .filter(({ key }) => parseJobKey(key).kind === 'rebalance')
+    .flatMap(({ key }) => [key, failureKey(key)]);
 }
 
 /** Returns why a node cannot leave yet, if there is such a node. */

@@ -35,4 +35,6 @@ export const regressions: readonly Regression[] = [
     bug: "the model's socket lost a watch's refusal, but delivered later messages",
   })),
   { seed: 7420061, bug: 'the simulated operator did not repeat an unfinished removal' },
+  { seed: 270119, bug: 'a clone took its own group for an implicit tenant, and abandoned it' },
+  { seed: 270120, bug: 'a dozen rebalancing jobs repeated the same pass' },
 ];
