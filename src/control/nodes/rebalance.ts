@@ -32,7 +32,6 @@ import { startMembers } from '../members/roster.ts';
 import { parseRow } from '../parse-row.ts';
 import { type ControlContext, readRows } from '../registry.ts';
 import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
-import { unlessUnavailable } from '../tenants/names.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
@@ -149,8 +148,8 @@ async function rebalanceAll(
  */
 async function coveredJobRows(context: ControlContext): Promise<string[]> {
   const end = dueKey(dateMs() + repeatAfterMs, '');
-  const rows = await readRows(context, duePrefix, end, coveredJobsMax).catch(unlessUnavailable);
-  return (rows ?? [])
+  const rows = await readRows(context, duePrefix, end, coveredJobsMax);
+  return rows
     .filter(({ key }) => parseJobKey(key).kind === 'rebalance')
     .flatMap(({ key }) => [key, failureKey(key)]);
 }
