@@ -28,12 +28,7 @@ import { basename, join, posix, relative, sep } from 'node:path';
 import { build, type Plugin } from 'esbuild';
 import { tenantFileSchema } from '../src/router/openapi/tenant-file.ts';
 import { buildConsole } from './build-console.ts';
-import {
-  buildWorkerModules,
-  readCompatibility,
-  removeDocComments,
-  workerBuild,
-} from './build-worker.ts';
+import { buildWorkerModules, readCompatibility, workerBuild } from './build-worker.ts';
 
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
@@ -131,6 +126,11 @@ async function buildTesting(): Promise<void> {
   });
 }
 
+/** esbuild keeps the doc comments of class members, which would end up in each user's bundle. */
+function removeDocComments(path: string): void {
+  writeFileSync(path, readFileSync(path, 'utf8').replace(/^ +\/\*\*\s.*?\*\/\n/gms, ''));
+}
+
 async function buildClient(): Promise<void> {
   // index.js imports nothing, because users copy it into web pages.
   await build({
@@ -138,7 +138,7 @@ async function buildClient(): Promise<void> {
     entryPoints: { index: 'src/client/internal.ts' },
     outdir: join(scratch, 'client'),
   });
-  await removeDocComments(join(scratch, 'client', 'index.js'));
+  removeDocComments(join(scratch, 'client', 'index.js'));
   const entryPoints = globSync('src/client/entries/*.ts', { cwd: root }).sort();
   await build({
     ...libraryBuild,

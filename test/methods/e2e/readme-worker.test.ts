@@ -54,7 +54,7 @@ function start(script: string, compatibilityDate = '2026-10-15'): Miniflare {
 async function checkReadmeWorker(source: string, cacheControl: string | null): Promise<void> {
   const script = await bundle(source);
   // This is also the budget for startup, which Cloudflare limits to one second.
-  expect(Buffer.byteLength(script)).toBeLessThan(2_875_000);
+  expect(Buffer.byteLength(script)).toBeLessThan(2_800_000);
   const worker = start(script);
   onTestFinished(() => worker.dispose());
   const url = await worker.ready;
