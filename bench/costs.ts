@@ -1,7 +1,6 @@
 /**
  * Prints the table of docs/reference/costs.md: what steady workloads would cost on Cloudflare. Each runs in a
- * workerd of its own, and all run at the same time. Unlike in the emulations, a commit takes as long as this
- * machine's disk needs. Usage: npm run bench:costs -- [--minutes N]
+ * workerd of its own, and all run at the same time. Usage: npm run bench:costs -- [--minutes N]
  */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';

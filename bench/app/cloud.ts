@@ -6,17 +6,11 @@
 import type { Bucket } from '../../test/sim/disaster.ts';
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { World } from '../../test/sim/world.ts';
-import { bucketMs, type Usage } from '../support/cloudflare.ts';
+import { bucketMs, cfOf, type Usage } from '../support/cloudflare.ts';
 import { type Region, roundTripMs } from '../wan/round-trips.ts';
 import type { Bundle } from './bundle.ts';
 import { EmulatedObject, type Instance } from './object.ts';
 
-/** The `request.cf` of a visitor in each region. */
-const cfOf = {
-  weur: { continent: 'EU', longitude: '4.9', latitude: '52.4' },
-  enam: { continent: 'NA', longitude: '-77.5', latitude: '39.0' },
-  apac: { continent: 'AS', longitude: '139.7', latitude: '35.7' },
-};
 export type Origin = keyof typeof cfOf;
 export const origins = Object.keys(cfOf) as Origin[];
 

@@ -1,17 +1,18 @@
 /**
- * The deployed Worker, with network delays and a count of what Cloudflare bills (costs.ts).
+ * The deployed Worker, with the emulations' delays and a count of what Cloudflare bills (costs.ts).
  * `GET /usage` returns the totals of all tenants except the registry.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { systemTenant } from '../../src/api/member.ts';
 import service, { RaftNode } from '../../src/index.ts';
-import type { Usage } from '../support/cloudflare.ts';
+import { cfOf, commitMs, type Usage } from '../support/cloudflare.ts';
+import { type Region, roundTripMs } from '../wan/round-trips.ts';
 
 type NodeEnv = ConstructorParameters<typeof RaftNode>[1];
 
-/** The one-way delay. */
-const peerDelayMs = 35;
-const routerDelayMs = 5;
+const routerRegion = 'weur';
+/** The first call to an object places it. */
+const regionsById = new Map<string, Region>();
 
 const total: Usage = { workerRequests: 0, objectRequests: 0, rowsWritten: 0, billedMs: 0 };
 
@@ -20,9 +21,30 @@ class Bill {
   readonly usage: Usage;
   private readonly pending = new Set<unknown>();
   private since = 0;
+  private confirmedAt = 0;
 
   constructor(usage: Usage) {
     this.usage = usage;
+  }
+
+  wrote(rows: number): void {
+    this.usage.rowsWritten += rows;
+    if (rows > 0) this.confirmedAt = Date.now() + commitMs;
+  }
+
+  /** The output gate: calls and responses wait until the earlier writes are confirmed. */
+  async confirmed(): Promise<void> {
+    if (this.confirmedAt > Date.now()) await sleep(this.confirmedAt - Date.now());
+  }
+
+  /** Bills an event until its response can leave. */
+  serve<T>(requests: number, handle: () => T | Promise<T>): Promise<T> {
+    this.usage.objectRequests += requests;
+    return this.during(async () => {
+      const result = await handle();
+      await this.confirmed();
+      return result;
+    });
   }
 
   open(work: unknown): void {
@@ -48,6 +70,7 @@ class Bill {
 const currentBill = new AsyncLocalStorage<Bill>();
 const setPlainTimeout = setTimeout.bind(globalThis);
 const clearPlainTimeout = clearTimeout.bind(globalThis);
+const sleep = (ms: number) => new Promise<void>((resolve) => setPlainTimeout(() => resolve(), ms));
 
 Object.assign(globalThis, {
   setTimeout(callback: (...args: unknown[]) => void, ms?: number, ...args: unknown[]) {
@@ -65,16 +88,19 @@ Object.assign(globalThis, {
   },
 });
 
-/** Delays each call to a member, and its response, by `ms`. */
-function withDelay<Env extends Pick<NodeEnv, 'RAFT_NODE'>>(env: Env, ms: number): Env {
+/** Delays each call to a member, and its response, by the distance from `region`. */
+function withDelay<Env extends Pick<NodeEnv, 'RAFT_NODE'>>(env: Env, region: Region): Env {
   const members = env.RAFT_NODE as DurableObjectNamespace;
-  const travel = () => new Promise<void>((resolve) => setPlainTimeout(() => resolve(), ms));
-  const get: (...args: Parameters<typeof members.get>) => Pick<Fetcher, 'fetch'> = (...target) => ({
+  const get = (id: DurableObjectId, { locationHint = region } = {}): Pick<Fetcher, 'fetch'> => ({
     fetch(...request) {
+      const target = regionsById.get(String(id)) ?? locationHint;
+      regionsById.set(String(id), target);
+      const oneWayMs = roundTripMs(region, target) / 2;
       const call = async () => {
-        await travel();
-        const response = await members.get(...target).fetch(...request);
-        await travel();
+        await currentBill.getStore()?.confirmed();
+        await sleep(oneWayMs);
+        const response = await members.get(id).fetch(...request);
+        await sleep(oneWayMs);
         return response;
       };
       return currentBill.getStore()?.during(call) ?? call();
@@ -83,16 +109,16 @@ function withDelay<Env extends Pick<NodeEnv, 'RAFT_NODE'>>(env: Env, ms: number)
   return { ...env, RAFT_NODE: { get, idFromName: (name: string) => members.idFromName(name) } };
 }
 
-function countRows({ storage }: DurableObjectState, usage: Usage): void {
+function countRows({ storage }: DurableObjectState, bill: Bill): void {
   const exec = storage.sql.exec.bind(storage.sql);
   const setAlarm = storage.setAlarm.bind(storage);
   storage.sql.exec = ((query, ...bindings) => {
     const cursor = exec(query, ...bindings);
-    usage.rowsWritten += cursor.rowsWritten;
+    bill.wrote(cursor.rowsWritten);
     return cursor;
   }) as typeof exec;
   storage.setAlarm = (at) => {
-    usage.rowsWritten += 1;
+    bill.usage.rowsWritten += 1;
     return setAlarm(at);
   };
 }
@@ -102,24 +128,22 @@ export class BilledNode extends RaftNode {
 
   constructor(state: DurableObjectState, env: NodeEnv) {
     const usage = state.id.name?.startsWith(`${systemTenant}/`) ? { ...total } : total;
-    countRows(state, usage);
-    super(state, withDelay(env, peerDelayMs));
-    this.bill = new Bill(usage);
+    const bill = new Bill(usage);
+    countRows(state, bill);
+    super(state, withDelay(env, regionsById.get(String(state.id)) ?? routerRegion));
+    this.bill = bill;
   }
 
   override fetch(request: Request): Promise<Response> {
-    this.bill.usage.objectRequests += 1;
-    return this.bill.during(() => super.fetch(request));
+    return this.bill.serve(1, () => super.fetch(request));
   }
 
-  override alarm(): void {
-    this.bill.usage.objectRequests += 1;
-    currentBill.run(this.bill, () => super.alarm());
+  override alarm(): Promise<void> {
+    return this.bill.serve(1, () => super.alarm());
   }
 
   override webSocketMessage(socket: WebSocket, message: string | ArrayBuffer): Promise<void> {
-    this.bill.usage.objectRequests += 1 / 20;
-    return this.bill.during(() => super.webSocketMessage(socket, message));
+    return this.bill.serve(1 / 20, () => super.webSocketMessage(socket, message));
   }
 }
 
@@ -129,7 +153,7 @@ export default {
   fetch(request: Request, env: NodeEnv, context: ExecutionContext) {
     if (new URL(request.url).pathname === '/usage') return Response.json(total);
     total.workerRequests += 1;
-    routerEnv ??= withDelay(env, routerDelayMs);
-    return service.fetch(request, routerEnv, context);
+    routerEnv ??= withDelay(env, routerRegion);
+    return service.fetch(new Request(request, { cf: cfOf[routerRegion] }), routerEnv, context);
   },
 };

@@ -16,6 +16,13 @@ export const threadMs = { request: 1, commit: 1 };
 /** The assumed duration of a call to R2. */
 export const bucketMs = 50;
 
+/** The `request.cf` of a visitor in each region. */
+export const cfOf = {
+  weur: { continent: 'EU', longitude: '4.9', latitude: '52.4' },
+  enam: { continent: 'NA', longitude: '-77.5', latitude: '39.0' },
+  apac: { continent: 'AS', longitude: '139.7', latitude: '35.7' },
+};
+
 /** The usage that Cloudflare bills. */
 export interface Usage {
   workerRequests: number;
