@@ -6,7 +6,7 @@
  * bridge   the gRPC bridge in Node
  * workerd  the member in the real runtime, through the Workers Vitest plugin
  * e2e      the built Worker on plain workerd, as a black box
- * alone    the tests of the limits on memory and open files, which need the CPU to themselves, and so run last
+ * memory   the test of the memory ceiling, which needs the CPU to itself, and so runs last
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -24,10 +24,7 @@ import { waits } from './test/support/waits.ts';
 
 setSeed();
 
-const aloneTests = [
-  'test/methods/cloudflare/memory.test.ts',
-  'test/methods/e2e/open-files.test.ts',
-];
+const memoryTest = 'test/methods/cloudflare/memory.test.ts';
 
 const isLong = process.env.LONG_TESTS === 'true';
 
@@ -133,7 +130,7 @@ export default defineConfig({
           name: 'e2e',
           environment: 'node',
           include: runsServers ? projectFiles.e2e : [],
-          exclude: [...exclude, ...aloneTests],
+          exclude: [...exclude, memoryTest],
           isolate: false,
           globalSetup: 'test/support/start-shared-server.ts',
           // Tests use EventSource as a browser does.
@@ -143,9 +140,8 @@ export default defineConfig({
       {
         test: {
           ...common,
-          name: 'alone',
-          include: runsServers ? aloneTests : [],
-          maxWorkers: 1,
+          name: 'memory',
+          include: runsServers ? [memoryTest] : [],
           sequence: { groupOrder: 3 },
         },
       },

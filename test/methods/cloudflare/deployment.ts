@@ -18,6 +18,10 @@ import type { WorkerCode } from '../../../src/serving/workerd-config.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { CallCounts, Conditions, ObjectRecord } from './platform.ts';
 
+/** The version that `quorate serve` runs has no `limits.memoryMb` (docs/decisions/overload.md). */
+const require = createRequire(import.meta.url);
+const { default: workerd } = require('workerd-memory-limit') as { default: string };
+
 export interface DeploymentOptions extends Partial<Conditions> {
   /** The Worker's variables, in addition to API_TOKEN. */
   readonly vars?: Readonly<Record<string, string>>;
@@ -82,7 +86,6 @@ export async function deploy(options: DeploymentOptions = {}): Promise<Deploymen
 async function start(directory: string, options: DeploymentOptions): Promise<Deployment> {
   await writeFiles(directory, options);
   const inspector = `127.0.0.1:${await freePort()}`;
-  const { default: workerd } = createRequire(import.meta.url)('workerd') as { default: string };
   const flags = ['--control-fd=3', `--inspector-addr=${inspector}`];
   const child = spawn(workerd, ['serve', 'config.capnp', ...flags], {
     cwd: directory,
