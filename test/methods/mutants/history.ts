@@ -106,4 +106,12 @@ export const historyMutants: readonly Mutant[] = [
     replace: "? 'full' : 'full'",
     foundBy: 'raise no alarm while a newer one is ahead',
   },
+  {
+    rule: 20,
+    bug: 'space that is held briefly counts as full',
+    within: 'Reclaimer.sacrifice',
+    find: "? 'full' : 'held'",
+    replace: "? 'full' : 'full'",
+    foundBy: 'nothing goes while recent responses hold the room',
+  },
 ];

@@ -15,12 +15,6 @@ const bugs: readonly Omit<Mutant, 'foundBy'>[] = [
     replace: 'return false &&',
   },
   {
-    bug: 'space that is held briefly counts as full',
-    within: 'Reclaimer.sacrifice',
-    find: "? 'full' : 'held'",
-    replace: "? 'full' : 'full'",
-  },
-  {
     bug: 'a tenant that sign-ins have filled looks like an outage',
     within: 'WriteGate.makeRoom',
     find: 'this.whileHeld()',
