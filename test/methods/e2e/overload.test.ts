@@ -57,12 +57,14 @@ it('an overload and a killed leader apply no refused write, and cost no lock', {
           try {
             await untilRefusals();
             await load.untilWritten();
-            const { members } = await status.status();
-            const leader = servers[members.findIndex(({ role }) => role === 'leader')];
-            await leader?.kill9();
+            const leader = await vi.waitUntil(async () => {
+              const { members } = await status.status();
+              return servers[members.findIndex(({ role }) => role === 'leader')];
+            }, waits.recovery);
+            await leader.kill9();
             await load.untilWritten();
             await untilRefusals();
-            await leader?.restart();
+            await leader.restart();
           } finally {
             isOver = true;
             await Promise.all(clients);

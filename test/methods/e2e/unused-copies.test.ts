@@ -35,7 +35,12 @@ it('a copy is deleted once its tenant is complete or purged, and not before', as
   const use = async (servers: Server[]) => {
     // Slot 1 of the tenant `a` is on the second node.
     const [first, host] = servers as [Server, Server, Server];
-    const hasFile = ({ dataDir }: Server) => existsSync(databaseOf(dataDir, objectIdOf('a/1')));
+    const fileOf = ({ dataDir }: Server) => databaseOf(dataDir, objectIdOf('a/1'));
+    const hasFile = (server: Server) => existsSync(fileOf(server));
+    const hasData = (server: Server) =>
+      [fileOf(server), `${fileOf(server)}-wal`].some(
+        (file) => existsSync(file) && readFileSync(file).includes('kept'),
+      );
     await eventually(async () => {
       const purge = { method: 'DELETE', headers };
       const response = await fetch(`${first.url}/admin/tenants/gone?purge=1`, purge);
@@ -47,7 +52,12 @@ it('a copy is deleted once its tenant is complete or purged, and not before', as
     await host.restart();
     for (const server of servers)
       await eventually(async () => expect(await clean(server)).toBe(true));
-    expect(servers.map(hasFile)).toEqual([false, true, false]);
+    expect(servers.map(hasData)).toEqual([false, true, false]);
+    // If a copy had an alarm, workerd creates an empty database to deliver it.
+    await eventually(async () => {
+      for (const server of servers) await clean(server);
+      expect(servers.map(hasFile)).toEqual([false, true, false]);
+    });
     await eventually(async () => expect(servers.some(hasErasedValue)).toBe(false));
     await first.kill9();
     await first.restart();
