@@ -356,6 +356,27 @@ scenario(
   },
 );
 
+for (const hasLeft of [true, false])
+  scenario(
+    `an undeleted default ${hasLeft ? 'drops' : 'keeps'} the unstarted member of a node that ${hasLeft ? 'has left' : 'may still join'}`,
+    3,
+    async (run) => {
+      const unstarted = async (): Promise<{ ID: string }[]> => {
+        const { json } = await run.insist('POST', '/v3/cluster/member/list', {
+          linearizable: true,
+        });
+        return json.members.filter(({ name }: { name?: string }) => !name);
+      };
+      const peerURLs = ['http://n4:2380'];
+      const { ID } = (await run.ok('POST', '/v3/cluster/member/add', { peerURLs })).member;
+      await run.ok('DELETE', '/admin/tenants/default');
+      if (hasLeft)
+        await run.insist('POST', '/v3/cluster/member/remove', { ID: (await unstarted())[0]?.ID });
+      await run.ok('POST', '/admin/tenants/default/undelete', { id: 'default' });
+      expect(await unstarted()).toMatchObject(hasLeft ? [] : [{ ID }]);
+    },
+  );
+
 scenario('a removal that cannot finish reports why, and can be repeated', 3, async (run) => {
   await run.create('usual', {});
   const removal = run.remove(3);

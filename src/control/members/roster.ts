@@ -7,7 +7,7 @@ import {
   slotOfJoined,
   stayingNodes,
 } from '../../api/cluster/node-list.ts';
-import { slotOfName, urlOfSlot } from '../../api/etcd/peer-urls.ts';
+import { parsePeerUrls, slotOfName, urlOfSlot } from '../../api/etcd/peer-urls.ts';
 import {
   type Member,
   MemberListRequestSchema,
@@ -40,9 +40,23 @@ export function requestMemberList({ env, tenant, deadline }: Target): Promise<Gr
 
 /** Removes the members whose nodes a rebuild has dropped before they joined. Throws Unfinished. */
 export function dropUnjoinedMembers(context: ControlContext, tenant: TenantId) {
-  return dropUnstarted(context, tenant, ({ peerURLs }) =>
-    (nodeList(context.env) as NodeList).nodes.every(({ url }) => !peerURLs.includes(url)),
+  return dropUnstarted(context, tenant, (member) => hasNoNode(context, member));
+}
+
+/**
+ * Removes the members whose nodes left while this `default` was deleted. A member with a slot may belong to a move.
+ * Throws Unfinished.
+ */
+export function dropDepartedMembers(context: ControlContext, tenant: TenantId) {
+  return dropUnstarted(
+    context,
+    tenant,
+    (member) => hasNoNode(context, member) && parsePeerUrls(member.peerURLs)?.place === null,
   );
+}
+
+function hasNoNode({ env }: ControlContext, { peerURLs }: Member): boolean {
+  return (nodeList(env) as NodeList).nodes.every(({ url }) => !peerURLs.includes(url));
 }
 
 /** No move removes an unstarted member, and one without a node blocks `member add`. Throws Unfinished. */

@@ -6,6 +6,7 @@
 
 import { dateMs } from '../../api/clock.ts';
 import { furtherSlots, nodeList } from '../../api/cluster/node-list.ts';
+import { defaultTenant } from '../../api/member.ts';
 import { agreedTime, jobTimeMs } from '../agreed-time.ts';
 import { markPurged } from '../backups/deleted.ts';
 import { saveGroups } from '../backups/groups.ts';
@@ -14,6 +15,7 @@ import { withPartOfDeadline } from '../jobs/budget.ts';
 import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
 import { moveGroup } from '../members/group-move.ts';
 import { continueMove, isMoving, lacksReplicas, withMove } from '../members/move.ts';
+import { dropDepartedMembers } from '../members/roster.ts';
 import {
   applyRecord,
   applySettings,
@@ -103,6 +105,7 @@ async function resizeOnNodes(context: ControlContext, record: TenantRecord): Pro
   const { id, name, size, revision } = record.tenant;
   if (!(await moveGroup(context, id, { size, name }, revision)))
     throw new Paused(`the new members of ${id} are still copying its data`);
+  if (name === defaultTenant && nodeList(context.env)) await dropDepartedMembers(context, id);
 }
 
 function withNeededMove({ env }: ControlContext, record: TenantRecord): TenantRecord {

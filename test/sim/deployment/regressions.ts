@@ -37,4 +37,5 @@ export const regressions: readonly Regression[] = [
   { seed: 7420061, bug: 'the simulated operator did not repeat an unfinished removal' },
   { seed: 270119, bug: 'a clone took its own group for an implicit tenant, and abandoned it' },
   { seed: 270120, bug: 'a dozen rebalancing jobs repeated the same pass' },
+  { seed: 270133, focus: 'nodes', bug: 'an undeleted `default` listed a node that had left' },
 ];
