@@ -6,7 +6,7 @@
  * bridge   the gRPC bridge in Node
  * workerd  the member in the real runtime, through the Workers Vitest plugin
  * e2e      the built Worker on plain workerd, as a black box
- * memory   the test of the memory ceiling, which needs the CPU to itself, and so runs last
+ * alone    the tests of the limits on memory and open files, which need the CPU to themselves, and so run last
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -24,7 +24,10 @@ import { waits } from './test/support/waits.ts';
 
 setSeed();
 
-const memoryTest = 'test/methods/cloudflare/memory.test.ts';
+const aloneTests = [
+  'test/methods/cloudflare/memory.test.ts',
+  'test/methods/e2e/open-files.test.ts',
+];
 
 const isLong = process.env.LONG_TESTS === 'true';
 
@@ -130,7 +133,7 @@ export default defineConfig({
           name: 'e2e',
           environment: 'node',
           include: runsServers ? projectFiles.e2e : [],
-          exclude: [...exclude, memoryTest],
+          exclude: [...exclude, ...aloneTests],
           isolate: false,
           globalSetup: 'test/support/start-shared-server.ts',
           // Tests use EventSource as a browser does.
@@ -140,8 +143,9 @@ export default defineConfig({
       {
         test: {
           ...common,
-          name: 'memory',
-          include: runsServers ? [memoryTest] : [],
+          name: 'alone',
+          include: runsServers ? aloneTests : [],
+          maxWorkers: 1,
           sequence: { groupOrder: 3 },
         },
       },
