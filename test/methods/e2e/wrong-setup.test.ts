@@ -53,13 +53,6 @@ const calls = {
   etcdWatch: (env, ctx) => served(env, ctx, '/v3/watch', { method: 'POST', body: '{"create_request":{"key":"YQ=="}}' }),
   socket: (env, ctx) => watched(env, ctx, '/v1/watch', '{"op":"watch","id":1,"key":"a"}'),
   etcdSocket: (env, ctx) => watched(env, ctx, '/v3/watch', '{"create_request":{"key":"YQ=="}}'),
-  async slashes(env, ctx) {
-    const db = connect(openStore(env));
-    await db.put('a//b', 1);
-    await served(env, ctx, '/v1/kv/a//c', { method: 'PUT', body: '1' });
-    const keys = (await openStore(env).list({ prefix: 'a' })).items.map(({ key }) => key).join();
-    if (keys !== 'a//b,a//c') throw new Error(keys);
-  },
   get: (env) => connect(env.QUORATE).get('a'),
   put: (env) => connect(env.QUORATE).put('a', 1),
 };
@@ -120,13 +113,7 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ],
   ['the oldest date, and no flags', dated('2022-11-30'), works],
   ['a date without streams', dated('2022-11-29'), /misconfigured.*2022-11-30/, ['watch']],
-  [
-    'a date with the old URL parser',
-    dated('2022-10-30'),
-    works,
-    ['default', 'tenant', 'admin', 'rest', 'etcd', 'slashes'],
-  ],
-  ['that date and a watch', dated('2022-10-30'), /compatibility_date/, ['watch']],
+  ['a date without URL.canParse', dated('2022-10-30'), /compatibility_date/],
   [
     'a misspelled binding',
     changed('RAFT_NODE', 'STORE'),
