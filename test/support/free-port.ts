@@ -10,8 +10,11 @@ import { once } from 'node:events';
 import { arePortsFree } from '../../src/serving/free-port.ts';
 
 const host = '127.0.0.1';
-/** Systems give higher ports to clients, and a client could take such a port before its server listens. */
-const [firstPort, endPort] = [10_000, 32_000];
+/**
+ * `fetch` and browsers block some lower ports, the last of which is 10080. Systems give higher ports to
+ * clients, and a client could take such a port before its server listens.
+ */
+const [firstPort, endPort] = [10_081, 32_000];
 
 export async function freePort(): Promise<number> {
   for (;;) {
