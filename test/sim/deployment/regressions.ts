@@ -38,4 +38,9 @@ export const regressions: readonly Regression[] = [
   { seed: 270119, bug: 'a clone took its own group for an implicit tenant, and abandoned it' },
   { seed: 270120, bug: 'a dozen rebalancing jobs repeated the same pass' },
   { seed: 270133, focus: 'nodes', bug: 'an undeleted `default` listed a node that had left' },
+  {
+    seed: 1270295,
+    focus: 'names',
+    bug: "the checker attributed a watch to its first attempt's group",
+  },
 ];

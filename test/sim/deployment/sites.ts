@@ -52,6 +52,7 @@ import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
 import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
+import { numericId } from '../../../src/node-do/ids.ts';
 import type { Founding, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
@@ -99,6 +100,13 @@ export class Route {
   /** The group whose slots were wiped. */
   wiped = '';
   private readonly batched = new Set<string>();
+  private isConfirmed = false;
+
+  /** Records the group that the response names. An abandoned attempt to watch may still be calling another one. */
+  confirm(id: string): void {
+    this.last = id;
+    this.isConfirmed = true;
+  }
 
   /** Records the request now. An abandoned attempt may be delivered after the request has moved on. */
   addBatched(id: string): void {
@@ -112,7 +120,7 @@ export class Route {
     this.called.add(id);
     const { client, ifFounded, watch } = memberPaths;
     const paths = this.batched.has(id) ? [watch] : [client, ifFounded, watch];
-    if (paths.some((path) => url.startsWith(path))) {
+    if (!this.isConfirmed && paths.some((path) => url.startsWith(path))) {
       if (this.last && this.last !== id) this.moves.push(id);
       this.last = id;
     }
@@ -276,6 +284,14 @@ export class Sites extends Deployment {
     options?: RouterOptions,
   ): Promise<Response | null> {
     return this.inRouter(site, async (env) => app.fetch(request, env, undefined, options), route);
+  }
+
+  /** Looks only at running members, and so wakes none. */
+  hasClusterId(id: string, clusterId: string): boolean {
+    return this.group(id).running.some((instance) => {
+      const member = runningMemberOf(instance);
+      return member && String(numericId(member.birth.groupId)) === clusterId;
+    });
   }
 
   async inRouter<T>(
