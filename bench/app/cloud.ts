@@ -10,6 +10,7 @@ import { bucketMs, cfOf, type Usage } from '../support/cloudflare.ts';
 import { type Region, roundTripMs } from '../wan/round-trips.ts';
 import type { Bundle } from './bundle.ts';
 import { EmulatedObject, type Instance } from './object.ts';
+import { EmulatedSql } from './storage.ts';
 
 export type Origin = keyof typeof cfOf;
 export const origins = Object.keys(cfOf) as Origin[];
@@ -42,7 +43,7 @@ class Entrypoint {
 
 /** No request is canceled, so its background work always continues. */
 const waitUntil = () => {};
-const runtime = { DurableObject: Entrypoint, WorkerEntrypoint: Entrypoint, waitUntil };
+export const runtime = { DurableObject: Entrypoint, WorkerEntrypoint: Entrypoint, waitUntil };
 
 export class Cloud {
   readonly world = new World(1);
@@ -86,8 +87,12 @@ export class Cloud {
     for (const { sql } of this.objects.values()) sql.close();
   }
 
+  protected databaseOf(_name: string): EmulatedSql {
+    return new EmulatedSql();
+  }
+
   /** Each object has its own isolate, so that its timers are billed to it. */
-  private load(bundle: Bundle, owner: EmulatedObject | null) {
+  protected load(bundle: Bundle, owner: EmulatedObject | null) {
     return bundle({
       require: () => runtime,
       performance: { now: () => Date.now() },
@@ -106,7 +111,7 @@ export class Cloud {
     });
   }
 
-  private envOf(region: Region, caller: EmulatedObject | null): object {
+  protected envOf(region: Region, caller: EmulatedObject | null): object {
     const namespaceOf = (binding: string) => ({
       idFromName: (name: string) => name,
       get: (name: string, { locationHint = region }: { locationHint?: Region } = {}) => ({
@@ -133,7 +138,8 @@ export class Cloud {
   private objectOf(binding: string, name: string, region: Region): EmulatedObject {
     const known = this.objects.get(`${binding} ${name}`);
     if (known) return known;
-    const object = new EmulatedObject(this, name, region, (state) => new Class(state, env));
+    const sql = this.databaseOf(name);
+    const object = new EmulatedObject(this, name, region, (state) => new Class(state, env), sql);
     const { bundle, classes } = this.deployment;
     const Class = this.load(bundle, object)[String(classes[binding])] as new (
       state: object,

@@ -16,7 +16,7 @@ const hibernatesAfterMs = 10_000;
 export class EmulatedObject {
   readonly name: string;
   readonly region: Region;
-  readonly sql = new EmulatedSql((rows) => this.commit(rows));
+  readonly sql: EmulatedSql;
   /** The longest that a request has waited in the queue. */
   longestWaitMs = 0;
   private readonly world: World;
@@ -38,11 +38,14 @@ export class EmulatedObject {
     name: string,
     region: Region,
     create: (state: object) => Instance,
+    sql = new EmulatedSql(),
   ) {
     this.world = world;
     this.usage = usage;
     this.name = name;
     this.region = region;
+    this.sql = sql;
+    sql.onWrite = (rows) => this.commit(rows);
     this.create = create;
     const storage = {
       sql: this.sql,

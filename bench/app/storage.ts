@@ -15,11 +15,8 @@ const selectIndexColumns = `SELECT list.name, partial, info.name AS field
 export class EmulatedSql {
   private readonly database = new DatabaseSync(':memory:');
   private readonly queries = new Map<string, Query>();
-  private readonly onWrite: (rows: number) => void;
-
-  constructor(onWrite: (rows: number) => void) {
-    this.onWrite = onWrite;
-  }
+  /** Set by the object that uses the database. */
+  onWrite: (rows: number) => void = () => {};
 
   exec(text: string, ...bindings: SQLInputValue[]) {
     const { statement, rowsPerChange } = this.queries.get(text) ?? this.prepare(text);

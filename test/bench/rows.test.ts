@@ -51,7 +51,7 @@ const script = `
 it('counts the rows of tables and indexes as workerd does', async () => {
   const worker = async () => ({ script, compatibility: await readCompatibility() });
   await withServer({ worker }, async ({ url }) => {
-    const emulated = new EmulatedSql(() => {});
+    const emulated = new EmulatedSql();
     for (const body of [...tables, ...writes]) {
       const counted = await (await fetch(url, { method: 'POST', body })).json();
       const { rowsWritten } = emulated.exec(body);

@@ -1,0 +1,21 @@
+/** Matches findings with the entries of accepted.ts. */
+import { type Condition, parseScenario, type Scenario } from './scenario.ts';
+
+export interface Accepted {
+  readonly releases: readonly string[];
+  /** A scenario, with alternatives separated by `|`. A condition that it omits may have any value. */
+  readonly when: string;
+  readonly symptom: RegExp;
+  readonly reason: string;
+}
+
+/** The first alternatives must show the symptom, so that even a partial run notices an outdated entry. */
+export const exampleOf = ({ when }: Accepted) => parseScenario(when.replace(/\|[^,]*/g, ''));
+
+export function accepts(entry: Accepted, scenario: Scenario, symptom: string): boolean {
+  const matches = (part: string) => {
+    const [name, values = ''] = part.split('=');
+    return values.split('|').includes(scenario[name as Condition]);
+  };
+  return entry.symptom.test(symptom) && `program=${entry.when}`.split(',').every(matches);
+}

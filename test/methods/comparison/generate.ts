@@ -1,0 +1,113 @@
+/** Chooses a program's scenarios. All combinations of the conditions would be billions. */
+import { crc32 } from 'node:zlib';
+import { Random } from '../../support/random.ts';
+import {
+  type Choices,
+  type Condition,
+  type Conditions,
+  faults,
+  isPossible,
+  namesIn,
+  type Scenario,
+  surroundings,
+} from './scenario.ts';
+
+type Row = Partial<Conditions>;
+/** The values that a program can meet. */
+export type Space = Required<Choices>;
+
+export const pairsOf = (names: readonly Condition[]) =>
+  names.flatMap((first, index) => names.slice(index + 1).map((second) => [first, second]));
+
+export function product(space: Space, names: readonly Condition[]): Row[] {
+  const extend = (rows: Row[], name: Condition) =>
+    rows.flatMap((row) => space[name].map((value) => ({ ...row, [name]: value })));
+  return names.reduce(extend, [{}]).filter(isPossible);
+}
+
+/** Returns rows that have, for each set of conditions, every possible combination of its values. */
+export function cover(space: Space, sets: readonly Condition[][], random: Random): Row[] {
+  const shuffled = <T>(list: readonly T[]) =>
+    list
+      .map((item) => ({ item, rank: random.next() }))
+      .sort((a, b) => a.rank - b.rank)
+      .map(({ item }) => item);
+  const keyOf = (row: Row, set: Condition[]) => set.map((name) => name + row[name]).join();
+  const missing = new Map(
+    sets.flatMap((set) => shuffled(product(space, set)).map((row) => [keyOf(row, set), row])),
+  );
+  const names = [...new Set(sets.flat())];
+  const optionsFor = (row: Row, name: Condition) =>
+    space[name].map((value): Row => ({ ...row, [name]: value })).filter(isPossible);
+
+  /** Gives each open condition the value that covers the most, and backtracks at a dead end. */
+  const complete = (row: Row, [name, ...rest]: Condition[]): Row | undefined => {
+    if (!name) return row;
+    const ready = sets.filter(
+      (set) => set.includes(name) && !set.some((each) => rest.includes(each)),
+    );
+    const ranked = shuffled(optionsFor(row, name))
+      .map((next) => ({ next, gain: ready.filter((set) => missing.has(keyOf(next, set))).length }))
+      .sort((a, b) => b.gain - a.gain);
+    for (const { next } of ranked) {
+      const done = complete(next, rest);
+      if (done) return done;
+    }
+    return undefined;
+  };
+
+  // Most requirements involve these conditions, so choosing them first keeps dead ends short.
+  const first = (['opening', 'credential', 'tenant', 'past', 'fault'] as const).filter((name) =>
+    names.includes(name),
+  );
+  const rows: Row[] = [];
+  for (const part of missing.values()) {
+    const row = complete(
+      part,
+      [...new Set([...first, ...shuffled(names)])].filter((name) => !(name in part)),
+    );
+    if (!row) continue;
+    for (const set of sets) missing.delete(keyOf(row, set));
+    rows.push(row);
+  }
+  return rows;
+}
+
+/** Conditions that meet in the same code. Each list is covered with all other conditions plain, which could hide a difference. */
+const crossings: readonly Condition[][][] = [
+  [['rival', 'link', 'timeout']],
+  [['settings', 'past', 'router', 'size']],
+  [
+    ['tenant', 'past', 'headers'],
+    ['past', 'client'],
+  ],
+  [
+    ['credential', 'step'],
+    ['fault', 'step'],
+  ],
+  [
+    ['fault', 'lasts'],
+    ['rival', 'step', 'lasts'],
+  ],
+  pairsOf(namesIn(surroundings)),
+  pairsOf([...namesIn(faults), ...namesIn(surroundings)]),
+];
+
+/** Each program has its own random sequence, so that adding one changes no other program's scenarios. */
+export function generate(base: Scenario, space: Space, seed: number, percent: number): Scenario[] {
+  const random = new Random(crc32(base.program, seed));
+  const faulty = { ...space, fault: space.fault.slice(1) };
+  const rows = crossings
+    .filter((sets) => faulty.fault.length > 0 || !sets.flat().includes('fault'))
+    .flatMap((sets) => cover(faulty, sets, random));
+  return rows
+    .map((row) => ({ ...base, ...row }))
+    .filter((row) => isPossible(row) && random.next() * 100 < percent);
+}
+
+/** The scenarios that differ from this one in a single condition, or in their fault. */
+export function neighborsOf(scenario: Scenario, space: Space): Scenario[] {
+  const varied = namesIn(surroundings).flatMap((name) => product(space, [name]));
+  const struck = product({ ...space, step: [...space.step, 'added'] }, ['fault', 'step']);
+  return [...varied, ...struck].map((row) => ({ ...scenario, ...row })).filter(isPossible);
+}
