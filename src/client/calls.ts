@@ -6,9 +6,11 @@
  *
  * An unknown outcome is never reported as a failure. Once an attempt may have taken effect, only a
  * response that the service stores under the idempotency key settles the call. A retry states its age,
- * because the service does not keep that response forever.
+ * because the service does not keep that response forever. It also comes from the same caller, because
+ * the service would take another caller's for a new write.
  */
 
+import { callerOf } from './caller.ts';
 import { abortedBy, deadline, type Limits, startsOver, timedOut, within } from './deadline.ts';
 import { type Failure, invalid, type QuorateError } from './errors.ts';
 import {
@@ -24,7 +26,7 @@ import {
   outcomeOf,
   refusal,
 } from './failures.ts';
-import { hex } from './item.ts';
+import { hex, itemShape } from './item.ts';
 import { bestOf, markFailed } from './nodes.ts';
 import type { ApiRequest, CallOptions, Settings } from './request.ts';
 import { send } from './send.ts';
@@ -58,6 +60,8 @@ export class Calls {
   readonly breaker: ReturnType<typeof createBreaker>;
   /** Whether the service has ever responded, which proves that its URL is not mistyped. */
   hasWorked = false;
+  /** Whether the last key that was read came without the service's own headers. */
+  dropsHeaders = false;
 
   constructor(settings: Settings) {
     this.settings = settings;
@@ -166,6 +170,12 @@ async function retry(
   /** Whether an earlier attempt may have taken effect. */
   let isUncertain = false;
   let ageMs: ApiRequest['ageMs'];
+  let sentToken = '';
+  const chooseToken = (current: string) => {
+    const isResend = isUncertain && apiRequest.headers?.['idempotency-key'];
+    if (!isResend || callerOf(current) === callerOf(sentToken)) sentToken = current;
+    return sentToken;
+  };
   for (let failures = 0; ; ) {
     if (signal?.aborted) throw abortedBy(signal, isUncertain);
     const hasBreaker = (calls.settings.breaker ?? true) && !apiRequest.isFinal;
@@ -186,6 +196,7 @@ async function retry(
       calls,
       isUncertain ? { ...apiRequest, ageMs } : apiRequest,
       limits,
+      chooseToken,
     );
     if (!result.failure) {
       calls.breaker.count(permit, false);
@@ -225,10 +236,18 @@ function canFailOver(calls: Calls, failure: Failure, tried: number): boolean {
   return tried < calls.settings.bases.length && isNodeFailure(failure);
 }
 
-async function attempt(calls: Calls, given: ApiRequest, limits: Limits): Promise<AttemptResult> {
+/** Receives the client's current token, which is empty if it has none, and returns the one to send. */
+type ChooseToken = (current: string) => string;
+
+async function attempt(
+  calls: Calls,
+  given: ApiRequest,
+  limits: Limits,
+  choose?: ChooseToken,
+): Promise<AttemptResult> {
   let request: ApiRequest;
   try {
-    request = await authorized(calls, given, limits);
+    request = await authorized(calls, given, limits, choose);
   } catch (error) {
     return { failure: interruption(error) ?? (error as QuorateError) };
   }
@@ -325,6 +344,10 @@ async function attemptAt(
       const response = await send(calls.settings, url, request, controller.signal, serviceMs);
       calls.unusable.delete(base);
       request.onHeaders?.(response.headers, response.status);
+      if (request.shape === itemShape && response.ok)
+        calls.dropsHeaders = !(
+          response.headers.has('kv-revision') || response.headers.has('kv-tenant-id')
+        );
       if (request.mayBeEmpty && response.status === 204) return { value: undefined };
       calls.session.see(Number(response.headers.get('kv-revision')), tenantIdOf(response.headers));
       const size = Number(response.headers.get('content-length'));
@@ -359,11 +382,16 @@ type AttemptResult =
   | { readonly failure: AttemptFailure };
 
 /** Adds the token. Throws if the token or the binding is unusable, which no retry would change. */
-async function authorized(calls: Calls, request: ApiRequest, limits: Limits): Promise<ApiRequest> {
+async function authorized(
+  calls: Calls,
+  request: ApiRequest,
+  limits: Limits,
+  choose: ChooseToken = String,
+): Promise<ApiRequest> {
   const { binding } = calls.settings;
   if (binding && typeof binding.fetch !== 'function')
     throw invalid('connect() needs a URL, a service binding or openStore(env)');
-  const token = request.token ?? (await calls.token(limits));
+  const token = request.token ?? choose((await calls.token(limits)) || '');
   if (!token) return request;
   const headers = { authorization: `Bearer ${token}` };
   try {

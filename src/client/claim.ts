@@ -6,7 +6,7 @@ import { outcomeOf } from './failures.ts';
 import { hex, Item, type Key } from './item.ts';
 import { keepRenewing, type Renew, type Renewal, retiring } from './lease.ts';
 import { type Duration, msOf, nowMs } from './time.ts';
-import { type Compare, type Operation, type WireTxnResult, wireOf } from './txn.ts';
+import { type Compare, type Operation, txnShape, type WireTxnResult, wireOf } from './txn.ts';
 import { outlive } from './wait-until.ts';
 
 export class Claim {
@@ -110,7 +110,7 @@ export class Claim {
       path: '/v1/txn',
       kind: 'once',
       body: JSON.stringify(wireOf({ compare, then, else: [{ type: 'get', key: this.put.key }] })),
-      shape: { succeeded: 'boolean', revision: 'number', results: [{ type: 'string' }] },
+      shape: txnShape,
     });
     const last = results.at(-1);
     return { ...response, item: last?.type === 'get' && last.item ? new Item(last.item) : null };

@@ -34,10 +34,17 @@ export function newLease(kind: Contender['kind']): string {
   return String(((random >> 13n) << 12n) | (kind === 'locks' ? 0x10cn : 0xe1en));
 }
 
-export function lockHeld(holder: object | null): QuorateError {
+export function lockHeld(holder: object | null, cause?: QuorateError): QuorateError {
   const message = 'lock-held: another client holds the lock; retry later, or increase `wait`';
   const details = { holder };
-  return new QuorateError({ code: 'lock-held', status: 409, retryable: true, message, details });
+  return new QuorateError({
+    code: 'lock-held',
+    status: 409,
+    retryable: true,
+    message,
+    details,
+    cause,
+  });
 }
 
 /** Without `queue`, throws `lock-held` if the lock is held. Calls `onLease` if the lease may exist. */

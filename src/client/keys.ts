@@ -3,7 +3,7 @@
  * writes are fenced.
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
-import { busyAdvice, Conflict } from './conflict.ts';
+import { Conflict } from './conflict.ts';
 import {
   type Counter,
   counterOf,
@@ -12,20 +12,16 @@ import {
   type WireCounter,
   wireIncrement,
 } from './counter.ts';
-import { deadline, within } from './deadline.ts';
+import { within } from './deadline.ts';
 import { type Failure, invalid, isCode, QuorateError } from './errors.ts';
-import { amended } from './failures.ts';
 import {
-  documentOf,
   encodeValue,
   Item,
-  isBinary,
   itemShape,
   type Key,
   sizeOf,
   type Value,
   type WireItem,
-  withAllDigits,
 } from './item.ts';
 import { type List, type ListOptions, startList } from './list.ts';
 import {
@@ -39,11 +35,9 @@ import {
 } from './query.ts';
 import { historyReplaced, SameTenant } from './same-tenant.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
-import { tenantIdOf } from './session.ts';
 import { inSession } from './session-reads.ts';
-import { parse, type Shape } from './shape.ts';
-import { conflictPauseMs, type Duration, nowMs, pause, wireTtl } from './time.ts';
-import { textOf } from './transaction/keys.ts';
+import type { Shape } from './shape.ts';
+import { type Duration, wireTtl } from './time.ts';
 import { transact } from './transaction/run.ts';
 import type { Transaction } from './transaction/types.ts';
 import {
@@ -55,10 +49,12 @@ import {
   type TxnResponse,
   type TxnResult,
   txnOperationsMax,
+  txnShape,
   type WireTxnResult,
   wireOf,
 } from './txn.ts';
 import { encodeTyped, itemOf } from './typed.ts';
+import { type UpdateTarget, update } from './update.ts';
 
 export type GetManyOptions = Pick<ReadOptions, 'revision' | 'timeout' | 'signal'>;
 
@@ -119,8 +115,6 @@ type TxnOptions = Omit<WriteOptions, 'ifRevision'>;
 
 /** A `Conflict` omits values that are larger than this. */
 const conflictBytesMax = 16_384;
-/** The most time that `update` keeps for its next write. */
-const reserveMsMax = 2_500;
 /** How often a bulk get starts again after a compaction. A full tenant compacts even its last revisions. */
 const compactionsMax = 3;
 /**
@@ -389,69 +383,20 @@ export class Keys {
       queryOf({ ttl: ttl === undefined || ttl === null ? undefined : wireTtl(ttl) }),
     );
     const limits = this.calls.begin({ timeout: timeout || undefined, signal });
-    const edit = async (
-      item?: Item | null,
-    ): Promise<{ value: unknown; body?: string | Uint8Array }> => {
-      const stored = async () => (item ? editable(item, as, schema) : undefined);
-      const next = await change(await stored());
-      // `change` may have modified its argument.
-      if (next === undefined) return { value: await stored() };
-      if (schema) return encodeTyped(schema, key, next);
-      const isText = as === 'json' && typeof next === 'string';
-      return {
-        value: next,
-        body: isText ? JSON.stringify(next) : encodeValue(next, 'the new value'),
-      };
+    const target: UpdateTarget = {
+      calls: this.calls,
+      key,
+      isFenced: !!this.fence.prefer,
+      get: (onHeaders) => this.read(key, limits, { onHeaders }),
+      replace: (item, body, id) => {
+        const keys = id ? new Keys(this.calls, { prefer: `tenant-id=${id}` }) : this;
+        const options = { ...limits, ifRevision: item?.revision ?? 0 };
+        return item?.lease && ttl === undefined
+          ? putKeepingLease(keys, key, body, options)
+          : keys.write(options, { method: 'PUT', path, body, shape: putShape });
+      },
     };
-    let lost: QuorateError | undefined;
-    let reserveMs = 0;
-    // A write that runs out of time has an unknown outcome, so another attempt needs time to spare.
-    const needTime = (ms: number) => {
-      if (lost && nowMs() + ms >= limits[deadline]) throw lost;
-    };
-    let [tenantId, refusedId] = ['', ''];
-    const onHeaders = (headers: Headers) => {
-      tenantId = tenantIdOf(headers);
-    };
-    /** The edit that was refused for its tenant ID. It stays valid while the item is the same. */
-    let refused: { readonly item: string; readonly edited: ReturnType<typeof edit> } | undefined;
-    for (let conflicts = 1; ; conflicts++) {
-      const wire = await this.read(key, limits, { onHeaders });
-      const item = wire && new Item(wire);
-      const edited =
-        tenantId === refusedId && refused?.item === JSON.stringify(wire)
-          ? refused.edited
-          : edit(item);
-      const { value, body } = await within(limits, edited);
-      if (body === undefined) return value;
-      const options = { ...limits, ifRevision: item?.revision ?? 0 };
-      // Another tenant of this name may have the same revision. A fence names its lease, which rules that out.
-      // If the read reports an ID that was refused, a proxy has dropped its header.
-      const needsId = item && !this.fence.prefer && tenantId !== refusedId;
-      const keys = needsId ? new Keys(this.calls, { prefer: `tenant-id=${tenantId}` }) : this;
-      needTime(reserveMs);
-      const sentMs = nowMs();
-      try {
-        if (item?.lease && ttl === undefined) await putKeepingLease(keys, key, body, options);
-        else await keys.write(options, { method: 'PUT', path, body, shape: putShape });
-        return value;
-      } catch (error) {
-        if (needsId && isCode(error, 'tenant-replaced') && error.outcome !== 'unknown') {
-          refusedId = tenantId;
-          refused = { item: JSON.stringify(wire), edited };
-          continue;
-        }
-        if (!isCode(error, 'precondition-failed')) throw error;
-        const details = { ...error.details, key: textOf(key) };
-        const message = `${error.code}: ${details.key} kept changing${busyAdvice}`;
-        lost = new QuorateError(amended(error, { message, details }));
-        // A write that took longer has met an outage, which says nothing about the next one.
-        reserveMs = Math.min(2 * (nowMs() - sentMs), reserveMsMax);
-        const waitMs = conflictPauseMs(conflicts);
-        needTime(waitMs + 1.5 * reserveMs);
-        await pause(waitMs, signal);
-      }
-    }
+    return update(target, { change, as, schema }, limits);
   }
 
   /**
@@ -521,7 +466,7 @@ export class Keys {
       kind: 'read',
       ...(hasWrites(txn) && asWrite(options.once ?? (txn.compare ?? []).length > 0, this.fence)),
       body,
-      shape: { succeeded: 'boolean', revision: 'number', results: [{ type: 'string' }] },
+      shape: txnShape,
       options,
     });
   }
@@ -600,18 +545,6 @@ function putResultOf({ expires_at, ...rest }: WirePutResult): PutResult {
 
 const putShape = { revision: 'number', created: 'boolean' };
 const deletedShape = { revision: 'number', deleted: 'number' };
-
-/** Throws if writing the value back would change parts of it that the caller did not touch. */
-async function editable(item: Item, as: 'json' | 'text', schema?: Schema<unknown>) {
-  const text = as === 'json' ? documentOf(item) : item.text();
-  if (!schema && isBinary(item))
-    throw invalid(`the value of ${item.key} is not UTF-8; use get() and put() with bytes`);
-  if (!schema && as === 'text') return text;
-  const value = schema ? (await itemOf(item.toJSON(), schema)).value : item.json();
-  if (withAllDigits(text) === text || parse(text) === undefined || ArrayBuffer.isView(value))
-    return value;
-  throw invalid(`${item.key} contains a number that JavaScript would round; use as: 'text'`);
-}
 
 export function refuseLarge(body: string | Uint8Array, bytesMax: number, code: string): void {
   const size = sizeOf(body);

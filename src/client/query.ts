@@ -83,6 +83,13 @@ export function rangeQuery(range: Range): string {
     .join('&');
 }
 
+/** The smallest read that needs only the permission to read `range`. */
+export function countPathOf(range: Range): string {
+  const keys =
+    'key' in range ? `start=${inQuery(range.key)}&end=${inQuery(range.key)}%00` : rangeQuery(range);
+  return `/v1/kv?${keys}&count_only=1`;
+}
+
 export function queryOf(values: Readonly<Record<string, Moment | boolean | undefined>>) {
   return Object.entries(defined(values))
     .map(

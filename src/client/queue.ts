@@ -95,7 +95,7 @@ export async function whenFirst<T>(
       if (!mayRetry || nowMs() + waitMinMs >= limitMs) {
         const hasLeft =
           !(hasLease || inFlight) || (await leave(calls, contender, inFlight, signal));
-        if (mayRetry && hasQueued && !isHeld) throw lockHeld(null);
+        if (mayRetry && hasQueued && !isHeld) throw lockHeld(null, failure);
         if (hasLeft || !isUncertain || !failure) throw error;
         throw new QuorateError(amended(failure, { outcome: 'unknown' }));
       }

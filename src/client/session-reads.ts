@@ -1,8 +1,7 @@
 /** Reads that keep the guarantees of a session (session.ts). */
 import type { ApiRequest, Calls } from './calls.ts';
 import { QuorateError } from './errors.ts';
-import { inQuery } from './item.ts';
-import { type Range, type ReadOptions, rangeQuery } from './query.ts';
+import { countPathOf, type Range, type ReadOptions } from './query.ts';
 
 /** Calls `read`. A session read becomes a serializable read that waits for the session's revision. */
 export async function inSession<T>(
@@ -39,13 +38,11 @@ export async function refuseReplaced(
   known: number,
   more: Pick<ApiRequest, 'options' | 'single'>,
 ): Promise<void> {
-  const keys =
-    'key' in range ? `start=${inQuery(range.key)}&end=${inQuery(range.key)}%00` : rangeQuery(range);
   const { session } = calls;
   const before = [...session.seen.values()];
   const { revision } = await calls.json<{ readonly revision: number }>({
     method: 'GET',
-    path: `/v1/kv?${keys}&count_only=1`,
+    path: countPathOf(range),
     kind: 'read',
     shape: { revision: 'number' },
     ...more,

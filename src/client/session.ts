@@ -7,7 +7,7 @@
  */
 
 /** Stands for the tenant whose ID is its name. Its responses have no KV-Tenant-Id. Other IDs start with `_`. */
-const firstTenant = '_';
+export const firstTenant = '_';
 export const tenantIdOf = (headers: Headers) => headers.get('kv-tenant-id') ?? firstTenant;
 /** Stands for the tenant of a new watch, which does not report an ID. */
 export const watchedTenant = '_w';

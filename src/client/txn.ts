@@ -117,6 +117,12 @@ export interface TxnResponse<Result> {
   revision: number;
 }
 
+export const txnShape = {
+  succeeded: 'boolean',
+  revision: 'number',
+  results: [{ type: 'string' }],
+} as const;
+
 export interface WireTxnResult {
   readonly succeeded: boolean;
   readonly exceeded?: boolean;

@@ -9,7 +9,7 @@ import { Item, type WireItem } from './item.ts';
 import { markFailed } from './nodes.ts';
 import { pageOf } from './page.ts';
 import type { Range, WatchOptions } from './query.ts';
-import { backOff, retriesAnyway } from './reconnect.ts';
+import { backOff, RouteCheck, retriesAnyway } from './reconnect.ts';
 import { historyReplaced, SameTenant } from './same-tenant.ts';
 import { watchedTenant } from './session.ts';
 import { refuseReplaced } from './session-reads.ts';
@@ -80,6 +80,7 @@ async function* changes(
   let mayHaveNewToken = false;
   const mayRetry = (error: QuorateError) =>
     error.retryable || (!hooks.canPoll && retriesAnyway(calls, error));
+  const route = new RouteCheck();
   const page = pageOf(calls);
   page?.checkToken();
   for (let failures = 0, attempts = 0; !signal.aborted; attempts++) {
@@ -98,7 +99,7 @@ async function* changes(
       const messages = socket
         ? socketMessages(socket, request, from, controller.signal)
         : await openStream(calls, request, from, controller, hooks.prefer);
-      [base, openedMs] = [calls.base, nowMs()];
+      [base, openedMs, route.hasOpened] = [calls.base, nowMs(), true];
       emit({ type: 'watch', state: 'open', revision: last });
       // One check of the session's tenant covers all events of this connection.
       let sessionTenant: string | undefined = watchedTenant;
@@ -142,10 +143,11 @@ async function* changes(
       // A move to another socket is no reason to wait longer. A refusal is, although it can cause a move.
       const hasMoved = base && error.code === 'unreachable' && page?.moves !== moves;
       failures = hasMoved || nowMs() - openedMs >= healthyAfterMs ? 1 : failures + 1;
+      await route.failed(calls, error, request, signal);
     } finally {
       controller.abort();
     }
-    await backOff(backoffMs(failures), signal);
+    await backOff(Math.min(backoffMs(failures), route.untilMs - nowMs()), signal);
   }
 }
 

@@ -101,3 +101,62 @@ test('a watch survives the revocation of a token only if that was replaced', () 
     }
     expect(watch).toEqual({ keys: ['a'], error: 'unauthenticated' });
   }));
+
+describe('a watch that has never opened', () => {
+  const redirect = () => Response.redirect('https://id.example/login');
+
+  test.each([page(404), page(405), page(200), redirect])(
+    'throws after 20 s of refusals (%#)',
+    (refusal) =>
+      simulated(async ({ db, proxy, fleet }) => {
+        await db.get('a');
+        proxy.answer = onlyWatches(refusal);
+        const watches = [{ key: 'a' }, { prefix: '' }].map((range) => follow(db.watch(range)));
+        await fleet.sleep(19_900);
+        expect(watches.map(({ error }) => error)).toEqual([null, null]);
+        await fleet.sleep(1_000);
+        expect(watches.map(({ error }) => error)).toEqual(['not-quorate', 'not-quorate']);
+      }),
+  );
+
+  test.each([onlyWatches(page(502)), onlyWatches(page(429)), page(404), redirect])(
+    'outlasts an outage (%#)',
+    (outage) =>
+      simulated(async ({ db, proxy, fleet }) => {
+        await db.put('a', 1);
+        proxy.answer = outage;
+        const watch = follow(db.watch({ key: 'a', from: 1 }));
+        await fleet.sleep(120_000);
+        // Reads return a little before watches do.
+        proxy.answer = onlyWatches(page(404));
+        await fleet.sleep(19_000);
+        proxy.answer = undefined;
+        await fleet.sleep(30_000);
+        expect(watch).toEqual({ keys: ['a'], error: null });
+      }),
+  );
+});
+
+test('a watch that has opened outlasts any number of refusals', () =>
+  simulated(async ({ db, proxy, fleet }) => {
+    const watch = follow(db.watch({ key: 'a' }));
+    await fleet.sleep(500);
+    proxy.answer = onlyWatches(page(404));
+    proxy.cut();
+    await fleet.sleep(120_000);
+    expect(watch.error).toBeNull();
+  }));
+
+test.each([404, 502])("a wait for a lock names a gateway's %d as its cause", (status) =>
+  simulated(async ({ db, direct, proxy, fleet }) => {
+    await direct.acquireLock('job');
+    const waiting = db.acquireLock('job', { wait: '5s' }).catch((error) => error);
+    await fleet.sleep(500);
+    proxy.answer = page(status);
+    proxy.cut();
+    expect(await waiting).toMatchObject({
+      code: 'lock-held',
+      cause: { code: 'not-quorate', status },
+    });
+  }),
+);

@@ -52,6 +52,12 @@ const derived: Files = {
   '0.7.0': `
     import type { Admin, connectAdmin } from 'quorate/client/admin';
     export const fake = (admin: Admin): ReturnType<typeof connectAdmin> => admin;
+    import { openStore } from 'quorate/worker';
+    declare const open: typeof connectAdmin;
+    const signUp = (admin = open('/kv')) => admin.tenants.create('acme');
+    export const typed = (admin: Admin) => signUp(admin);
+    interface Env { RAFT_NODE: DurableObjectNamespace; USAGE_REPORTS: Queue; ALLOW_ROLLBACK_TO: number }
+    export const storeOf = (env: Env) => openStore(env);
     export const ofKeys: Compare[] = comparisons.flatMap((each) => ('key' in each ? [each] : []));
     export const ofRange = (prefix: Key) => txn({ compare: [{ prefix, target: 'version', value: 0 }] });
     export const options: RememberOptions = { ttl: (result) => (result ? '1h' : '1m') };`,

@@ -179,8 +179,9 @@ export interface Tokens {
   revoke(tenant: string, id: string, options?: CallOptions): Promise<Token>;
 }
 
-export interface Admin<T extends Tenants = Tenants> {
-  readonly tenants: T;
+// biome-ignore lint/suspicious/noExplicitAny: only this default fits both a fake without `erase` and the result of `connectAdmin`
+export interface Admin<T extends Tenants = any> {
+  readonly tenants: unknown extends T ? Tenants : T;
   readonly tokens: Tokens;
 }
 
