@@ -10,6 +10,7 @@ import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../api/
 import { spelled } from '../api/variable-names.ts';
 import { tenantOfId } from '../control/tenants/by-id.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';
+import { isGuess, isWrongGuess } from '../control/tenants/guess.ts';
 import { currentIdOf, findHolder, idOf } from '../control/tenants/names.ts';
 import { startDeadline } from '../group/deadline.ts';
 import type { KeepAlive } from '../group/env.ts';
@@ -247,7 +248,9 @@ async function admitTicket(
   const { request, env, site } = incoming;
   const ticket = await verifyTicket(env, text);
   if (ticket instanceof Response) return ticket;
-  const tenant = await idOf(env, site.name);
+  let tenant = await idOf(env, site.name);
+  if (tenant && isGuess(env, tenant) && (await isWrongGuess(env, tenant)))
+    tenant = await idOf(env, site.name);
   if (tenant === null) return surface.unauthenticated(env);
   const refused = await redeemTicket(env, tenant, ticket, scope);
   if (refused) return refused;

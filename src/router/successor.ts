@@ -42,6 +42,15 @@ export class Attempt {
     this.isFirst = isFirst;
   }
 
+  /** Whether a closed group's refusal would come too late: for a socket, a ticket, or a body that may not be copied. */
+  needsRightId(): boolean {
+    const { headers } = this.request;
+    // Each call on a batch socket can be repeated.
+    if (headers.has('upgrade')) return !this.site.path.endsWith('/batch');
+    const isLarge = Number(headers.get('content-length')) > copiedBytesMax;
+    return isLarge || headers.has('transfer-encoding') || this.site.path === '/v1/tickets';
+  }
+
   /** Records the tenant that serves this attempt. Must be called before the body is read. */
   setTenant(tenant: TenantId): void {
     const { request } = this;

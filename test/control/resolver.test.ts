@@ -1,7 +1,7 @@
 /** Finding a tenant's group after the router's ID for it has turned out to be wrong. */
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
-import type { TenantId } from '../../src/api/member.ts';
+import { memberPath, type TenantId } from '../../src/api/member.ts';
 import { encodeCalls } from '../../src/api/wire/batch-messages.ts';
 import { unwrittenRecord } from '../../src/control/rows/implicit.ts';
 import { cachedIdOf, idOf, learnClosed, rememberId } from '../../src/control/tenants/names.ts';
@@ -10,6 +10,7 @@ import { groupOf } from '../../src/group/group.ts';
 import { siteOf } from '../../src/router/http/path.ts';
 import { Attempt } from '../../src/router/successor.ts';
 import { restCalls } from '../../src/router/surfaces.ts';
+import { acceptSockets, socketOf } from '../sim/client-socket.ts';
 import { makeUnreadable } from '../sim/damage.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -204,5 +205,67 @@ describe.each(['name', 'token'])("a node's burst of first requests by %s", (by) 
     // An empty successor does not know the token.
     expect(new Set(statuses)).toEqual(new Set([by === 'token' && isReplaced ? 401 : 200]));
     expect(calls() - before).toBeLessThan(50);
+  });
+});
+
+describe.each(['acme', 'default'])('a restarted node whose tenant %s was restored', (name) => {
+  const base = `/t/${name}/v1`;
+  const large = 'x'.repeat(100_000);
+
+  async function restarted() {
+    const settings = { BACKUP_EVERY: '', SERVING_SINCE: '1', OPEN_TENANTS: 'true' };
+    const site = new Deployment(new Bucket(), settings);
+    const send = (method: string, path: string, more = {}, body: BodyInit | null = null) => {
+      const headers = { authorization: 'Bearer secret', ...more };
+      return site.stream(new Request(`https://quorate${base}${path}`, { method, headers, body }));
+    };
+    const { token } = await site.must('POST', `${base}/tokens`, { scope: 'write' });
+    const restore = async () =>
+      send('POST', '/restore?replace=1', {}, await (await send('GET', '/snapshot')).arrayBuffer());
+    expect((await site.world.settle(restore())).ok).toBe(true);
+    await site.world.pass(60_000);
+    beginIsolate();
+    return { site, send, token };
+  }
+
+  it('serves a large first request, and a burst of them shares its check', async () => {
+    const { site, send, token } = await restarted();
+    const length = { 'content-length': String(large.length) };
+    const queries = () =>
+      [...site.groups.values()]
+        .flatMap(({ traffic }) => traffic)
+        .filter(({ path }) => path === memberPath.status).length;
+    for (const headers of [
+      length,
+      { 'transfer-encoding': 'chunked' },
+      { ...length, authorization: `Bearer ${token}` },
+    ]) {
+      beginIsolate();
+      const before = queries();
+      const burst = Array.from({ length: 10 }, () => send('PUT', '/kv/k', headers, large));
+      expect((await site.world.settle(Promise.all(burst))).filter(({ ok }) => !ok)).toEqual([]);
+      expect(queries() - before).toBeGreaterThan(0);
+      expect(queries() - before).toBeLessThan(20);
+    }
+  });
+
+  it.each(['token', 'ticket'])('serves a first socket with a %s', async (kind) => {
+    onTestFinished(acceptSockets());
+    const { site, send } = await restarted();
+    const { ticket } = await site.must('POST', `${base}/tickets`, { scope: 'watch' });
+    beginIsolate();
+    const upgrade = { upgrade: 'websocket', 'sec-websocket-protocol': 'kv.v1' };
+    const opening =
+      kind === 'token'
+        ? send('GET', '/watch', upgrade)
+        : send('GET', `/watch?ticket=${ticket}`, { ...upgrade, authorization: '' });
+    const socket = socketOf(await site.world.settle(opening));
+    socket?.send(JSON.stringify({ op: 'watch', id: 1, key: 'k' }));
+    await site.world.pass(10_000);
+    expect([socket?.isOpen, socket?.received[0]]).toEqual([
+      true,
+      expect.stringContaining('created'),
+    ]);
+    socket?.close();
   });
 });

@@ -79,15 +79,15 @@ export const neverFounding = perEnv((env: ControlEnv) => ({
   mayFound,
 })) as <Env extends ControlEnv>(env: Env) => Env;
 
-/** The first founding member that responds decides, so that a distant or silent one causes no delay. */
-async function hasOpenGroup(env: ControlEnv, id: TenantId): Promise<boolean> {
+/** The first founding member that responds decides, so that a distant or silent one causes no delay. Null if no member knows. */
+export async function hasOpenGroup(env: ControlEnv, id: TenantId): Promise<boolean | null> {
   const views = foundingSlots.slice(0, groupSize(env)).map(async (slot) => {
     const status = await memberStatus(env, id, slot, {});
     const isWitness = isInitialized(status) || hasDeletionTombstone(status);
     return isWitness ? !status.isDeleted : Promise.reject(status);
   });
   // The group may have moved.
-  return Promise.any(views).catch(async () => isOpen(await groupStatus(env, id)) === true);
+  return Promise.any(views).catch(async () => isOpen(await groupStatus(env, id)));
 }
 
 async function findByOrigin(env: ControlEnv, id: TenantId): Promise<TenantId | null> {

@@ -1,4 +1,5 @@
 import { GrpcCode } from '../../api/errors.ts';
+import { isGuess, isWrongGuess } from '../../control/tenants/guess.ts';
 import { countRequest } from '../../group/counters.ts';
 import { admit, type RequestContext, type Serve } from '../admission.ts';
 import { hasCrossRequestPromises, type RequestRuntime } from '../env.ts';
@@ -68,17 +69,22 @@ export function authenticated(surface: Surface, serve: Serve): PlainHandler {
     incoming: RequestContext,
     finish: (response: Response) => Response,
     isFirst: boolean,
-  ) => {
+  ): Response | Promise<Response> => {
     const { request, env, site } = incoming;
     const attempt = new Attempt(request, site, isFirst);
+    const repeat = (copy: Request) => send({ ...incoming, request: copy }, (same) => same, false);
     const serveTenant: Serve = (admitted, tenant) => {
-      if (!surface.authorizesItself) attempt.setTenant(tenant);
-      return serve(admitted, tenant);
+      if (surface.authorizesItself) return serve(admitted, tenant);
+      const begin = () => {
+        attempt.setTenant(tenant);
+        return serve(admitted, tenant);
+      };
+      if (!(isFirst && isGuess(env, tenant) && attempt.needsRightId())) return begin();
+      return isWrongGuess(env, tenant).then((isWrong) => (isWrong ? repeat(request) : begin()));
     };
     const fail = (error: unknown) => internalError(error, site);
     const settle = (response: Response): Response | Promise<Response> => {
       if (attempt.isFinal(response)) return finish(response);
-      const repeat = (copy: Request) => send({ ...incoming, request: copy }, (same) => same, false);
       return attempt
         .retryAtSuccessor(surface, env, response, repeat, incoming.ctx)
         .then(finish, fail);
