@@ -77,8 +77,15 @@ export interface TenantService {
  *
  * Without a grant, the caller is the tenant's administrator, and can write every key and create tokens.
  */
-export function tenantServiceAt(prefix: string, grant?: Grant): TenantService {
-  const widest = narrowGrant(undefined, grant);
+export function tenantServiceAt(prefix: string, grant?: Grant): TenantService;
+export function tenantServiceAt(
+  prefix: string,
+  grant?: Grant | number,
+  paths?: unknown,
+): TenantService {
+  // `paths.map(tenantServiceAt)` also passes an index and the array.
+  const isIndex = typeof grant === 'number' && Array.isArray(paths) && paths[grant] === prefix;
+  const widest = narrowGrant(undefined, isIndex ? undefined : grant);
   const serve = fetchHandlerAt(prefix);
   return {
     fetch(tenant, request, env, ctx, narrower) {

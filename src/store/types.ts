@@ -12,9 +12,15 @@ type Named<Name extends string, Value> = {
   readonly [Key in Name | `QUORATE_${Exclude<Name, `QUORATE_${string}`>}`]?: Value;
 };
 
+/** An application may have given these names to its own bindings before Quorate used them. List each new setting here. */
+type LaterName = 'USAGE_REPORTS' | 'ALLOW_ROLLBACK_TO';
+// biome-ignore lint/suspicious/noExplicitAny: a program may also read these as strings
+type LaterSettings = { readonly [Key in LaterName]?: any } & Named<`QUORATE_${LaterName}`, string>;
+
 /** Bindings and variables. See configuration.md for the meaning of each variable. */
 export interface QuorateEnv
-  extends Named<SettingName | BackupName, string>,
+  extends Named<Exclude<SettingName, LaterName> | BackupName, string>,
+    LaterSettings,
     Named<'BACKUPS' | `BACKUPS_${Jurisdiction}`, R2Bucket> {
   /** The binding of the `RaftNode` class. */
   // biome-ignore lint/suspicious/noExplicitAny: to TypeScript 5, no one parameter takes what `wrangler types` writes

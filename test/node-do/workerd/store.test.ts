@@ -437,3 +437,13 @@ it('accepts bytes as an idempotency key, as 0.6.0 does', async () => {
   await store.increment('bytes-once', options);
   expect(await store.increment('bytes-once', options)).toMatchObject({ value: 1 });
 });
+
+it('takes the arguments of `map` for no grant, but refuses any other number', async () => {
+  const untyped = tenantServiceAt as (...args: unknown[]) => ReturnType<typeof tenantServiceAt>;
+  const [, second] = ['/a', '/b'].map(untyped);
+  expect((await second?.fetch('default', new Request('http://app/b/v1/me'), env))?.status).toBe(
+    200,
+  );
+  for (const grant of [0, null, 'read'])
+    expect(() => untyped('/a', grant)).toThrow('invalid grant');
+});
