@@ -2,6 +2,7 @@
 import { crc32 } from 'node:zlib';
 import { Random } from '../../support/random.ts';
 import {
+  allows,
   type Choices,
   type Condition,
   type Conditions,
@@ -16,10 +17,7 @@ type Row = Partial<Conditions>;
 /** The values that a program can meet. */
 export type Space = Required<Choices>;
 
-export const pairsOf = (names: readonly Condition[]) =>
-  names.flatMap((first, index) => names.slice(index + 1).map((second) => [first, second]));
-
-export function product(space: Space, names: readonly Condition[]): Row[] {
+function product(space: Space, names: readonly Condition[]): Row[] {
   const extend = (rows: Row[], name: Condition) =>
     rows.flatMap((row) => space[name].map((value) => ({ ...row, [name]: value })));
   return names.reduce(extend, [{}]).filter(isPossible);
@@ -37,6 +35,7 @@ export function cover(space: Space, sets: readonly Condition[][], random: Random
     sets.flatMap((set) => shuffled(product(space, set)).map((row) => [keyOf(row, set), row])),
   );
   const names = [...new Set(sets.flat())];
+  if (names.some((name) => space[name].length === 0)) return [];
   const optionsFor = (row: Row, name: Condition) =>
     space[name].map((value): Row => ({ ...row, [name]: value })).filter(isPossible);
 
@@ -44,7 +43,7 @@ export function cover(space: Space, sets: readonly Condition[][], random: Random
   const complete = (row: Row, [name, ...rest]: Condition[]): Row | undefined => {
     if (!name) return row;
     const ready = sets.filter(
-      (set) => set.includes(name) && !set.some((each) => rest.includes(each)),
+      (set) => set.includes(name) && !set.some((other) => rest.includes(other)),
     );
     const ranked = shuffled(optionsFor(row, name))
       .map((next) => ({ next, gain: ready.filter((set) => missing.has(keyOf(next, set))).length }))
@@ -57,8 +56,8 @@ export function cover(space: Space, sets: readonly Condition[][], random: Random
   };
 
   // Most requirements involve these conditions, so choosing them first keeps dead ends short.
-  const first = (['opening', 'credential', 'tenant', 'past', 'fault'] as const).filter((name) =>
-    names.includes(name),
+  const first = (['opening', 'settings', 'credential', 'tenant', 'past', 'fault'] as const).filter(
+    (name) => names.includes(name),
   );
   const rows: Row[] = [];
   for (const part of missing.values()) {
@@ -73,34 +72,67 @@ export function cover(space: Space, sets: readonly Condition[][], random: Random
   return rows;
 }
 
-/** Conditions that meet in the same code. Each list is covered with all other conditions plain, which could hide a difference. */
-const crossings: readonly Condition[][][] = [
-  [['rival', 'link', 'timeout']],
-  [['settings', 'past', 'router', 'size']],
-  [
-    ['tenant', 'past', 'headers'],
-    ['past', 'client'],
-  ],
-  [
-    ['credential', 'step'],
-    ['fault', 'step'],
-  ],
-  [
-    ['fault', 'lasts'],
-    ['rival', 'step', 'lasts'],
-  ],
-  pairsOf(namesIn(surroundings)),
-  pairsOf([...namesIn(faults), ...namesIn(surroundings)]),
+interface Crossing {
+  /** Every combination of values occurs for each of these sets. The other conditions stay plain, or they could hide a difference. */
+  readonly sets: readonly Condition[][];
+  readonly only?: Choices;
+}
+
+const each = (names: readonly Condition[]) => names.map((name) => [name]);
+
+const crossings: readonly Crossing[] = [
+  // Time limits.
+  { sets: [['rival', 'link', 'timeout']] },
+  // How a router finds the tenant.
+  {
+    sets: [
+      ['settings', 'past', 'router', 'size'],
+      ['settings', 'router', 'credential', 'size'],
+    ],
+    only: {
+      settings: ['cloudflare', 'standalone'],
+      past: ['restored', 'name-reused'],
+      router: ['new', 'stale'],
+      credential: ['operator', 'api-token'],
+    },
+  },
+  // How a client recognizes the tenant.
+  {
+    sets: [
+      ['past', 'tenant'],
+      ['past', 'headers'],
+      ['past', 'client'],
+    ],
+  },
+  // Who sends a retry.
+  {
+    sets: [['credential', 'step', 'fault']],
+    only: { fault: ['lost-response'], credential: ['api-tokens', 'jwts', 'jwt-users', 'logins'] },
+  },
+  {
+    sets: [
+      ['fault', 'step'],
+      ['fault', 'lasts'],
+      ['rival', 'step', 'lasts'],
+    ],
+  },
+  // Random mixtures with every value. Each program and each seed has others.
+  { sets: each(namesIn(surroundings)) },
+  { sets: each([...namesIn(faults), ...namesIn(surroundings)]) },
 ];
+
+function narrowed(space: Space, only: Choices = {}): Space {
+  const entries = Object.entries({ ...space, fault: space.fault.slice(1) }).map(
+    ([name, values]) => [name, values.filter((value) => allows(only, { [name]: value }))],
+  );
+  return Object.fromEntries(entries);
+}
 
 /** Each program has its own random sequence, so that adding one changes no other program's scenarios. */
 export function generate(base: Scenario, space: Space, seed: number, percent: number): Scenario[] {
-  const random = new Random(crc32(base.program, seed));
-  const faulty = { ...space, fault: space.fault.slice(1) };
-  const rows = crossings
-    .filter((sets) => faulty.fault.length > 0 || !sets.flat().includes('fault'))
-    .flatMap((sets) => cover(faulty, sets, random));
-  return rows
+  const random = new Random(crc32(base.program, seed >>> 0));
+  return crossings
+    .flatMap(({ sets, only }) => cover(narrowed(space, only), sets, random))
     .map((row) => ({ ...base, ...row }))
     .filter((row) => isPossible(row) && random.next() * 100 < percent);
 }

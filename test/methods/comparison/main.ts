@@ -35,8 +35,7 @@ function readOptions() {
     },
   });
   for (const name of ['percent', 'seed'] as const)
-    if (!/^[1-9]\d{0,8}$/.test(values[name]))
-      throw new Error(`--${name} must be a positive integer`);
+    if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} must be a positive integer`);
   return values;
 }
 

@@ -157,7 +157,7 @@ export async function run(scenario: Scenario, setup: Setup): Promise<Result> {
 
   const hasRival = scenario.rival === 'yes';
   const onSuccess = (url: string, { body }: Init) =>
-    hasRival && !program.rival && /\/k\b|"(k|aw==)"/.test(url + body) && effects.compete();
+    hasRival && !program.rival && /\/k\b|"(k|aw==)"/.test(`${url} ${body}`) && effects.compete();
   const play = async () => {
     if (hasRival && program.rival) {
       const options = { token: secret, tenant: tenantOf(scenario) };

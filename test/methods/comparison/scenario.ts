@@ -74,6 +74,7 @@ const requirements: readonly (readonly [Choices, Choices])[] = [
   [{ opening: ['mounted', 'grant', 'store', 'store-id'] }, { credential: ['operator'] }],
   [{ opening: ['store-id'] }, { tenant: ['created', 'implicit'] }],
   [{ opening: ['token-only'] }, { credential: ['api-token', 'api-tokens'] }],
+  [{ settings: ['standalone'] }, { opening: ['url', 'two-urls', 'token-only'] }],
   [{ past: ['undeleted'] }, { tenant: ['created'] }],
   // Hashing passwords is slow, so few pasts have users.
   [{ credential: ['logins'] }, { tenant: ['created'], past: ['none'], data: ['own'] }],

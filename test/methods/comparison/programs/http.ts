@@ -102,6 +102,29 @@ const others = group(
         '"value":"6"',
       );
     },
+    async 'http-ticket'({ http }) {
+      const { ticket } = await http('POST /v1/tickets', { scope: 'watch' });
+      await http(`GET /v1/watch?key=k&ticket=${ticket}`, undefined, {
+        authorization: '',
+        accept: 'text/event-stream',
+      });
+    },
+    async 'http-me'({ http, past }) {
+      return JSON.stringify(await http('GET /v1/me')).includes(past.id);
+    },
+    'http-status': async ({ http }) => (await http('GET /v1/status')).members.length,
+    'http-snapshot': async ({ http }) => (await http('GET /v1/snapshot')).length > 0,
+    'http-history': async ({ http }) => Object.keys(await http('GET /v1/changes?key=k')),
+    async 'http-election'({ http }) {
+      await http('POST /v1/elections/job/campaign', { value: 'me', ttl: '1h' });
+      return (await http('GET /v1/elections/job')).value;
+    },
+    async 'etcd-lock'({ http }) {
+      const { ID } = await http('POST /v3/lease/grant', { TTL: 3_600 });
+      const held = await http('POST /v3/lock/lock', { name: btoa('job'), lease: ID });
+      await http('POST /v3/lock/unlock', { key: held.key });
+      await http('POST /v3/lease/revoke', { ID });
+    },
     async 'etcd-socket'({ http, change, past }) {
       void change();
       const create_request = { key: btoa('c/a'), start_revision: past.revision + 1 };
