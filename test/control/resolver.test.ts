@@ -1,7 +1,7 @@
 /** Finding a tenant's group after the router's ID for it has turned out to be wrong. */
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
-import { memberPath, type TenantId } from '../../src/api/member.ts';
+import { memberPaths, type TenantId } from '../../src/api/member.ts';
 import { encodeCalls } from '../../src/api/wire/batch-messages.ts';
 import { unwrittenRecord } from '../../src/control/rows/implicit.ts';
 import { cachedIdOf, idOf, learnClosed, rememberId } from '../../src/control/tenants/names.ts';
@@ -231,10 +231,11 @@ describe.each(['acme', 'default'])('a restarted node whose tenant %s was restore
   it('serves a large first request, and a burst of them shares its check', async () => {
     const { site, send, token } = await restarted();
     const length = { 'content-length': String(large.length) };
-    const queries = () =>
-      [...site.groups.values()]
-        .flatMap(({ traffic }) => traffic)
-        .filter(({ path }) => path === memberPath.status).length;
+    const { mock } = vi.spyOn(
+      site as never as { callMember(...args: unknown[]): unknown },
+      'callMember',
+    );
+    const queries = () => mock.calls.filter((args) => args.includes(memberPaths.status)).length;
     for (const headers of [
       length,
       { 'transfer-encoding': 'chunked' },
