@@ -4,6 +4,7 @@ import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
 import { limited } from '../../api/subrequests.ts';
+import { abortAfter } from '../../api/util/abort-after.ts';
 import { spelled } from '../../api/variable-names.ts';
 import type { ControlEnv } from '../env.ts';
 
@@ -45,9 +46,10 @@ export async function deliver(env: ControlEnv, id: string, body: string): Promis
     headers.set('webhook-signature', await sign(`${id}.${seconds}.${body}`, key));
   }
   try {
-    const signal = AbortSignal.timeout(timeoutMs);
-    const init = { method: 'POST', headers, body, signal, redirect: 'manual' } as const;
-    return await deliveryOf(await limited(env, 'external', network).fetch(url.href, init));
+    return await abortAfter(timeoutMs, async (signal) => {
+      const init = { method: 'POST', headers, body, signal, redirect: 'manual' } as const;
+      return deliveryOf(await limited(env, 'external', network).fetch(url.href, init));
+    });
   } catch (error) {
     const cause = String(error).replaceAll(url.href, url.origin);
     return { status: 'retry', error: `the request to ${spelled('ALERT_URL')} failed: ${cause}` };

@@ -9,6 +9,7 @@ import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from 'jos
 import { sleep, steadyMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
+import { abortAfter } from '../../api/util/abort-after.ts';
 import { spelled } from '../../api/variable-names.ts';
 import { commit, RegistryError, readRow } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
@@ -80,7 +81,9 @@ class ProviderKeys {
     const isInline = this.source.trimStart().startsWith('{');
     let jwks: JSONWebKeySet | null = null;
     try {
-      jwks = isInline ? JSON.parse(this.source) : await fetchKeys(env, this.source);
+      jwks = isInline
+        ? JSON.parse(this.source)
+        : await abortAfter(fetchTimeoutMs, (signal) => fetchKeys(env, this.source, signal));
       this.keys = keySet(jwks);
       this.failure = null;
       this.refreshAt = steadyMs() + refreshEveryMs;
@@ -135,8 +138,8 @@ function keySet(jwks: JSONWebKeySet | null): JWTVerifyGetKey {
 async function fetchKeys(
   { JWT_NETWORK: network = globalThis }: RouterEnv,
   url: string,
+  signal: AbortSignal,
 ): Promise<JSONWebKeySet> {
-  const signal = AbortSignal.timeout(fetchTimeoutMs);
   const headers = { accept: 'application/json, application/jwk-set+json', 'user-agent': 'Quorate' };
   const get = async (from: string) => {
     const response = await network.fetch(from, { headers, signal });

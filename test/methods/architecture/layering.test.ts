@@ -64,6 +64,7 @@ describe('the rules themselves', () => {
     ['control/env.ts', 'function f({ BACKUP_EVERY: every }: ControlEnv) {}'],
     ['api/stubs.ts', 'const { RAFT_NODE, NODE } = env;'],
     ['worker.ts', `serve({ ...env, OPEN_DEFAULT: 'true' });`],
+    ['control/x.ts', 'fetch(url, { signal: AbortSignal.timeout(1) });'],
     ['surprise/x.ts', `export {};`],
   ])('refuse in %s: %s', (path, source) => {
     expect(violations(path, source)).not.toEqual([]);

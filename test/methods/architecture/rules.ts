@@ -197,6 +197,8 @@ export function violations(path: string, source: string): string[] {
     const use = variableUse.exec(withoutCommentsAndStrings(source));
     if (use !== null) found.push(`${path}: uses a variable (${use[0]}) instead of configOf`);
   }
+  if (workerLayers.includes(layerName) && source.includes('AbortSignal.timeout('))
+    found.push(`${path}: AbortSignal.timeout keeps an object awake, so use abortAfter`);
   if (layer.deterministic) {
     const code = withoutCommentsAndStrings(source);
     for (const name of forbiddenNames) {
