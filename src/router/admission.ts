@@ -29,6 +29,7 @@ import {
 } from './auth/token-format.ts';
 import { type Claims, verifyToken } from './auth/token-keys.ts';
 import { type RouterEnv, type RouterOptions, trustedEnv } from './env.ts';
+import { keepGoingIn } from './http/keep-going.ts';
 import type { NamedSite } from './http/path.ts';
 import { redeemTicket, redeemTokenTicket, verifyTicket } from './rest/access/tickets.ts';
 import { type PresentedTicket, ticketOf } from './rest/serve.ts';
@@ -269,9 +270,7 @@ async function admitSignedToken(
   signedToken: PresentedSignedToken,
 ): Promise<Response> {
   const { request, env, site } = incoming;
-  const claims = await verifiedClaims(env, site, signedToken, (work) =>
-    incoming.ctx?.waitUntil(work),
-  );
+  const claims = await verifiedClaims(env, site, signedToken, keepGoingIn(incoming));
   if (claims === null) return surface.unauthenticated(env, expiryOf(signedToken));
   const refused =
     signedToken.kind === 'ticket'

@@ -9,6 +9,7 @@ import { unlessCreating } from '../control/tenants/own.ts';
 import { serveAdmin } from '../router/admin/table.ts';
 import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from '../router/env.ts';
 import { withInstantBody, withInstantText } from '../router/http/in-memory.ts';
+import { keepGoingIn } from '../router/http/keep-going.ts';
 import { type NamedSite, rawPath, rawQuery, siteOf } from '../router/http/path.ts';
 import { serveRest } from '../router/rest/serve.ts';
 import { problem } from '../router/routing/problems.ts';
@@ -39,10 +40,8 @@ function ownRequest(url: string, init: RequestInit = {}): Request {
   return withInstantBody(request, init.body);
 }
 
-/** A request must not end in a tick in which its code may call an object (node-do/member/timers.ts). */
-const linger = () => (typeof scheduler === 'undefined' ? null : scheduler.wait(0));
 /** Older runtimes do not export `waitUntil`, so a named import of it would fail to load. */
-export const keepGoing = (work: Promise<unknown>) => runtime.waitUntil?.(work.then(linger));
+export const keepGoing = keepGoingIn({ ctx: { waitUntil: (work) => runtime.waitUntil?.(work) } });
 const abort = () => {};
 const unshared = { options: {}, keepGoing, keepBatch: null, abort };
 /** Without `waitUntil`, a cancelled request would take the batch that it sends with it. */

@@ -1,10 +1,12 @@
 /** Runs one of the project's scripts as a separate process, with a temporary data directory. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkTimers } from './stopped-timers.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const outputTimeoutMs = 60_000;
@@ -70,6 +72,7 @@ export class Program {
     this.child.kill(signal);
     await this.ended;
     rmSync(this.dataDir, { recursive: true, force: true });
+    checkTimers(this.output);
     return this.child.exitCode;
   }
 }

@@ -3,7 +3,7 @@
  * run has failed. It has to intercept the process's streams, because workerd and child processes write to
  * them without going through Vitest.
  *
- * It also fails a run in which workerd logged an uncaught exception that no test has declared:
+ * It also fails a run in which workerd stopped an object's timers, or logged an uncaught exception that no test has declared:
  *
  *   it('survives a crash', { meta: { uncaught: ['crash'] } }, async () => { … });
  *
@@ -11,8 +11,10 @@
  *   TEST_COMMAND=SCRIPT  names the script that replays a failure, if the tests need its setup
  *   TEST_SKIPS=fail      fails the run if a test was skipped, for example because a program is missing
  */
+
 import { appendFileSync } from 'node:fs';
 import { DefaultReporter, type TestModule, type TestSpecification } from 'vitest/node';
+import { stoppedTimersIn } from './stopped-timers.ts';
 
 declare module 'vitest' {
   interface TaskMeta {
@@ -61,7 +63,11 @@ export class QuietReporter extends DefaultReporter {
   override onTestRunEnd(...run: Parameters<DefaultReporter['onTestRunEnd']>): void {
     const [files, errors, reason] = run;
     this.releaseStreams();
-    const problems = [...undeclaredExceptions(this.held, files), ...forbiddenSkips(files)];
+    const problems = [
+      ...undeclaredExceptions(this.held, files),
+      ...stoppedTimersIn(this.held),
+      ...forbiddenSkips(files),
+    ];
     const hasFailed = reason !== 'passed' || errors.length > 0 || problems.length > 0;
     this.print(hasFailed ? `\n${this.held}` : '\n');
     super.onTestRunEnd(...run);

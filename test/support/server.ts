@@ -18,6 +18,7 @@ import {
   startService,
 } from '../../src/serving/workerd-process.ts';
 import { freePort } from './free-port.ts';
+import { checkTimers } from './stopped-timers.ts';
 
 export interface ServerOptions {
   /** The default is a free port, which is kept across restarts. */
@@ -107,10 +108,12 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   const { port } = service;
   const stop = async () => {
     await service.stop();
+    const logged = log();
     // The reporter fails the run for those that no test has declared.
-    for (const line of log().match(/uncaught exception; .*/g) ?? [])
+    for (const line of logged.match(/uncaught exception; .*/g) ?? [])
       process.stderr.write(`${line}\n`);
     if (options.dataDir === undefined) rmSync(dataDir, { recursive: true, force: true });
+    checkTimers(logged);
   };
   return {
     url: service.url,

@@ -6,6 +6,7 @@ import { admit, notGranted, type RequestContext, type Serve } from '../admission
 import { serveChaos } from '../chaos.ts';
 import { gatewayError } from '../etcd/errors.ts';
 import { isGatewayPath, serveGateway } from '../etcd/gateway.ts';
+import { keepGoingIn } from '../http/keep-going.ts';
 import { skipBody } from '../http/upload.ts';
 import { serveMetrics } from '../metrics/metrics.ts';
 import { serveRest } from '../rest/serve.ts';
@@ -34,7 +35,7 @@ export function addEtcdRoutes(route: AddRoute, otherwise: ServeUnrouted): void {
     authenticated(etcdSurface, ({ request, env, site, ctx }, tenant) =>
       site.granted
         ? etcdSurface.denied(notGranted)
-        : serveMetrics(request, env, tenant, site, (work) => ctx?.waitUntil(work)),
+        : serveMetrics(request, env, tenant, site, keepGoingIn({ ctx })),
     ),
   );
 }

@@ -5,6 +5,7 @@ import { admit, type RequestContext, type Serve } from '../admission.ts';
 import { hasCrossRequestPromises, type RequestRuntime } from '../env.ts';
 import { gatewayError } from '../etcd/errors.ts';
 import { preflight } from '../etcd/headers.ts';
+import { keepGoingIn } from '../http/keep-going.ts';
 import type { NamedSite } from '../http/path.ts';
 import { isTracingEnabled } from '../request-trace.ts';
 import { problem } from '../routing/problems.ts';
@@ -38,8 +39,8 @@ export function internalError(error: unknown, { path }: NamedSite): Response {
 /**
  * Without an ExecutionContext, background work is never canceled and a request cannot be aborted.
  */
-export function runtimeOf({ ctx, options }: RequestContext): RequestRuntime {
-  const keepGoing = (work: Promise<unknown>) => ctx?.waitUntil(work);
+export function runtimeOf({ request, ctx, options }: RequestContext): RequestRuntime {
+  const keepGoing = keepGoingIn({ ctx, request });
   return {
     options,
     ctx: ctx as RequestRuntime['ctx'],

@@ -10,6 +10,7 @@ import { credentialsOf } from '../auth/credentials.ts';
 import { isAuthorized } from '../auth/gate.ts';
 import { tokenOf } from '../auth/token-format.ts';
 import { type Probe, serveHealth, serveLivez, serveReadyz, serveVersion } from '../health.ts';
+import { keepGoingIn } from '../http/keep-going.ts';
 import { selectorOf } from '../http/path.ts';
 import { serveOpenApi, serveTenantSchema } from '../openapi/serve.ts';
 import { catchRegistryError, etcdCalls, etcdSurface } from '../surfaces.ts';
@@ -27,7 +28,7 @@ export function addPublicRoutes(route: AddRoute): void {
         // Resolving the tenant again finds the group that has replaced a closed one.
         if (isDeleted(tenant)) return probe(incoming, false);
         const checking = checkForDeletion({ env, tenant }, selectorOf(site), response.status);
-        ctx?.waitUntil(checking);
+        keepGoingIn({ ctx })(checking);
         return response;
       };
       // This check is about the node, so it must not wait for the registry to find the caller's tenant.

@@ -2,6 +2,7 @@
  * The deployed bundle on workerd, under Cloudflare's conditions (platform.ts). The router and the members
  * run in separate isolates, each with 128 MB of memory, and neither can reach the network.
  */
+
 import { spawn } from 'node:child_process';
 import { on, once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -16,6 +17,7 @@ import { WebSocket } from 'ws';
 import { buildWorker, workerBuild } from '../../../scripts/build-worker.ts';
 import type { WorkerCode } from '../../../src/serving/workerd-config.ts';
 import { freePort } from '../../support/free-port.ts';
+import { checkTimers } from '../../support/stopped-timers.ts';
 import type { CallCounts, Conditions, ObjectRecord } from './platform.ts';
 
 /** The version that `quorate serve` runs has no `limits.memoryMb` (docs/decisions/overload.md). */
@@ -101,6 +103,7 @@ async function start(directory: string, options: DeploymentOptions): Promise<Dep
   onTestFinished(async ({ task }) => {
     await stop();
     if (task.result?.state === 'fail') console.error(`The log of workerd:\n${log.slice(-4_000)}`);
+    checkTimers(log);
   });
   const urls = await listening(child.stdio[3] as Readable);
   if (urls === null) throw new Error(`workerd did not start:\n${log}`);

@@ -12,6 +12,7 @@ import { connectAdmin } from '../../../src/client/entries/admin.ts';
 import { connect } from '../../../src/client/index.ts';
 import { releasedScript } from '../../support/released-worker.ts';
 import { testSeed } from '../../support/seed.ts';
+import { checkTimers } from '../../support/stopped-timers.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-kv-'));
 const token = 'sesame';
@@ -117,6 +118,7 @@ describe('the entry point KV', { tags: ['long'] }, () => {
 
   afterAll(async () => {
     await miniflare.dispose();
+    checkTimers(logs.join('\n'));
     rmSync(directory, { recursive: true });
   });
 
