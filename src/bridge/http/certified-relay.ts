@@ -109,7 +109,7 @@ export function relayCertified(
         .end(headOf(line, { ...headers, connection: 'close' }) + body, () => client.destroy());
     };
     if (clients.get(client)?.isExcess) return refuse();
-    const agent = agents.lasting;
+    const agent = agents('lasting');
     const { 'content-length': _, ...others } = endToEndHeaders(headersOf(from));
     const headers = { ...others, connection: 'upgrade', upgrade: from.headers.upgrade };
     if (hasBody(from)) throw new Error('a request with an Upgrade header cannot have a body');

@@ -130,11 +130,17 @@ function writeDirectly(socket: Socket, bytes: Buffer): number {
   }
 }
 
-type Agents = Readonly<Record<FileUse, Agent>>;
+type Agents = (use: FileUse) => Agent;
 /** The types of older Node.js versions lack this method. */
 type PoolingAgent = Agent & { keepSocketAlive(socket: unknown): unknown };
 
-/** Each use has its own connections, so that no watch takes over one from the reserve. */
+const idleSocketOf = ({ freeSockets }: Agent) =>
+  Object.values(freeSockets)[0]?.findLast(({ destroyed }) => !destroyed);
+
+/**
+ * A request takes any idle connection before it opens one. On a full node, those of other uses may belong to
+ * the reserve, so a watch gets none of them.
+ */
 export function agentsFor(service: ServiceAddress): Agents {
   const open = () => new ServiceSocket().setNoDelay().connect(addressOf(service));
   const agentFor = (use: FileUse) => {
@@ -145,7 +151,18 @@ export function agentsFor(service: ServiceAddress): Agents {
       agent.keepSocketAlive = (socket: unknown) => !service.files?.isFull && keep(socket);
     return agent;
   };
-  return { lasting: agentFor('lasting'), brief: agentFor('brief'), vital: agentFor('vital') };
+  const agents = {
+    lasting: agentFor('lasting'),
+    brief: agentFor('brief'),
+    vital: agentFor('vital'),
+  };
+  return (use) => {
+    if (use === 'lasting' && service.files?.isFull) return agents.lasting;
+    const ready = [agents[use], agents.lasting, agents.brief].find(idleSocketOf);
+    // A vital connection may date from a time when the node was full, so it is replaced instead.
+    if (!ready) idleSocketOf(agents.vital)?.destroy();
+    return ready ?? agents[use];
+  };
 }
 
 /** Returns the headers to send in place of a client's. */
@@ -232,7 +249,7 @@ export function forward(
   if (body === null && Number(length) > 0) return new Error('the request lacks its body');
   try {
     if (method === 'CONNECT') throw new Error('CONNECT is not supported');
-    const request = requestHttp1({ agent: agents[use], method, path, headers: all });
+    const request = requestHttp1({ agent: agents(use), method, path, headers: all });
     if (body === null) request.end();
     else if (!expectsContinue) body.pipe(request);
     else {

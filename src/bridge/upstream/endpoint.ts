@@ -15,6 +15,8 @@ import type { Target } from './types.ts';
  * indefinitely.
  */
 const connectionsMax = 256;
+/** A pool does not share its last idle connections, so that no probe queues behind other calls. */
+const unsharedConnections = 16;
 /** A probe times out after 2 s. It counts ticks, so that a stall of the bridge uses up only one. */
 const probeTicks = 8;
 const probeTickMs = 250;
@@ -41,9 +43,22 @@ export class Endpoint {
     this.probeAgent = this.newAgent(connectionsMax, 'vital');
   }
 
-  /** For renewals and releases, which may use the reserve of a target that is short of open files. */
-  get vitalAgent(): Agent {
-    return this.target.files ? this.probeAgent : this.agent;
+  /**
+   * Renewals and releases are vital, and may use the reserve of a target that is short of open files.
+   * Until then, the two pools share their idle connections.
+   */
+  agentFor(isVital: boolean): Agent {
+    const {
+      agent,
+      probeAgent,
+      target: { files },
+    } = this;
+    if (!files) return agent;
+    const [own, other] = isVital ? [probeAgent, agent] : [agent, probeAgent];
+    const [stats] = Object.values(other.stats);
+    return !files.isFull && stats && 'free' in stats && stats.free > unsharedConnections
+      ? other
+      : own;
   }
 
   /** Records the target's health. A null problem means that it is healthy. */

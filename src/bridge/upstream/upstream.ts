@@ -284,8 +284,8 @@ export class Upstream {
       bodyTimeout: idleTimeoutMs,
       ...(isVital && this.target.files?.isFull && { reset: true }),
     };
-    const agent = isVital ? endpoint.vitalAgent : endpoint.agent;
-    return exchange(isOpenEnded ? endpoint.openEndedAgent : agent, options, context);
+    const agent = isOpenEnded ? endpoint.openEndedAgent : endpoint.agentFor(isVital);
+    return exchange(agent, options, context);
   }
 
   /**
