@@ -11,7 +11,7 @@ import type { Started } from './start.ts';
 
 /** A longer rebuild continues after the node has reported that it is ready. */
 const rebuildWaitMs = 30_000;
-/** With a lower limit on open files, a few thousand clients can use them up. */
+/** With a lower limit on open files, a few thousand clients or tenants can use them up. */
 const lowFilesMax = 16_384;
 
 /** Returns the exit code. */
@@ -72,9 +72,13 @@ function announce(
   }
   if (metricsUrls.length > 0) console.log(`Metrics and health checks are at ${metricsUrls.join()}`);
   const filesMax = filesMaxOf(process.pid);
+  if (filesMax < lowFilesMax)
+    console.warn(
+      `Warning: this node may open only ${filesMax} files. It refuses clients near that limit, and a burst of tenants can make it exit. Raise the hard limit to at least ${lowFilesMax} with LimitNOFILE in a systemd unit, --ulimit nofile in Docker, or ulimit -n in a root shell`,
+    );
   if (http !== anyPort && httpUse !== 'bridgeOnly' && filesMax < lowFilesMax)
     console.warn(
-      `Warning: this node may open only ${filesMax} files, and exits if clients of the HTTP-only port ${service.url} use them up. Raise the limit, or put a proxy that limits connections in front of that port`,
+      `Warning: this node also exits if clients of the HTTP-only port ${service.url} use up its files. Raise the limit, or put a proxy that limits connections in front of that port`,
     );
   if (settings.backups && !env.BACKUP_EVERY)
     console.warn(

@@ -5,6 +5,8 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { GrpcCode } from '../../../src/api/errors.ts';
+import { freePort } from '../../support/free-port.ts';
+import { Program } from '../../support/program.ts';
 import { openSession, openSocket, rawCall } from '../../support/raw-grpc.ts';
 import { type ServedNode, serveNodes } from '../../support/served-nodes.ts';
 import { waits } from '../../support/waits.ts';
@@ -94,6 +96,14 @@ it('a full node refuses new clients, and serves health checks, renewals and conn
     return reply;
   }, waits.prompt);
   expect(code).toBe(0);
+});
+
+it('a node with only its shared port warns of a low limit', async () => {
+  const address = `127.0.0.1:${await freePort()}`;
+  const args = ['--listen-client-urls', `http://${address}`];
+  const program = Program.start('scripts/serve.ts', { ...limited, args });
+  onTestFinished(async () => void (await program.stop('SIGTERM')));
+  expect(await program.waitForOutput(/may open only 768 files(.*)\n/)).toContain('LimitNOFILE');
 });
 
 it('tenants whose databases do not fit are refused, and the node stays healthy', async () => {
