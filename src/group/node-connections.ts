@@ -11,7 +11,13 @@ import {
   slotsHere,
 } from '../api/cluster/node-list.ts';
 import { isSilent, NotSent, otherNode, pingTimeoutMs, probeNode } from '../api/cluster/nodes.ts';
-import { filesPerConnection, NoFiles, spareFiles, spareShare } from '../api/cluster/spare-files.ts';
+import {
+  filesPerConnection,
+  NoFiles,
+  reportedFilesMax,
+  spareFiles,
+  spareShare,
+} from '../api/cluster/spare-files.ts';
 import { configOf } from '../api/config.ts';
 import { perIsolate } from '../api/isolate.ts';
 import type { TenantId } from '../api/member.ts';
@@ -30,17 +36,36 @@ const pollMaxMs = 100;
 class NodeConnections {
   private readonly node: number;
   private readonly calls = new InFlightCounter(countedAfterMs);
-  private readonly watches = new InFlightCounter(countedAfterMs);
+  private watches = new InFlightCounter(countedAfterMs);
+  /** The result of `counts` when the last watch was opened. */
+  private countsAtWatch: readonly number[] = [];
 
   constructor(node: number) {
     this.node = node;
   }
 
   hasSpare(env: GroupEnv): boolean {
+    const counts = this.counts();
+    const isNewer = (files: number, at: number) =>
+      files > reportedFilesMax || files !== this.countsAtWatch[at];
+    if (this.watches.count(steadyMs()) > 0 && counts.every(isNewer))
+      this.watches = new InFlightCounter(countedAfterMs);
+    const calls = this.calls.count(steadyMs());
+    const needed = (calls + this.watches.count(steadyMs()) + 1) * filesPerConnection;
+    // Only a response brings a newer count, so one connection at a time may exceed the share.
+    const share = calls === 0 && this.reportAgeMs > pollMaxMs ? 1 : spareShare / peersIn(env);
+    return needed <= Math.min(...counts) * share;
+  }
+
+  private get reportAgeMs(): number {
+    const report = spareFiles().reports.get(this.node);
+    return report ? steadyMs() - report.atMs : 0;
+  }
+
+  /** The spare files of this node, and of the other one. */
+  private counts(): number[] {
     const { own, reports } = spareFiles();
-    const files = Math.min(own, reports.get(this.node)?.files ?? own);
-    const uncounted = this.calls.count(steadyMs()) + this.watches.count(steadyMs());
-    return (uncounted + 1) * filesPerConnection * peersIn(env) <= files * spareShare;
+    return [own, reports.get(this.node)?.files ?? own];
   }
 
   /** A call waits for room about as long as it may wait for a ping. A watch gets none of the reserve. */
@@ -58,7 +83,10 @@ class NodeConnections {
     const end = this.calls.begin(steadyMs());
     try {
       const response = await call();
-      if (isWatch) this.watches.begin(steadyMs());
+      if (isWatch) {
+        this.watches.begin(steadyMs());
+        this.countsAtWatch = this.counts();
+      }
       return response;
     } finally {
       end();
@@ -77,10 +105,8 @@ class NodeConnections {
   }
 
   private hasRoom(env: GroupEnv): boolean {
-    const nowMs = steadyMs();
-    if (this.calls.count(nowMs) * peersIn(env) < reservedCalls) return true;
-    const reportedMs = spareFiles().reports.get(this.node)?.atMs ?? nowMs;
-    return nowMs - reportedMs < countedAfterMs && this.hasSpare(env);
+    if (this.calls.count(steadyMs()) * peersIn(env) < reservedCalls) return true;
+    return this.reportAgeMs < countedAfterMs && this.hasSpare(env);
   }
 }
 
@@ -115,7 +141,20 @@ export function limitedStub(
 /** If a watch at the leader would lack files, returns the slot of the member on this node, which needs none. */
 export function localWatchSlot(env: GroupEnv, tenant: TenantId): number | null {
   const { hint } = groupOf(tenant);
-  if (!hint || (connectionsTo(env, tenant, hint.slot)?.hasSpare(env) ?? true)) return null;
+  if (!hint || !lacksWatchFiles(env, tenant)) return null;
   const [slot = null] = slotsHere(env, tenant, hint.slots);
   return slot && (hint.slots.length === 0 || hint.slots.includes(slot)) ? slot : null;
+}
+
+/** Whether a watch at the leader would lack files. */
+export function lacksWatchFiles(env: GroupEnv, tenant: TenantId): boolean {
+  const { hint } = groupOf(tenant);
+  return hint !== null && connectionsTo(env, tenant, hint.slot)?.hasSpare(env) === false;
+}
+
+/** Waits as long as a call would. The watch's next search for the leader then brings a new count. */
+export async function waitForWatchFiles(env: GroupEnv, tenant: TenantId): Promise<void> {
+  const untilMs = steadyMs() + pingTimeoutMs;
+  while (lacksWatchFiles(env, tenant) && steadyMs() < untilMs)
+    await sleep(jitteredBackoffMs(0, pollMaxMs));
 }

@@ -117,6 +117,7 @@ export class MemberConnection implements Connection {
   /** Ticks since a near member failed, or null once the connection is healthy again. */
   private strandedTicks: number | null = null;
   private socket: PingedSocket | null = null;
+  private chosenFor: OpenedSocket['chosenFor'];
   private isOpening = false;
   private isClosed = false;
   /**
@@ -147,7 +148,8 @@ export class MemberConnection implements Connection {
   /** False at a former leader, where a watch from "now" could start before an acknowledged write. */
   get suitsNewWatches(): boolean {
     const member = this.socket?.member;
-    return !member || member.isNear || member.slot === groupOf(this.options.tenant).hint?.slot;
+    if (!member || this.chosenFor) return true;
+    return member.slot === groupOf(this.options.tenant).hint?.slot;
   }
 
   open(): void {
@@ -173,7 +175,7 @@ export class MemberConnection implements Connection {
     }
     // These must not see an older state than the client has seen at the leader.
     const linearizable =
-      (request.case === 'create' || request.case === 'progress') && this.mayLag(socket);
+      (request.case === 'create' || request.case === 'progress') && this.mayLag();
     socket.send(encodeAsk(request, stream, linearizable));
   }
 
@@ -204,9 +206,12 @@ export class MemberConnection implements Connection {
   }
 
   /** The member that replaces a near one may be cut off from the leader by the same partition. */
-  private mayLag({ member }: PingedSocket): boolean {
+  private mayLag(): boolean {
     const { tenant, preferNearest = false } = this.options;
-    return member.isNear || (preferNearest && groupOf(tenant).layout?.hasReplicas === true);
+    return (
+      this.chosenFor !== undefined ||
+      (preferNearest && groupOf(tenant).layout?.hasReplicas === true)
+    );
   }
 
   private closeSocket(): void {
@@ -267,9 +272,8 @@ export class MemberConnection implements Connection {
     const slot = nearest ?? localWatchSlot(env, tenant);
     if (slot === null) return null;
     return openSocketAt(env, tenant, slot, nearOpenWithinMs).then((opened) => {
-      if (opened) this.group.member(slot).isNear = true;
-      else avoidMember(tenant, slot);
-      return opened;
+      if (!opened) avoidMember(tenant, slot);
+      return opened && { ...opened, chosenFor: nearest === null ? 'files' : 'distance' };
     });
   }
 
@@ -283,7 +287,7 @@ export class MemberConnection implements Connection {
       closed: () => {
         const ageMs = steadyMs() - socket.openedMs;
         this.quickLosses = ageMs < quickLossMs ? this.quickLosses + 1 : 0;
-        if (socket.member.isNear && ageMs < nearTrialMs) this.moveFrom(socket.member);
+        if (this.chosenFor && ageMs < nearTrialMs) this.moveFrom(socket.member);
         else this.handleDisconnect();
       },
     });
@@ -293,7 +297,8 @@ export class MemberConnection implements Connection {
       return;
     }
     // A search may end at a replica too, if that replica relays to the leader.
-    socket.member.isNear ||= isReplicaSlot(opened.slot);
+    this.chosenFor = isReplicaSlot(opened.slot) ? 'distance' : opened.chosenFor;
+    socket.member.isNear ||= this.chosenFor !== undefined;
     this.socket = socket;
     this.socketMinorityTicks = 0;
     this.listener.opened();
@@ -324,7 +329,7 @@ export class MemberConnection implements Connection {
     this.handleDisconnect();
     this.probes.close();
     await sleep(parkMs);
-    this.attachSocket(next);
+    this.attachSocket({ ...next, chosenFor: this.chosenFor });
     this.send(cancel);
   }
 
@@ -382,7 +387,7 @@ export class MemberConnection implements Connection {
 
   /** Without the voters' positions, nobody would notice that a near member misses a revocation. */
   private isUnverified(member: MemberView): boolean {
-    const isMinority = member.isNear && !this.group.isMajorityResponsive(member);
+    const isMinority = this.chosenFor === 'distance' && !this.group.isMajorityResponsive(member);
     this.socketMinorityTicks = isMinority ? this.socketMinorityTicks + 1 : 0;
     return this.socketMinorityTicks >= nearMinorityTicksMax;
   }
@@ -391,7 +396,7 @@ export class MemberConnection implements Connection {
     const best = this.group.best(member);
     const slots = best ? new Set([best.position.leader, best.slot]) : [];
     this.replacements = [...slots].filter((slot) => slot !== 0 && slot !== member.slot);
-    if (member.isNear) {
+    if (this.chosenFor === 'distance') {
       avoidMember(this.options.tenant, member.slot);
       this.strandedTicks ??= 0;
     }

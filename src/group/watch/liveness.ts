@@ -30,7 +30,7 @@ export class MemberView {
   position: MemberPosition | null = null;
   /** A position that another member has reported and this one has not. */
   lacks: { readonly position: MemberPosition; readonly sinceMs: number } | null = null;
-  /** The member serves watches because it is near the router, whether or not it leads. */
+  /** A watch has preferred this member to the leader. That changes only how its lag is measured. */
   isNear = false;
   reportedMs = never;
   /**

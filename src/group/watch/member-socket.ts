@@ -11,6 +11,7 @@ import { anonymous } from '../credentials.ts';
 import { startDeadline, withTimeout } from '../deadline.ts';
 import type { GroupEnv } from '../env.ts';
 import { groupOf, unresponsiveAfterMs } from '../group.ts';
+import { lacksWatchFiles, waitForWatchFiles } from '../node-connections.ts';
 import { memberStub } from '../post.ts';
 import { sendToGroup } from '../send.ts';
 
@@ -21,6 +22,8 @@ const firstSlot = 1;
 export interface OpenedSocket {
   readonly socket: WebSocket;
   readonly slot: number;
+  /** Why the member was preferred to the leader: it is the nearest, or a connection to the leader lacks open files. */
+  readonly chosenFor?: 'distance' | 'files' | undefined;
 }
 
 /**
@@ -41,8 +44,12 @@ export async function openMemberSocket(
   if (findLeaderFirst || hint === null || hint.suspect) {
     const slots = await findLeaderSlots(env, tenant);
     // A new isolate may only now have learned that the tenant has replicas.
-    return (nearest ? null : await openNearest()) ?? openFirst(env, tenant, slots);
+    const learned = nearest ? null : await openNearest();
+    if (learned) return learned;
+    if (lacksWatchFiles(env, tenant)) await waitForWatchFiles(env, tenant);
+    return openFirst(env, tenant, slots);
   }
+  if (lacksWatchFiles(env, tenant)) await waitForWatchFiles(env, tenant);
   const opening = openSocketAt(env, tenant, hint.slot, openWithinMs);
   // Another isolate may have replaced this leader long ago. If it is only busy, the search confirms
   // it.

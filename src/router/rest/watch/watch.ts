@@ -4,8 +4,10 @@
  * seen and resumes after it.
  */
 
+import { NoFiles } from '../../../api/cluster/spare-files.ts';
 import { oldDateProblem } from '../../../api/config.ts';
 import { confirmedError } from '../../../control/tenants/refusal.ts';
+import { lacksWatchFiles } from '../../../group/node-connections.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import { prefers } from '../../http/accept.ts';
@@ -64,7 +66,7 @@ async function begin(
     if (message === null) {
       clearTimeout(timer);
       const { setupAdvice } = session;
-      return setupAdvice ? problem('misconfigured', setupAdvice) : unavailable(request);
+      return setupAdvice ? problem('misconfigured', setupAdvice) : unavailable(call);
     }
     if (message.type === 'located') {
       clearTimeout(timer);
@@ -78,7 +80,7 @@ async function begin(
     if (message.type === 'denied') {
       clearTimeout(timer);
       session.close();
-      if ((await confirmedError(call, message.error)) === 'NoLeader') return unavailable(request);
+      if ((await confirmedError(call, message.error)) === 'NoLeader') return unavailable(call);
       return storeRefusal(message.error, false, '').toResponse();
     }
     // A watch that begins in the past has its history to read first.
@@ -90,11 +92,14 @@ async function begin(
  * An EventSource stops reconnecting after an error status, so one that is reconnecting gets an
  * empty stream instead.
  */
-function unavailable(request: Request): Response {
+function unavailable({ request, env, tenant }: Call): Response {
   const isEventSource =
     request.headers.has('last-event-id') &&
     prefers(request, 'text/event-stream', 'application/x-ndjson');
-  if (!isEventSource) return problem('not-ready', 'no member is available to serve watches');
+  if (!isEventSource)
+    return lacksWatchFiles(env, tenant)
+      ? problem('overloaded', new NoFiles().message)
+      : problem('not-ready', 'no member is available to serve watches');
   const headers = { 'content-type': eventFormat.contentType, 'cache-control': 'no-store' };
   return new Response(eventFormat.opening, { headers });
 }
