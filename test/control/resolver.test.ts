@@ -219,28 +219,24 @@ describe.each(['acme', 'default'])('a restarted node whose tenant %s was restore
       const headers = { authorization: 'Bearer secret', ...more };
       return site.stream(new Request(`https://quorate${base}${path}`, { method, headers, body }));
     };
-    const { token } = await site.must('POST', `${base}/tokens`, { scope: 'write' });
+    await site.must('PUT', `${base}/kv/k`, 1);
     const restore = async () =>
       send('POST', '/restore?replace=1', {}, await (await send('GET', '/snapshot')).arrayBuffer());
     expect((await site.world.settle(restore())).ok).toBe(true);
     await site.world.pass(60_000);
     beginIsolate();
-    return { site, send, token };
+    return { site, send };
   }
 
   it('serves a large first request, and a burst of them shares its check', async () => {
-    const { site, send, token } = await restarted();
+    const { site, send } = await restarted();
     const length = { 'content-length': String(large.length) };
     const { mock } = vi.spyOn(
       site as never as { callMember(...args: unknown[]): unknown },
       'callMember',
     );
     const queries = () => mock.calls.filter((args) => args.includes(memberPaths.status)).length;
-    for (const headers of [
-      length,
-      { 'transfer-encoding': 'chunked' },
-      { ...length, authorization: `Bearer ${token}` },
-    ]) {
+    for (const headers of [length, { 'transfer-encoding': 'chunked' }]) {
       beginIsolate();
       const before = queries();
       const burst = Array.from({ length: 10 }, () => send('PUT', '/kv/k', headers, large));

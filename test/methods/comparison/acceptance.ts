@@ -5,12 +5,15 @@ export interface Accepted {
   readonly releases: readonly string[];
   /** A scenario, with alternatives separated by `|`. A condition that it omits may have any value. */
   readonly when: string;
+  /** Further conditions, if the first alternatives alone do not show the symptom. */
+  readonly example?: string;
   readonly symptom: RegExp;
   readonly reason: string;
 }
 
 /** The first alternatives must show the symptom, so that even a partial run notices an outdated entry. */
-export const exampleOf = ({ when }: Accepted) => parseScenario(when.replace(/\|[^,]*/g, ''));
+export const exampleOf = ({ when, example }: Accepted) =>
+  parseScenario(when.replace(/\|[^,]*/g, '') + (example ? `,${example}` : ''));
 
 export function accepts(entry: Accepted, scenario: Scenario, symptom: string): boolean {
   const matches = (part: string) => {

@@ -1,4 +1,50 @@
 /** The differences from a release that are deliberate. README.md explains the fields. */
 import type { Accepted } from './acceptance.ts';
 
-export const accepted: readonly Accepted[] = [];
+export const accepted: readonly Accepted[] = [
+  {
+    releases: ['0.7.0', '0.8.0'],
+    when: 'better-auth,credential=api-tokens|jwt-users,fault=lost-response|lost-reply|delay|stall|stalled-body|502,step=3',
+    symptom: /^\[null,(.*) became \["0",\1$/,
+    reason: 'The release repeats getAndDelete as another caller, and loses the value.',
+  },
+  {
+    releases: ['0.7.0'],
+    when: 'update,rival=yes,timeout=call-2s',
+    example: 'size=large,link=slow',
+    symptom: /^no-answer \(\S+\) became precondition-failed \(not-applied\)$/,
+    reason: 'After a conflict, update starts no write that is likely to run out of time.',
+  },
+  {
+    releases: ['0.8.0'],
+    when: 'update,rival=yes,timeout=call-2s,past=restored|name-reused,headers=dropped',
+    example: 'size=large,link=slow',
+    symptom: /^no-answer \(\S+\) became precondition-failed \(not-applied\)$/,
+    reason: 'The first write has the right tenant ID, so update learns of the conflict in time.',
+  },
+  {
+    releases: ['0.7.0'],
+    when: 'watch,fault=404|302,lasts=always',
+    symptom: /^not-quorate \(not-applied\) became a hang$/,
+    reason: 'Since 0.8.0, a watch outlasts a gateway that refuses every request.',
+  },
+  {
+    releases: ['0.7.0'],
+    when: 'unstorage-writes,fault=404|302,step=2,lasts=once',
+    symptom: /^\[\] became \["update a","update d","remove b","remove c"\]$/,
+    reason: "Since 0.8.0, a gateway's error page does not end the driver's watch.",
+  },
+  {
+    releases: ['0.7.0'],
+    when: 'elect,fault=404|302,lasts=always|route',
+    symptom: /^not-quorate \(\S+\) became a hang$/,
+    reason: "Since 0.8.0, a candidate outlasts a gateway's error page.",
+  },
+  {
+    releases: ['0.7.0'],
+    when: 'lock|lock-wait|lock-handle,rival=yes,fault=404|302,lasts=always',
+    example: 'step=3',
+    symptom: /^not-quorate \(\S+\) became (a hang|lock-held \(not-applied\))$/,
+    reason: "Since 0.8.0, a queued waiter outlasts a gateway's error page until its `wait` ends.",
+  },
+];

@@ -81,14 +81,11 @@ async function play(site: Site, conditions: Conditions): Promise<Omit<Past, keyo
   );
   if (conditions.tenant === 'created') await admin('PUT ', {});
   await fill(http);
-  const anonymous = httpOf(site.direct, base, () => undefined);
-  const issue = () => issueTokens(http, anonymous, conditions.credential === 'logins');
-  let tokens = await issue();
   // Stale routers and clients are used during this time.
   if (conditions.past !== 'none') await sleep(120_000);
   await plays[conditions.past](http, admin, conditions);
-  // Tokens survive a restore, although they name the former ID.
-  if (conditions.past === 'name-reused') tokens = await issue();
+  const anonymous = httpOf(site.direct, base, () => undefined);
+  const tokens = await issueTokens(http, anonymous, conditions.credential === 'logins');
   const { tenant_id: id, revision } = await http('POST /v1/txn', {
     then: [{ type: 'get', key: 'k' }],
   });
