@@ -3,8 +3,8 @@
  * stream would take one of them from all other calls. So the watches share a WebSocket (socket.ts), and use
  * streams only while it cannot be opened.
  *
- * A socket has the rights of the token that opened it. If a new watch finds a token with other rights, all
- * watches move to a new socket.
+ * A socket has the rights of the token or cookie that opened it. If a new watch finds a token with other rights, all
+ * watches move to a new socket. They also move if it finds no token, because a script cannot tell whether a cookie has changed.
  */
 import type { Calls } from './calls.ts';
 import { pageLocation } from './failures.ts';
@@ -26,8 +26,6 @@ export function pageOf(calls: Calls): Page | undefined {
 }
 
 export class Page {
-  /** How often a working socket was closed for a token with other rights. */
-  moves = 0;
   private readonly calls: Calls;
   private socket: SharedSocket | null = null;
   private rights: string | undefined;
@@ -51,7 +49,8 @@ export class Page {
   }
 
   /** Returns null if no socket can be opened. Concurrent callers share an attempt. */
-  async connect(): Promise<SharedSocket | null> {
+  async connect(isMoving = false): Promise<SharedSocket | null> {
+    if (isMoving && this.socket?.isUsable) return this.socket;
     // That attempt may have got its token before this watch began.
     if ((await this.attempt) === null) return null;
     if (this.needsToken || !this.socket?.isUsable)
@@ -94,15 +93,20 @@ export class Page {
     try {
       const token = await calls.token(calls.begin({}));
       const rights = rightsOf(token);
-      if (!this.socket?.isUsable || rights !== this.rights) {
-        // The watches of a deleted tenant still have to receive their errors.
-        if (this.socket?.isUsable) {
-          this.moves += 1;
-          this.socket.close();
+      // The watches of a deleted tenant stay on their socket, to receive their errors.
+      const previous = this.socket?.isUsable ? this.socket : null;
+      if (!previous || !token || rights !== this.rights) {
+        // The previous token's rights end even if the handshake fails.
+        if (rights !== this.rights) {
+          previous?.release();
+          previous?.close();
         }
+        // A quiet watch would otherwise resume from an old revision, which may have been compacted.
+        if (previous?.isUsable) previous.send({ op: 'progress' });
         const socket = await openSocket(calls, token);
         [this.socket, this.rights, this.retries] = [socket, rights, 0];
         calls.hasWorked = true;
+        if (previous?.isUsable) previous.release();
         this.interruptStreams();
       }
       return this.socket;

@@ -33,8 +33,11 @@ interface SocketMessage {
 }
 
 export interface SharedSocket {
-  /** False once the socket has closed, or its tenant is gone. */
+  /** False once the socket has closed or been released, or its tenant is gone. */
   isUsable: boolean;
+  isReleased: boolean;
+  /** Makes the watches move to the next socket. This one closes when the last has left. */
+  readonly release: () => void;
   readonly send: (message: object) => void;
   readonly close: () => void;
   /**
@@ -82,7 +85,12 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
       for (const listener of watches.values()) listener(null, 0);
       reject(connectionLost());
     };
-    const shared = { isUsable: true, send, close, watches };
+    const release = () => {
+      [shared.isUsable, shared.isReleased] = [false, true];
+      if (watches.size === 0) close();
+      for (const listener of watches.values()) listener({ op: 'progress' }, 0);
+    };
+    const shared = { isUsable: true, isReleased: false, release, send, close, watches };
     // A socket from before a change of the network may never report that it is broken.
     const unsubscribe = onOnline(close);
     const ping = () => {
@@ -107,19 +115,23 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
   });
 }
 
-/** `from` is the first revision to report. */
+/** `from` is the first revision to report. Returns if the watch should move to the next socket. */
 export async function* socketMessages(
-  { send, watches }: SharedSocket,
+  socket: SharedSocket,
   { signal: _, from: __, previous, ...request }: Range & WatchOptions,
   from: number | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<Message, void, undefined> {
+  const { send, watches } = socket;
   const id = ++lastId;
   const queue: [SocketMessage | null, number][] = [];
   let bufferedChars = 0;
+  /** A watch can resume elsewhere only once it knows its store and its first revision. */
+  let canMove = false;
   let wake = () => {};
   const cancel = () => {
     if (watches.delete(id)) send({ op: 'cancel', id });
+    if (socket.isReleased && watches.size === 0) socket.close();
     queue.push([null, 0]);
     wake();
   };
@@ -130,7 +142,8 @@ export async function* socketMessages(
       watches.delete(id);
     queue.push([message, size]);
     bufferedChars += size;
-    if (bufferedChars > bufferedCharsMax) cancel();
+    canMove ||= message?.op === 'created';
+    if (bufferedChars > bufferedCharsMax || (canMove && socket.isReleased)) cancel();
     wake();
   });
   send(wirePart({ op: 'watch', id, from, prev: previous, ...request }));
@@ -147,6 +160,7 @@ export async function* socketMessages(
       }
       const [message, size] = next;
       bufferedChars -= size;
+      if (!message && socket.isReleased) return;
       if (!message || message.op === 'canceled') throw connectionLost();
       const { op, revision = null, code = '', detail = '' } = message;
       if (op === 'error') throw new QuorateError({ code, message: `${code}: ${detail}` });

@@ -14,7 +14,7 @@ import { historyReplaced, SameTenant } from './same-tenant.ts';
 import { watchedTenant } from './session.ts';
 import { refuseReplaced } from './session-reads.ts';
 import { matchesShape } from './shape.ts';
-import { socketMessages } from './socket.ts';
+import { type SharedSocket, socketMessages } from './socket.ts';
 import { connectionLost, openStream } from './stream.ts';
 import { backoffMs, cancellable, childOf, nowMs } from './time.ts';
 
@@ -83,24 +83,26 @@ async function* changes(
   const route = new RouteCheck();
   const page = pageOf(calls);
   page?.checkToken();
+  /** The watch is changing from a working socket to the next one, which its caller does not notice. */
+  let isMoving = false;
   for (let failures = 0, attempts = 0; !signal.aborted; attempts++) {
     const controller = childOf(signal);
     /** The node that serves the watch, once it is open. */
     let base = '';
     let openedMs = Infinity;
-    const moves = page?.moves;
     try {
       // After a rollback, a watch from its old revision would silently miss every change below it.
       const options = { signal: controller.signal, timeout: '5s' } as const;
-      if (attempts > 0 && known > 0)
+      if (attempts > 0 && known > 0 && !isMoving)
         await refuseReplaced(calls, request, known, { options, single: true });
-      const socket = page && (await within({ signal, [deadline]: Infinity }, page.connect()));
+      const socket: SharedSocket | null | undefined =
+        page && (await within({ signal, [deadline]: Infinity }, page.connect(isMoving)));
       if (!socket) page?.addStream(() => controller.abort(interrupted), controller.signal);
       const messages = socket
         ? socketMessages(socket, request, from, controller.signal)
         : await openStream(calls, request, from, controller, hooks.prefer);
       [base, openedMs, route.hasOpened] = [calls.base, nowMs(), true];
-      emit({ type: 'watch', state: 'open', revision: last });
+      if (!isMoving) emit({ type: 'watch', state: 'open', revision: last });
       // One check of the session's tenant covers all events of this connection.
       let sessionTenant: string | undefined = watchedTenant;
       for await (const { id, event, data, clusterId } of messages) {
@@ -109,12 +111,10 @@ async function* changes(
         if (isReplaced && socket) await openStream(calls, request, from, controller);
         if (isReplaced) throw historyReplaced();
         if (/^(compacted|too-large|denied)$/.test(event)) {
-          const failure = cancellationOf(event, Object(data));
-          const retryable =
-            failure.code === 'too-stale' || (mayHaveNewToken && tokenCodes.test(failure.code));
+          const failure = cancellationOf(event, Object(data), mayHaveNewToken);
           mayHaveNewToken = false;
           page?.checkToken();
-          throw new QuorateError({ ...failure, retryable });
+          throw new QuorateError(failure);
         }
         hooks.seen?.();
         mayHaveNewToken = typeof calls.settings.token === 'function';
@@ -130,8 +130,12 @@ async function* changes(
           from = last + 1;
         }
       }
-      throw connectionLost();
+      isMoving = !!socket?.isReleased;
+      if (!isMoving) throw connectionLost();
+      failures = 0;
+      continue;
     } catch (error) {
+      isMoving = false;
       if (signal.aborted) return;
       if (controller.signal.reason === interrupted) continue;
       // An attempt that timed out has aborted its own controller.
@@ -140,9 +144,7 @@ async function* changes(
       markFailed(base);
       hooks.lost?.(error);
       emit({ type: 'watch', state: 'lost', revision: last, error });
-      // A move to another socket is no reason to wait longer. A refusal is, although it can cause a move.
-      const hasMoved = base && error.code === 'unreachable' && page?.moves !== moves;
-      failures = hasMoved || nowMs() - openedMs >= healthyAfterMs ? 1 : failures + 1;
+      failures = nowMs() - openedMs >= healthyAfterMs ? 1 : failures + 1;
       await route.failed(calls, error, request, signal);
     } finally {
       controller.abort();
@@ -181,7 +183,11 @@ function eventOf(wire: WireEvent): WatchEvent {
   return Object.defineProperty(event, 'toJSON', { value: () => wire });
 }
 
-function cancellationOf(event: string, details: Record<string, unknown>): Failure {
+function cancellationOf(
+  event: string,
+  details: Record<string, unknown>,
+  mayHaveNewToken: boolean,
+): Failure {
   const code = event === 'denied' ? String(details.code) : event;
   const gap =
     event === 'compacted'
@@ -191,5 +197,6 @@ function cancellationOf(event: string, details: Record<string, unknown>): Failur
     event === 'denied'
       ? `the ${tokenCodes.test(code) ? 'token' : 'watch'} can no longer read these keys`
       : `${gap}; list the keys again, then watch from the next revision`;
-  return { code, message: `${code}: ${reason}`, details };
+  const retryable = code === 'too-stale' || (mayHaveNewToken && tokenCodes.test(code));
+  return { code, message: `${code}: ${reason}`, details, retryable };
 }

@@ -1,6 +1,6 @@
 // @module-tag long
 /** The client's watches in a real browser, where they share a WebSocket. */
-import { createServer, request as forward } from 'node:http';
+import { createServer, request as forward, type IncomingMessage } from 'node:http';
 import { type AddressInfo, connect as dial, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { buildSync } from 'esbuild';
@@ -25,6 +25,12 @@ async function api(method: string, path: string, body?: object) {
   return JSON.parse(text || '{}') as { id: string; token: string };
 }
 
+/** The cookie `session` holds an API token, which also selects the tenant. */
+function applyCookie({ headers }: IncomingMessage): void {
+  const token = /session=(.+)/.exec(headers.cookie ?? '')?.[1];
+  if (token) headers.authorization = `Bearer ${token}`;
+}
+
 /** An HTTP/1.1 proxy. Like an application's gateway, it exchanges the JWTs of these tests for the secret. */
 async function startProxy() {
   const sockets: Socket[] = [];
@@ -32,6 +38,7 @@ async function startProxy() {
     if (request.url === '/')
       return void response.writeHead(200, { 'content-type': 'text/html' }).end();
     if (proxy.isDown) return void response.writeHead(502).end();
+    applyCookie(request);
     const isJwt = request.headers.authorization?.startsWith('Bearer jwt.');
     const options = {
       method: request.method,
@@ -49,6 +56,7 @@ async function startProxy() {
     near.on('error', () => {});
     if (++proxy.handshakes <= proxy.failedHandshakes)
       return void near.end('HTTP/1.1 502 Bad Gateway\r\n\r\n');
+    applyCookie(request);
     const { port, hostname } = new URL(server.url);
     const far = dial(Number(port), hostname).on('error', () => near.destroy());
     const lines = Object.entries(request.headers).map((header) => header.join(': '));
@@ -131,6 +139,30 @@ describe.skipIf(isBrowserMissing)('a page', () => {
       await page.evaluate(`token = () => '${second.token}'; watch('a'); watch('b')`);
       await db.put('c', 1);
       await expectSeen('permission-denied', ['c'], 'permission-denied', ['b']);
+    }));
+
+  it('watches as the user of its current cookie', () =>
+    inPage(async ({ page, proxy, db, tenant, expectSeen }) => {
+      const signIn = ({ token }: { token: string }, keys: string) =>
+        page.evaluate(`document.cookie = 'session=${token}'; [...'${keys}'].forEach(watch)`);
+      await page.evaluate(
+        'void (db = quorate.connect(location.origin, { onEvent: (event) => events.push(event) }))',
+      );
+      await signIn(await issue(tenant, 'a', 'c'), 'ac');
+      await expectSeen(['a'], []);
+      await signIn(await issue(tenant, 'b', 'c'), 'ab');
+      await db.put('c', 1);
+      const denied = 'permission-denied';
+      await expectSeen(denied, ['c'], denied, ['b']);
+
+      const other = `${tenant}-other`;
+      await api('PUT', `/admin/tenants/${other}`, {});
+      for (const key of 'aabcbc') await api('PUT', `/t/${other}/v1/kv/${key}`, {});
+      await signIn(await issue(other, 'a', 'b', 'c'), 'a');
+      await expectSeen(denied, 'history-replaced', denied, 'history-replaced', ['a', 'a']);
+      expect(await page.evaluate('seen.flatMap(({ keys }) => keys).join("")')).toBe('acbaa');
+      expect(await page.evaluate(`events.filter(({ state }) => state === 'lost')`)).toEqual([]);
+      expect(proxy.handshakes).toBe(3);
     }));
 
   it('keeps a watch when its token is replaced and revoked', () =>
