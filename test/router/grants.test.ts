@@ -304,3 +304,29 @@ test('a malformed grant is refused', () => {
     ])
       expect(() => grantOf(outer, grant), JSON.stringify(grant)).toThrow('invalid grant');
 });
+
+test.each([
+  ['grant', 'read', 'second'],
+  ['token', 'read', 'second'],
+  ['grant', 'write', 'first'],
+  ['token', 'write', 'first'],
+])(
+  'only a writer stores the response to a read: a %s with the scope %s',
+  async (kind, scope, repeated) => {
+    const { site, caller } = await deploy();
+    const { token } = await site.must('POST', '/t/acme/v1/tokens', { scope });
+    const send =
+      kind === 'grant' ? caller({}, { scope }) : caller({ authorization: `Bearer ${token}` });
+    const readAfter = async (value: string) => {
+      await put(site, 'acme', value);
+      return send('POST', '/v1/txn', '{"then":[{"type":"get","key":"a"}]}', {
+        'idempotency-key': 'k',
+      });
+    };
+    await readAfter('first');
+    expect(await readAfter('second')).toEqual({
+      status: 200,
+      text: expect.stringContaining(repeated),
+    });
+  },
+);

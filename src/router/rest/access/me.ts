@@ -27,10 +27,7 @@ const scopeNames = {
  * users should confirm large changes.
  */
 export async function whoAmI(call: Call, production: boolean): Promise<Response> {
-  const query = { case: 'rights', value: {} } as const;
-  const prepared = prepareRead({ case: 'authQuery', value: { query } });
-  const data = await sendRequest(call, prepared, CallerRightsSchema);
-  const { message, headers } = data;
+  const { message, headers } = await readRights(call);
   const { who, scope, arranges, read, write, expiresMs } = message;
   const isOperator = arranges && !isCustomer(call.credentials);
   const expiry =
@@ -48,6 +45,30 @@ export async function whoAmI(call: Call, production: boolean): Promise<Response>
     ...(production && { production: await isProduction(call, tenant) }),
   };
   return json(me, headers);
+}
+
+function readRights(call: Call) {
+  const query = { case: 'rights', value: {} } as const;
+  return sendRequest(
+    call,
+    prepareRead({ case: 'authQuery', value: { query } }),
+    CallerRightsSchema,
+  );
+}
+
+/** Only the tenant knows an API token's scope, which never changes. */
+const tokenScopes = new WeakMap<object, TokenScope>();
+
+/** Whether the caller has a grant, JWT or API token that cannot write. Throws Refusal. */
+export async function hasReadScope(call: Call): Promise<boolean> {
+  const { apiToken } = call.credentials;
+  if (!apiToken) return false;
+  const scope =
+    apiToken.identity?.scope ??
+    tokenScopes.get(apiToken) ??
+    (await readRights({ ...call, isFollowUp: true })).message.scope;
+  tokenScopes.set(apiToken, scope);
+  return scope < TokenScope.WRITE;
 }
 
 /**

@@ -1,6 +1,6 @@
 /** POST /v1/txn: turns plain JSON into the same command as a transaction of etcd. */
 import { create } from '@bufbuild/protobuf';
-import { checkNewTxn } from '../../../api/etcd/checks.ts';
+import { checkNewTxn, isReadOnlyTxn } from '../../../api/etcd/checks.ts';
 import {
   type Counter,
   type Increments,
@@ -29,6 +29,7 @@ import {
 } from '../../routing/call.ts';
 import { type ProblemCode, Refusal } from '../../routing/problems.ts';
 import { compareOf, deleteOp, putOp, readOp } from '../../txn-parts.ts';
+import { hasReadScope } from '../access/me.ts';
 import { sendWrite } from './fence.ts';
 import { counterResult, incrementOf, sendIncrements } from './increment.ts';
 import { type Interval, intervalOf } from './interval.ts';
@@ -50,9 +51,11 @@ export async function runTxn(
   const tenant_id = call.tenant;
   if ((body.tenant_id ?? tenant_id) !== tenant_id || prefersOtherTenant(call))
     await refuseOtherTenant(call);
+  // Stored responses count toward the quota, so a reader could fill the store with them.
+  const isReader = idempotency !== null && isReadOnlyTxn(txn) && (await hasReadScope(call));
   const data = await (command.increments.length > 0
     ? sendIncrements(call, command, idempotency)
-    : sendTxn(call, txn, command.ttls, idempotency));
+    : sendTxn(call, txn, command.ttls, isReader ? null : idempotency));
   const { message, revision } = data;
   const incrementResult = (counter?: Counter) => ({
     type: 'increment',
