@@ -155,3 +155,31 @@ test('an invalid usage row does not hold back the state', async () => {
   );
   expect((await listed()).revision).toBe(9);
 });
+
+test.each([
+  ['a purge', 'DELETE', '/admin/tenants/acme?purge=1', undefined],
+  ['an erasure', 'POST', '/admin/erasures', { id: 'acme' }],
+])('%s waits for the usage that is not yet reported', async (_, method, path, body) => {
+  const { site, group, write, counted } = await deploy();
+  group.overrides = (instance) => ({
+    reportUsage: (report) =>
+      site
+        .sleep(500)
+        .then(() => reportUsage(site.envOf(instance, 'acme'), report))
+        .then(() => true),
+  });
+  await write();
+  await site.must('PUT', '/t/acme/v1/kv/a', 1);
+  await site.must(method, path, body);
+  expect(await counted()).toBe(3);
+});
+
+test('a purge waits only a second for a report that hangs', async () => {
+  const { site, world, group, write } = await deploy();
+  group.overrides = () => ({ reportUsage: () => new Promise(() => {}) });
+  await write();
+  await site.must('PUT', '/t/acme/v1/kv/a', 1);
+  const startMs = world.now;
+  expect((await site.call('DELETE', '/admin/tenants/acme?purge=1')).status).toBe(204);
+  expect(world.now - startMs).toBeLessThan(1_500);
+});

@@ -41,6 +41,7 @@ import {
 import { defaultSettings, type MemberSettings } from '../../src/node-do/settings.ts';
 import { progressAfterMs } from '../../src/node-do/slot/founder.ts';
 import { Slot } from '../../src/node-do/slot/slot.ts';
+import { lastReportMs } from '../../src/node-do/upkeep/meter.ts';
 import { writeRefusal } from '../../src/node-do/write-refusals.ts';
 import { NodeSql } from '../support/node-sql.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
@@ -676,9 +677,12 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
       });
     },
     yieldTurn: (pauseMs = 0) => {
-      // A member that polls a shared link, keeps its read lease renewed or founds its group has to let time pass.
+      // A member that polls a shared link, keeps its read lease renewed, founds its group or is purged has to let time pass.
       const takesTime = cluster.sharedLink || cluster.settings.readLeaseRenewalMs > 0;
-      const ms = Math.max(cluster.yieldMs, takesTime || pauseMs === progressAfterMs ? pauseMs : 0);
+      const ms = Math.max(
+        cluster.yieldMs,
+        takesTime || [progressAfterMs, lastReportMs].includes(pauseMs) ? pauseMs : 0,
+      );
       return new Promise((resolve) => world.schedule(ms, () => !instance.isStopped && resolve()));
     },
     sharedLink: (to) => cluster.sharedLink?.(slot, to) ?? null,

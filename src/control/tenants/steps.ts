@@ -25,7 +25,7 @@ import {
 } from '../members/settings.ts';
 import { createObjectsInRegions, wipeAllCopies } from '../members/slots.ts';
 import { ChangeRefused, requireLeader } from '../membership.ts';
-import { type ControlContext, RegistryError } from '../registry.ts';
+import { type ControlContext, RegistryError, retryOnConflict } from '../registry.ts';
 import { requireStillDeleted } from '../rows/outdated.ts';
 import { envFor, hasReadSettings, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { dropRecord, firstDue, isClosed, writeRecord } from '../rows/records.ts';
@@ -216,7 +216,10 @@ export async function finishPurge(context: ControlContext, initial: TenantRecord
   await saveGroups(context, tenant);
   // The deployment may be lost before the last copy can be wiped.
   await wipeAllCopies(context, tenant, slots).finally(() => markPurged(context, tenant));
-  const writes = await closeUsageWrites(context, tenant.id);
-  await dropRecord(context, record, { ...writes, drop: [finalBackupKey(tenant.id)] });
+  // A member's last report may still arrive.
+  await retryOnConflict(async () => {
+    const writes = await closeUsageWrites(context, tenant.id);
+    await dropRecord(context, record, { ...writes, drop: [finalBackupKey(tenant.id)] });
+  });
   return tenant;
 }

@@ -106,7 +106,7 @@ function withInstanceCounters(
 export async function closeUsageWrites(context: ControlContext, id: string): Promise<UsageWrites> {
   const key = usedKey(id);
   const row = await readRow(context, key);
-  if (row === null) return noWrites;
+  if (row === null) return { unchanged: [[key, 0n]], put: [] };
   const now = await agreedTime(context);
   const ended: UsageHistory = { ...parseUsageHistory(row), wipedOn: dayOf(now) };
   const expiryJob = [dueKey(now + keptDays * dayMs, jobIds.expiry(key)), ''] as const;

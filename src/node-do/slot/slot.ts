@@ -449,7 +449,10 @@ export class Slot {
     return this.state.isGone;
   }
 
-  wipe(replacedBy = ''): Promise<number[]> {
+  async wipe(replacedBy = ''): Promise<number[]> {
+    const { member } = this.state;
+    // Lost usage must not keep the data from being erased.
+    if (member) await member.meter.reportAll().catch(() => {});
     return this.state.wipe(replacedBy);
   }
 }

@@ -30,6 +30,8 @@ const exactRequests = 8;
 const quietRequests = 64;
 /** Nightly reports are spread over this time after midnight. That leaves the longest backoff before 06:00. */
 const nightMs = 5 * 3_600_000;
+/** How long a purge waits for the registry to store the last counters. */
+export const lastReportMs = 1_000;
 const savedWithinMs = 60_000;
 /** A longer pause between two turns counts as sleep. */
 const pauseMs = 1_000;
@@ -123,6 +125,17 @@ export class Meter {
     };
   }
 
+  /** Reports everything before a purge deletes the rows. */
+  async reportAll(): Promise<void> {
+    const { platform } = this;
+    if (!platform.reportUsage || !this.name) return;
+    if (!this.hasClosed) this.saveTotals(true);
+    if (this.days.size === 0) return;
+    // This may repeat a report that is still in flight, which the registry counts once.
+    const report = platform.reportUsage(this.takeReading().use);
+    await Promise.race([report, platform.yieldTurn(lastReportMs)]);
+  }
+
   /** Called after each turn, and after requests, because some of them take no turn. */
   update(isIdle = this.isIdle): void {
     this.isIdle = isIdle;
@@ -189,10 +202,10 @@ export class Meter {
     return Math.floor(this.platform.wallTime() / dayMs);
   }
 
-  private saveTotals(): void {
+  private saveTotals(isClosing = this.isClosing): void {
     const { member, platform } = this;
     if (member.isStopped || member.isMute || member.refusal) return;
-    const { isClosing, hasLostLeadership, nightlyAt, today: day } = this;
+    const { hasLostLeadership, nightlyAt, today: day } = this;
     if (hasLostLeadership) this.hasLed = false;
     const isSparse = !isClosing && !hasLostLeadership && this.isSparse(day);
     if (isSparse && platform.random() * sampleEvery >= 1) {
