@@ -260,6 +260,7 @@ export const responseSchemas = {
     group: v.string(),
     revision,
     voters: slots,
+    warning: v.optional(v.string()),
     replaced: tenantSchema.entries.replaced,
     wanted: slots,
     detail: v.string(),

@@ -14,6 +14,7 @@ import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import { defaultTenant, systemTenant, type TenantId, tenantPattern } from '../../api/member.ts';
 import { spelled } from '../../api/variable-names.ts';
 import { ownerOf } from '../../backup/saved.ts';
+import { originOfId } from '../../control/erasure/customer.ts';
 import { readRow } from '../../control/registry.ts';
 import { hasData } from '../../control/restore/vacate.ts';
 import { readFormerId } from '../../control/rows/former-id.ts';
@@ -170,7 +171,21 @@ export async function restoreBackup(
   return restoreNamed(call, name, () => source, { bump_revision: null, replace }, keepGoing, {
     jurisdiction,
     origin: await originOfBackup(call, name, backup),
+    savedId: await savedIdOf(call, name, backup),
   });
+}
+
+/** The origin of a backup of this name, but only if the registry records it. */
+async function savedIdOf(call: Call, name: string, backup: string): Promise<TenantId | null> {
+  const owner = ownerOf(backup);
+  if (owner?.name !== name || name === defaultTenant) return null;
+  return originOfId(call, name, owner.id as TenantId);
+}
+
+function originWarning(tenant: Tenant, savedId: TenantId | null): string | undefined {
+  const { id } = originOf(tenant);
+  if (savedId === null || savedId === id) return undefined;
+  return `the backup belongs to the ID ${savedId}, which will neither open nor erase the restored data, because ${tenant.name} has the origin ${id}. To keep the backup's ID, purge ${tenant.name} and restore the backup again without creating the tenant first`;
 }
 
 /** A tenant that is restored from its own backup keeps its origin, which certificates and stored IDs name. */
@@ -193,6 +208,8 @@ interface Inherited {
 }
 
 interface RestoreOptions extends Inherited {
+  /** The ID under which an application knows the backup's customer. */
+  readonly savedId?: TenantId | null;
   /** Gets the record that has the name, and throws Refusal if the caller may not take its place. */
   readonly check?: (record: TenantRecord | null) => void;
 }
@@ -204,7 +221,7 @@ async function restoreNamed(
   openSource: () => SnapshotSource,
   query: QueryOf<typeof restoreQuery>,
   keepGoing: KeepAlive,
-  { check, ...inherited }: RestoreOptions = {},
+  { check, savedId = null, ...inherited }: RestoreOptions = {},
 ): Promise<Response> {
   const name = tenantNameOf(raw);
   // The upload may take a long time, so each step gets its own deadline.
@@ -236,7 +253,8 @@ async function restoreNamed(
   const restored = { ...original, env: envFor(original.env, tenant), tenant: tenant.id };
   const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace, outage });
   await hooks.beforeUpload();
-  return restoreTenant(restored, openSource(), query, keepGoing, hooks);
+  const source = { ...openSource(), warning: originWarning(tenant, savedId) };
+  return restoreTenant(restored, source, query, keepGoing, hooks);
 }
 
 async function tenantToCreate(

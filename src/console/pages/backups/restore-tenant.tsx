@@ -25,14 +25,12 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
   const { tenant, backup, taken_at: takenAt, revision } = item;
   const restore: Submit = async ({ name = '' }, closed) => {
     const url = `${adminBase}/tenants/${name}/restore`;
-    // `detail` or `warning` is present if some members could not be added yet.
-    const { warning, detail = warning } = await call<
-      Partial<V1['restored'] & V1['partlyRestored']>
-    >(url, {
+    const { warning, detail } = await call<Partial<V1['restored'] & V1['partlyRestored']>>(url, {
       method: 'POST',
       body: { backup },
     });
-    notify({ text: detail ? `Restored ${name}: ${detail}` : `Restored ${name}.` });
+    const notes = [detail, warning].filter(Boolean).join('; ');
+    notify({ text: notes ? `Restored ${name}: ${notes}` : `Restored ${name}.` });
     if (!closed.aborted) navigate({ page: 'tenants', path: name, options: {} });
   };
   return (

@@ -72,6 +72,8 @@ async function* fileOf(backup: OpenBackup): AsyncGenerator<Uint8Array> {
 export interface SnapshotSource {
   /** The snapshot's frames. */
   readonly frames: AsyncIterable<Uint8Array>;
+  /** A warning for the response, if the restore succeeds. */
+  readonly warning?: string | undefined;
   refuse(failureResponse: Response): Response | Promise<Response>;
 }
 
@@ -119,7 +121,7 @@ export async function restoreTenant(
   keepGoing(work.catch(() => {}));
   const restored = await work.catch(errorResponse);
   if (!(restored instanceof Response) && restored.kind === 'done')
-    return addMembers(call, group, restored.revision, hooks);
+    return addMembers(call, group, restored.revision, hooks, source.warning);
   return source.refuse(restored instanceof Response ? restored : failureResponse(restored, hooks));
 }
 
@@ -169,6 +171,7 @@ async function addMembers(
   group: string,
   loaded: number,
   hooks: RestoreHooks,
+  sourceWarning: string | undefined,
 ): Promise<Response> {
   const { replaced, outage } = hooks;
   const revision = Math.max(loaded, replaced ? revisionAbove(replaced) : 0);
@@ -180,6 +183,7 @@ async function addMembers(
     revision,
     voters: [receiverOf(hooks.founders) ?? foundingSlots[0]],
     replaced,
+    warning: sourceWarning,
   };
   if (hooks.mayBeClosed) {
     const detail = 'the tenant does not accept requests yet; see GET /admin/jobs';
@@ -192,9 +196,10 @@ async function addMembers(
   const reachable = Math.min(count, outage ? reachableSize(env, tenant, outage) : count);
   const isWanted = () => !obstacle && !request.signal?.aborted;
   const voters = await awaitVoters(env, tenant, reachable, isWanted);
-  const warning =
+  const missing =
     outage && missingMembers({ name: 'the tenant', size: count }, voters.length, outage);
-  if (voters.length >= reachable) return json({ ...restored, voters, ...warning }, headers, 201);
+  const warning = [sourceWarning, missing?.warning].filter(Boolean).join('; ') || undefined;
+  if (voters.length >= reachable) return json({ ...restored, voters, warning }, headers, 201);
   const detail = obstacle ?? 'the other members are still being added; see GET /admin/jobs';
   return json({ ...restored, wanted, detail }, headers, 202);
 }
