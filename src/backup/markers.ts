@@ -9,6 +9,7 @@
  * A `kept` marker has the time of a purge, and the origin of the successor that had the name then. It shows that
  * the purge did not erase that customer. Versions up to 0.7.0 ignore it.
  */
+import { tenantPattern } from '../api/member.ts';
 import type { File, Files } from './files.ts';
 import { type Backup, type BackupId, folderOf } from './saved.ts';
 
@@ -47,6 +48,14 @@ export class Markers {
   /** The purges of all tenants that have had this name. */
   purgesOf(name: string): Marker[] {
     return (this.byName.get(name) ?? []).filter(({ fate }) => fate === 'purged');
+  }
+
+  /** The names with a purge that their first customer is not known to have outlived. */
+  purgedNames(): string[] {
+    return [...this.byName.keys()].filter((name) => {
+      const keptMs = this.lastKeptMs({ name, id: name }, Infinity);
+      return tenantPattern.test(name) && this.purgesOf(name).some(({ atMs }) => atMs > keptMs);
+    });
   }
 
   lastKeptMs(origin: { readonly name: string; readonly id: string }, beforeMs: number): number {

@@ -48,7 +48,7 @@ it.each([
     const { failed, incomplete, code } = given;
     expect(await tenants('restore --all', () => [200, report(failed, incomplete)])).toEqual({
       code,
-      errors: expect.stringContaining('Finished: 1 of'),
+      errors: expect.stringMatching(/Finished: 1 of.*\nBefore you accept sign-ups/),
     });
   },
 );

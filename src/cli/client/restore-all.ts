@@ -89,6 +89,10 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
   console.error(
     `${dryRun ? 'Dry run, nothing was changed. Expected' : 'Finished'}: ${summaryOf(counts)}`,
   );
+  if (!dryRun)
+    console.error(
+      'Before you accept sign-ups, recreate the tenants that no backup knows, or remove their IDs from your application. A new tenant with such a name would get the same ID.',
+    );
   if (incomplete)
     console.error(
       `The restore ${dryRun ? 'would be' : 'is'} incomplete. The warnings and details above say what is missing, and how to get it.`,

@@ -9,9 +9,10 @@ import { writeMarker } from '../../backup/markers.ts';
 import { folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { type ControlContext, readKeys, readRow, tenantKey } from '../registry.ts';
+import type { BackupSelector } from '../rows/backup-entry.ts';
 import { hasServed, originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import { parseOrFailed, readTenantRestore, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import type { TenantRef } from './save.ts';
 import {
   type BackupStatus,
@@ -60,14 +61,20 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
     context.env,
   );
   const last = statuses.find((status) => status.id === id && status.last)?.last;
+  const groups = new Set([
+    ...(last ? [last.group] : []),
+    ...(await restoredGroups(context, tenant)),
+  ]);
   // A successor needs a marker even without a backup, because its predecessors' backups are the same customer's.
-  if (last === undefined && (tenant.replaced === undefined || isScratchId(id))) return;
+  if (groups.size === 0 && tenant.replaced && !isScratchId(id)) groups.add(undefined);
+  if (groups.size === 0) return;
   // The time is read before the holder, so that the holder's own purge gets a later one.
   const atMs = dateMs();
   try {
     await withTimeout(markerMs, async () => {
       const files = destination.open();
-      await writeMarker(files, folderOf(tenant), { group: last?.group, atMs }, 'purged');
+      for (const group of groups)
+        await writeMarker(files, folderOf(tenant), { group, atMs }, 'purged');
       const holder = (await readRecord(context, tenantKey(name)))?.tenant;
       if (holder?.replaced)
         await writeMarker(files, folderOf({ name, id: originOf(holder).id }), { atMs }, 'kept');
@@ -75,4 +82,18 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
   } catch (error) {
     console.error(`the backups of ${name} could not be marked as purged: ${reasonOf(error)}`);
   }
+}
+
+/** The groups of the tenant's backups in a lost deployment. Undefined stands for backups of an unknown group. */
+async function restoredGroups(
+  context: ControlContext,
+  { id, replaced_by, deleted_at = '' }: Tenant,
+) {
+  const { origin, state } = (await readTenantRestore(context, id)) ?? {};
+  const groupOf = ({ group }: BackupSelector) => (/^(any|none)$/.test(group) ? undefined : group);
+  if (state?.step === 'deleted') return state.entry.selectors.map(groupOf);
+  if (!origin || origin.id) return [];
+  // The lost deployment does not know this successor, so it would seem that the whole customer was purged.
+  const isReplacedHere = replaced_by && Date.parse(deleted_at) > origin.restoredMs;
+  return [isReplacedHere ? undefined : groupOf(origin.selector)];
 }

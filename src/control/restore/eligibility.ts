@@ -117,7 +117,7 @@ export async function purgedUnrestoredNote(
   const { name, id } = entry;
   const { state, origin } = row ? parseOrFailed(row) : {};
   const isPurged = async () => {
-    if (state?.step === 'deleted')
+    if (state?.step === 'deleted' || (state?.step === 'retiring' && state.deletedEntry))
       return (await readRecord(context, deletedKey(id)))?.tenant.state !== 'deleted';
     // `default` never passes to another customer, and `fateOf` judges a tenant that was restored.
     if (name === defaultTenant || (origin && origin.deployment === source.deployment)) return false;

@@ -6,7 +6,7 @@
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
-import { systemTenant, type TenantId } from '../../api/member.ts';
+import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
 import { spelled } from '../../api/variable-names.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
@@ -33,6 +33,7 @@ import type { Restore } from '../rows/restore.ts';
 import {
   isPlaceholderFor,
   parseOrFailed,
+  type RestoreState,
   serializeTenantRestore,
   type TenantRestore,
   tenantRestoreKey,
@@ -99,10 +100,26 @@ export async function importBatch(
     (entry) => entry.name !== entry.id || isDeletedEntry(entry),
   );
   const namesToRetire = [...new Set([...withoutFirstId.map(({ name }) => name), ...retired])];
-  await commitEach(base, namesToRetire, keysOfName, (context, name) =>
-    writesForRetiredName(context, restore.run, name),
-  );
+  await commitEach(base, namesToRetire, keysOfName, async (context, name) => {
+    const { unchanged, put } = await writesForFirstId(context, restore.run, name);
+    return { unchanged, put: [[retiredKey(name), ''], ...put] };
+  });
   await commitEach(base, used, ([id]) => [usedKey(id)], writesForUsage);
+}
+
+/**
+ * Schedules the retirement of names that only a purge marker shows to have been used. Their first IDs may have
+ * data in this deployment, so `retireId` decides (claim.ts). Idempotent.
+ */
+export function importPurgedNames(
+  base: ControlContext,
+  { run }: Restore,
+  names: readonly string[],
+) {
+  const keysOf = (name: string) => [...keysOfName(name), retiredKey(name)];
+  return commitEach(base, names, keysOf, async (context, name) =>
+    (await readRow(context, retiredKey(name))) ? noWrites : writesForFirstId(context, run, name),
+  );
 }
 
 function keysOfTenant({ name, id }: BackupEntry): string[] {
@@ -154,8 +171,8 @@ async function writesForTenant(
   // The new row keeps the progress of an earlier run.
   const { origin, vacated, state: before } = existing ?? {};
   const transfer = before && 'transfer' in before ? before.transfer : undefined;
-  const state: TenantRestore['state'] = purgedNote
-    ? { step: 'deleted', entry }
+  const state: RestoreState = purgedNote
+    ? await stateOfPurged(context, entry, before)
     : { step: 'claiming', entry, transfer };
   const text = serializeTenantRestore({ run, name, id, origin, vacated, note: purgedNote, state });
   const drop = revives?.includes(name) ? [purgedKey(name, id)] : [];
@@ -182,20 +199,33 @@ async function writesForTenant(
   };
 }
 
-/** Retires the name, and schedules the tombstones of its first ID. */
-async function writesForRetiredName(
+/** A purged first ID would pass to the name's next tenant, unless this deployment has already retired it. */
+async function stateOfPurged(
+  context: ControlContext,
+  entry: BackupEntry,
+  before: RestoreState | undefined,
+): Promise<RestoreState> {
+  const { name, id } = entry;
+  const isReusable =
+    id === firstIdOf(name) &&
+    name !== defaultTenant &&
+    (before?.step === 'retiring' || !(await readRow(context, retiredKey(name))));
+  return isReusable ? { step: 'retiring', deletedEntry: entry } : { step: 'deleted', entry };
+}
+
+/** Schedules the tombstones of the name's first ID. */
+async function writesForFirstId(
   context: ControlContext,
   run: string,
   name: string,
 ): Promise<Writes> {
   const id = firstIdOf(name);
   const { key, guard, existing } = await readProgress(context, id);
-  const retired = [retiredKey(name), ''] as const;
   // Keep a row of this run, and one that records a restored tenant or one that is still missing.
   if (existing?.run === run || existing?.origin || (existing && 'entry' in existing.state))
-    return { unchanged: [], put: [retired] };
+    return noWrites;
   const retiring: TenantRestore = { run, name, id, state: { step: 'retiring' } };
-  return { unchanged: [guard], put: [retired, [key, serializeTenantRestore(retiring)]] };
+  return { unchanged: [guard], put: [[key, serializeTenantRestore(retiring)]] };
 }
 
 /** Each member instance counts under an id of its own, so the two deployments' figures add up. */

@@ -28,7 +28,7 @@ import {
 import { parseRestore, type Restore, restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import { batchesOf } from './batches.ts';
-import { importBatch, importSecrets } from './import.ts';
+import { importBatch, importPurgedNames, importSecrets } from './import.ts';
 import { withSearchFailure } from './source.ts';
 import { type RestoreStepResult, TenantRestorer } from './tenant.ts';
 import { UnlistedTenants } from './unlisted.ts';
@@ -75,8 +75,9 @@ async function importStep(context: ControlContext, from: Restore): Promise<JobOu
       if (!hasTime(context)) return proceed(restore);
     }
     try {
-      for await (const { entries, position } of unlisted.search(restore.searched)) {
+      for await (const { entries, purgedNames, position } of unlisted.search(restore.searched)) {
         await importBatch(context, restore, { entries });
+        await importPurgedNames(context, restore, purgedNames);
         restore = { ...restore, searched: position, searchFailures: undefined };
         if (!hasTime(context)) return proceed(restore);
       }

@@ -78,7 +78,7 @@ export async function chooseSource(
   const chosen = others.find(({ id }) => id === (options.deployment ?? id));
   if (options.withoutRegistry && options.deployment === undefined && chosen === undefined) {
     const starts = all.map(({ group = '' }) => startOf(group));
-    return withoutRegistry(env, destination, untilMs, Math.min(ownStartMs, ...starts));
+    return withoutRegistry(env, destination, untilMs, Math.min(ownStartMs, ...starts), options);
   }
   if (options.deployment === undefined && others.length > 1 && !options.withoutRegistry)
     throw new RestoreError('ambiguous', ambiguityMessage(candidates), candidates);
@@ -95,7 +95,7 @@ export async function chooseSource(
   const sharedFromMs = sharedFrom(deployment);
   if (options.withoutRegistry) {
     if (general !== 'none') throw hasRegistryError(others.flatMap(({ backups }) => backups));
-    return withoutRegistry(env, destination, untilMs, sharedFromMs);
+    return withoutRegistry(env, destination, untilMs, sharedFromMs, options);
   }
   if (general === 'none')
     throw noneIntactError(losses, others[0] === chosen ? undefined : deployment);
@@ -317,12 +317,13 @@ async function withoutRegistry(
   destination: Destination,
   untilMs: number,
   sharedFromMs: number,
+  { revive }: RestoreOptions,
 ): Promise<RestoreSource> {
   const warning =
     'Without a backup of the registry, each name gets the data of its last owner that was backed up. ' +
     `Suspended tenants, and deleted ones without a deletion marker, come back as active, settings and usage are lost, and ${reissue}.`;
   const source = { files: [], untilMs, sharedFromMs, hasTokens: false, warnings: [warning] };
-  for await (const { entries } of new UnlistedTenants(env, source).search())
+  for await (const { entries } of new UnlistedTenants(env, source, revive).search())
     if (entries.length > 0) return source;
   throw noBackupsError(
     destination,

@@ -28,7 +28,14 @@ import {
   tenantKey,
 } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
-import { deletedKey, envFor, hasReadSettings, type Tenant, usageKey } from '../rows/record.ts';
+import {
+  deletedKey,
+  envFor,
+  hasReadSettings,
+  retiredKey,
+  type Tenant,
+  usageKey,
+} from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import type { Restore } from '../rows/restore.ts';
 import {
@@ -367,6 +374,8 @@ export class TenantRestorer {
     if (record === undefined) {
       const isImplicit = id !== defaultTenant && !(await readRow(this.context, tenantKey(name)));
       const put = isImplicit ? [[implicitKey(name), JSON.stringify(usage)] as const] : [];
+      // A purge has retired the name of a tenant that is revived, which would hide it from lists and backups.
+      if (isImplicit) drop.push(retiredKey(name));
       return this.progress.save(growing(entry, note, origin), { put, drop });
     }
     const restored = { ...ended('restored', note), origin };

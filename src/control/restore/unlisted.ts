@@ -75,11 +75,15 @@ export class UnlistedTenants {
       const destination = configuredDestination(this.env, jurisdiction);
       if (index < from[0] || destination === 'none') continue;
       const purges = await readPurges(destination.open(), jurisdiction, this.source);
+      const unlisted = purges.markers
+        .purgedNames()
+        .filter((name) => name !== defaultTenant && !this.ids.has(name));
       for (let after: string | null = index === from[0] ? from[1] : ''; after !== null; ) {
         const page = await pageOfBackups(destination.open(), after);
         after = page.next;
         const position: SearchPosition = after === null ? [index + 1, ''] : [index, after];
-        yield { entries: await this.entriesOf(page.backups, fromMs, purges), position };
+        const entries = await this.entriesOf(page.backups, fromMs, purges);
+        yield { entries, purgedNames: after === null ? unlisted : [], position };
       }
     }
   }

@@ -25,8 +25,8 @@ export const tenantRestoreKey = (id: string) => `restores/${id}`;
 export type RestoreResult = (typeof restoreResults)[number];
 
 export type RestoreState =
-  /** No backup is loaded under this ID, so it only needs its tombstones. */
-  | { readonly step: 'retiring' }
+  /** No backup is loaded under this ID, so it only needs its tombstones. With `deletedEntry`, `deleted` follows. */
+  | { readonly step: 'retiring'; readonly deletedEntry?: BackupEntry | undefined }
   /** The id and the name have yet to be freed. `transfer` is that of an earlier run which failed. */
   | {
       readonly step: 'claiming';
@@ -169,7 +169,7 @@ function stateOf(stored: StoredRow): RestoreState {
   if (result === 'failed' && entry) return { step: 'held', entry, transfer };
   if (result !== 'waiting')
     return deletedEntry ? { step: 'deleted', entry: deletedEntry } : { step: 'ended', result };
-  if (entry === undefined) return { step: 'retiring' };
+  if (entry === undefined) return { step: 'retiring', deletedEntry };
   const { loaded, tokens = 0 } = stored;
   if (successor && loaded) return { step: 'replacing', entry, successor, loaded, tokens };
   if (stage === 'loaded') return { step: 'growing', entry };
@@ -238,10 +238,14 @@ export const isPlaceholder = (record: TenantRecord | null): boolean =>
 export const isPlaceholderFor = (record: TenantRecord, id: TenantId): boolean =>
   isPlaceholder(record) && record.tenant.id === id;
 
+export async function readTenantRestore(context: ControlContext, id: TenantId) {
+  const row = await readRow(context, tenantRestoreKey(id));
+  return row && parseOrFailed(row);
+}
+
 /** Whether a restore has failed on the tenant. */
 export async function isHeld(context: ControlContext, id: TenantId): Promise<boolean> {
-  const row = await readRow(context, tenantRestoreKey(id));
-  return row !== null && parseOrFailed(row).state.step === 'held';
+  return (await readTenantRestore(context, id))?.state.step === 'held';
 }
 
 /** Why a tenant with a placeholder is unavailable. Clients see it, so it omits the destination's errors. */

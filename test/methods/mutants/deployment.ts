@@ -124,6 +124,13 @@ export const deploymentMutants: readonly Mutant[] = [
     foundBy: 'restore of a lost deployment',
   },
   {
+    bug: 'with lost nodes, a restore gives an erased ID to a new customer',
+    within: 'stateOfPurged',
+    find: 'id === firstIdOf(name)',
+    replace: 'false',
+    foundBy: 'restore of a lost deployment',
+  },
+  {
     bug: 'with lost nodes, a restore waits for more voters than nodes',
     within: 'TenantRestorer.addMembers',
     find: '< wanted',

@@ -40,7 +40,9 @@ test('a simulated deployment keeps its promises', { timeout: 900_000 }, async ()
 
 test('a name passes from tenant to tenant', { timeout: 300_000 }, async () => {
   const events = new Set<string>();
-  for (const seed of seeds) for (const event of await check(seed, 'names')) events.add(event);
+  // Few seeds end with a tenant that survives the loss of a node.
+  for (const seed of [...seeds, 24])
+    for (const event of await check(seed, 'names')) events.add(event);
   const served = ['name PUT', 'token GET', 'ID', 'batch', 'etcd', 'watch', 'login', 'lock'];
   const required = [
     ...served.map((kind) => `${kind} ok`),

@@ -288,6 +288,8 @@ async function addWhileReplacing(run: Run, name: string): Promise<void> {
   await Promise.all([soon().then(replace), soon().then(() => addNode(run, soon))]);
 }
 
+const erasedIds = ['listed', 'unlisted'];
+
 /** Call it before the run begins, because each fleet takes over the clock. The ledger does not follow these tenants. */
 export async function loseDeployment(): Promise<Deployment> {
   const lost = new Deployment(new Bucket(), {});
@@ -295,12 +297,22 @@ export async function loseDeployment(): Promise<Deployment> {
     ['large', 5],
     ['former', 1],
     ['erased', 1],
+    ['listed', 1],
   ] as const) {
     await lost.must('PUT', pathOf(name), { size });
     await lost.must('PUT', `/t/${name}/v1/kv/k`, 1);
   }
   await lost.backUp();
+  // The registry's later backups are lost, so only a marker shows that this customer existed.
+  const registry = lost.bucket.names('_registry');
+  await lost.must('PUT', pathOf('unlisted'), {});
+  await lost.must('PUT', '/t/unlisted/v1/kv/k', 1);
+  await lost.must('POST', '/admin/backups');
+  await lost.world.pass(minute);
+  for (const id of erasedIds) await lost.must('POST', '/admin/erasures', { id });
   await lost.must('DELETE', `${pathOf('erased')}?purge=1`);
+  for (const file of lost.bucket.names('_registry'))
+    if (!registry.includes(file)) lost.bucket.objects.delete(file);
   return lost;
 }
 
@@ -332,9 +344,23 @@ async function restoreAll(run: Run): Promise<void> {
     throw new Violation(
       `a restore has revived a tenant that was purged after its backup: ${erased.text}`,
     );
+  for (const id of erasedIds) await repeatErasure(run, id);
   await restore({ revive: ['erased'] });
   const revived = await run.insist('GET', '/t/erased/v1/kv/k');
   if (revived.status !== 200) throw new Violation(`a tenant cannot be revived: ${revived.text}`);
-  for (const name of ['large', 'former', 'erased'])
+  for (const id of erasedIds) await repeatErasure(run, id);
+  for (const name of ['large', 'former', 'erased', ...erasedIds])
     await run.insist('DELETE', `${pathOf(name)}?purge=1`);
+}
+
+/** A new customer has the name of an erased one, whose ID was that name. */
+async function repeatErasure(run: Run, name: string): Promise<void> {
+  const { json } = await run.insist('PUT', pathOf(name), {});
+  if ((json.origin ?? json).id === name)
+    throw new Violation(`an ID that the backups know has reached a second customer: ${name}`);
+  await run.insist('PUT', `/t/${name}/v1/kv/k`, 2);
+  await run.insist('POST', '/admin/erasures', { id: name });
+  await run.fleet.sleep(5 * minute);
+  const { status, text } = await run.insist('GET', `/t/${name}/v1/kv/k`);
+  if (status !== 200) throw new Violation(`a repeated erasure has hit another customer: ${text}`);
 }

@@ -1,0 +1,209 @@
+// @module-tag long
+/** An ID that an application has saved never leads to another customer after a restore. */
+import { describe, expect, test } from 'vitest';
+import { type Deployment, hour, minute } from '../sim/disaster.ts';
+import { beginIsolate } from '../support/isolate.ts';
+import {
+  captureLog,
+  create,
+  deployed,
+  listed,
+  open,
+  put,
+  read,
+  after as successorOf,
+} from './recovery.ts';
+
+captureLog();
+const acme = '/admin/tenants/acme';
+const erase = (site: Deployment) => site.must('POST', '/admin/erasures', { id: 'acme' });
+const purge = (site: Deployment) => site.must('DELETE', `${acme}?purge=1&id=acme`);
+const idOf = async (site: Deployment) =>
+  (await site.must('GET', '/admin/backups/status')).deployment;
+
+async function recoverAgain(site: Deployment, vars = {}, source?: string) {
+  const deployment = source ?? (await idOf(site));
+  const next = successorOf(site, vars);
+  await next.restore({ deployment });
+  return next;
+}
+
+async function expectRetired(site: Deployment) {
+  expect((await site.call('PUT', '/t/acme/v1/kv/a', 'stray')).status).toBe(404);
+  await create(site, 'acme', 'new');
+  expect((await site.must('GET', acme)).id).not.toBe('acme');
+  await erase(site);
+  beginIsolate();
+  expect(await read(site, 'acme')).toBe('new');
+}
+
+async function expectBackedUp(site: Deployment) {
+  await put(site, 'acme', 'latest');
+  await site.backUp();
+  await site.world.pass(hour);
+  expect(await listed(site, '?include=implicit')).toContainEqual(
+    expect.objectContaining({ name: 'acme' }),
+  );
+  expect(await read(await recoverAgain(site, open), 'acme')).toBe('latest');
+}
+
+describe.each(['registered', 'implicit', 'deleted', 'unlisted', 'without a registry'])(
+  'a purged customer that the backups know as %s',
+  (kind) => {
+    const tags = ['implicit', 'unlisted'].includes(kind) ? [] : ['nightly'];
+    const options = { without_registry: kind === 'without a registry' };
+    async function lose(remove: typeof purge, vars = {}) {
+      const lost = await deployed(['kept'], open);
+      if (kind === 'unlisted') await lost.backUp();
+      const earlier = lost.bucket.names('_registry');
+      await (kind === 'implicit' ? put : create)(lost, 'acme', 'old');
+      if (kind === 'deleted') await lost.must('DELETE', acme);
+      await (kind === 'unlisted' ? lost.world.pass(hour) : lost.backUp());
+      await remove(lost);
+      if (kind === 'unlisted' || options.without_registry)
+        for (const file of lost.bucket.names('_registry'))
+          if (!earlier.includes(file)) lost.bucket.objects.delete(file);
+      return successorOf(lost, vars);
+    }
+
+    test.each([{}, open])(
+      'keeps its ID, although a client has read the name (%o)',
+      async (vars) => {
+        const site = await lose(erase, vars);
+        await read(site, 'acme');
+        expect((await site.restore(options)).incomplete).toBe(false);
+        await expectRetired(site);
+      },
+    );
+
+    test('keeps its ID in a second recovery, even without the markers', { tags }, async () => {
+      const site = await lose(purge, open);
+      await site.restore(options);
+      await site.backUp();
+      for (const file of site.bucket.names('_deleted')) site.bucket.objects.delete(file);
+      await expectRetired(await recoverAgain(site, open));
+    });
+
+    test('does not hide a tenant that was written to before the restore', { tags }, async () => {
+      const site = await lose(purge, open);
+      await put(site, 'acme', 'early');
+      for (const _run of [1, 2]) await site.restore(options);
+      expect(await read(site, 'acme')).toBe('early');
+      await expectBackedUp(site);
+    });
+
+    test('can be revived by a second run, and survives a third', { tags }, async () => {
+      const site = await lose(purge, open);
+      await site.restore(options);
+      await site.restore({ ...options, revive: ['acme'] });
+      if (kind === 'deleted') await site.must('POST', `${acme}/undelete`, { id: 'acme' });
+      expect(await listed(site, '?include=implicit')).toHaveLength(2);
+      await site.restore(options);
+      beginIsolate();
+      expect(await read(site, 'acme')).toBe('old');
+      await expectBackedUp(site);
+    });
+  },
+);
+
+test('a sign-up waits until the name is retired, and a lost sign-up gets its ID back', async () => {
+  const lost = await deployed(['acme']);
+  await lost.backUp();
+  await erase(lost);
+  await create(lost, 'late');
+  const site = successorOf(lost);
+  site.group('acme').refuse = ({ to }) => to === 5;
+  await site.must('POST', '/admin/restore', {});
+  await site.world.pass(5_000);
+  site.group('acme').refuse = () => false;
+  expect((await site.call('PUT', acme, {})).status).toBe(503);
+  await site.restored();
+  await expectRetired(site);
+  expect((await site.must('PUT', '/admin/tenants/late', {})).id).toBe('late');
+});
+
+test('a lost sign-up gets its ID back if only its replaced data was purged', async () => {
+  const lost = await deployed(['kept']);
+  await lost.backUp();
+  const at = new Date(lost.world.now).toISOString();
+  await create(lost, 'acme');
+  await lost.world.pass(hour);
+  await lost.must('POST', `${acme}/replace`, {});
+  await purge(lost);
+  const site = successorOf(lost);
+  await site.restore({ at });
+  expect((await site.must('PUT', acme, {})).id).toBe('acme');
+});
+
+describe('a purge after a recovery', () => {
+  test.each([
+    ['deleted', 'first'],
+    ['deleted', 'second'],
+    ['active', 'first'],
+    ['unreadable', 'second'],
+  ])(
+    'of a tenant that was %s holds for the backups of the %s deployment',
+    async (state, source) => {
+      const lost = await deployed(['acme', 'kept']);
+      if (state === 'deleted') await lost.must('DELETE', acme);
+      await lost.backUp();
+      const first = await idOf(lost);
+      const site = successorOf(lost);
+      site.bucket.before = (_, key) => {
+        if (state === 'unreadable' && key.startsWith('acme/'))
+          throw new Error('access denied (10003)');
+      };
+      await site.restore();
+      site.bucket.before = () => {};
+      await site.backUp();
+      await purge(site);
+      const third = await recoverAgain(site, {}, source === 'first' ? first : undefined);
+      expect(await listed(third, '?state=deleted')).toEqual([]);
+      await expectRetired(third);
+    },
+  );
+
+  test('of replaced data does not count as a purge of the customer', async () => {
+    const lost = await deployed(['acme']);
+    await lost.backUp();
+    const first = await idOf(lost);
+    const site = successorOf(lost);
+    await site.restore();
+    await site.must('POST', `${acme}/replace`, {});
+    await purge(site);
+    expect(await read(await recoverAgain(site, {}, first), 'acme')).toBe('acme');
+  });
+
+  test('can be undone without a registry, although no other tenant is left', async () => {
+    const lost = await deployed(['acme']);
+    await lost.backUp();
+    for (const file of lost.bucket.names('_registry')) lost.bucket.objects.delete(file);
+    const site = successorOf(lost);
+    await site.restore({ without_registry: true });
+    await purge(site);
+    await site.restore({ without_registry: true, revive: ['acme'] });
+    beginIsolate();
+    expect(await read(site, 'acme')).toBe('acme');
+  });
+});
+
+test("a restore under the same name warns only if the backup's ID will not open the data", async () => {
+  const site = await deployed(['acme']);
+  await site.backUp();
+  const [first] = site.bucket.names('acme/');
+  const warningOf = async (backup?: string, path = acme) =>
+    (await site.must('POST', `${path}/restore`, { backup, replace: true })).warning;
+  expect(await warningOf(first)).toBeUndefined();
+  await site.world.pass(hour + minute);
+  const [successors] = site.bucket.names('acme.');
+  expect(await warningOf(successors)).toBeUndefined();
+  expect(await warningOf(first, '/admin/tenants/copy')).toBeUndefined();
+  await site.must('DELETE', `${acme}?purge=1`);
+  await site.must('PUT', acme, {});
+  for (const backup of [first, successors])
+    expect(await warningOf(backup)).toMatch('the ID acme, which will neither open nor erase');
+  await site.must('DELETE', `${acme}?purge=1`);
+  expect(await warningOf(first)).toBeUndefined();
+  await erase(site);
+  expect(await read(site, 'acme')).toBe(404);
+});
