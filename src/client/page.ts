@@ -6,6 +6,7 @@
  * A socket has the rights of the token or cookie that opened it. If a new watch finds a token with other rights, all
  * watches move to a new socket. They also move if it finds no token, because a script cannot tell whether a cookie has changed.
  */
+import { claimsOf } from './caller.ts';
 import type { Calls } from './calls.ts';
 import { pageLocation } from './failures.ts';
 import { onOnline } from './reconnect.ts';
@@ -122,10 +123,7 @@ export class Page {
 /** Returns the same string for two unexpired JWTs that differ only in their times and IDs. */
 function rightsOf(token = ''): string {
   try {
-    const payload = (token.split('.')[1] as string).replace(/-/g, '+').replace(/_/g, '/');
-    const { iat, nbf, exp, jti, nonce, uti, aio, rh, at_hash, c_hash, ...claims } = JSON.parse(
-      atob(payload),
-    );
+    const { iat, nbf, exp, jti, nonce, uti, aio, rh, at_hash, c_hash, ...claims } = claimsOf(token);
     return exp > Date.now() / 1_000 ? JSON.stringify(claims) : token;
   } catch {
     return token;

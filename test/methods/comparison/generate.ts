@@ -85,15 +85,11 @@ const crossings: readonly Crossing[] = [
   { sets: [['rival', 'link', 'timeout']] },
   // How a router finds the tenant.
   {
-    sets: [
-      ['settings', 'past', 'router', 'size'],
-      ['settings', 'router', 'credential', 'size'],
-    ],
+    sets: [['settings', 'past', 'router', 'size']],
     only: {
       settings: ['cloudflare', 'standalone'],
       past: ['restored', 'name-reused'],
       router: ['new', 'stale'],
-      credential: ['operator', 'api-token'],
     },
   },
   // How a client recognizes the tenant.
