@@ -2,6 +2,7 @@
 import { Cloud } from '../../../bench/app/cloud.ts';
 import type { EmulatedObject } from '../../../bench/app/object.ts';
 import { EmulatedSql } from '../../../bench/app/storage.ts';
+import { ownBindingsName } from '../../../src/api/config.ts';
 import { plainVariables } from '../../../src/serving/workerd-config.ts';
 import type { QuorateEnv } from '../../../src/store.ts';
 import { seedRandomValues } from '../../sim/virtual-crypto.ts';
@@ -25,7 +26,11 @@ function variablesOf({ settings, tenant, credential }: Conditions) {
     MEMBERS: settings === 'three-members' ? '3' : '1',
     OPEN_DEFAULT: String(credential === 'none'),
     OPEN_TENANTS: String(tenant === 'implicit'),
-    ...(settings === 'standalone' && { ...plainVariables(), SERVING_SINCE: String(epochMs) }),
+    ...(settings === 'standalone' && {
+      ...plainVariables(),
+      [ownBindingsName]: 'true',
+      SERVING_SINCE: String(epochMs),
+    }),
   };
 }
 
