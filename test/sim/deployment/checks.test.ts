@@ -7,6 +7,7 @@ import { Session } from './clients.ts';
 import { hasSoundMajority, membersOf, recordHarm } from './members.ts';
 import { copiesOf } from './placement.ts';
 import { Run } from './run.ts';
+import { checkProgressWhileSlow } from './slowness.ts';
 
 afterEach(restoreClock);
 
@@ -65,4 +66,19 @@ test('a refused restore is a copy only until its rows are deleted', { tags: 'lon
   expect(before).toContain('acme');
   expect(during).toEqual([...before, route.restored]);
   expect(withCopies()).toEqual(before);
+});
+
+test('CORRUPT excuses failed writes only if a fault has changed a value', {
+  tags: 'long',
+}, async () => {
+  const run = new Run(1, { nodes: 0, vars: { MEMBERS: '1' } }, () => {});
+  const { world } = run.fleet;
+  const alarm = { action: 'ACTIVATE', alarm: 'CORRUPT', memberID: '1' };
+  await world.settle(run.insist('PUT', '/admin/tenants/acme', {}));
+  await world.settle(run.insist('POST', '/t/acme/v3/maintenance/alarm', alarm));
+  const check = () => world.settle(checkProgressWhileSlow(run, 'acme'));
+  run.falsified.add('acme');
+  await check();
+  run.falsified.clear();
+  await expect(check()).rejects.toThrow(/no progress.*data-corrupt/);
 });

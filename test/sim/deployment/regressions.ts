@@ -43,4 +43,8 @@ export const regressions: readonly Regression[] = [
     focus: 'names',
     bug: "the checker attributed a watch to its first attempt's group",
   },
+  {
+    seed: 398306406,
+    bug: 'the checker expected progress after a planted value had raised CORRUPT',
+  },
 ];

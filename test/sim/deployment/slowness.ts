@@ -8,7 +8,7 @@ import {
 } from '../slowdowns.ts';
 import { access } from './clients.ts';
 import { groupOf } from './faults.ts';
-import { leaderOf, membersOf, slotsOf } from './members.ts';
+import { leaderOf, membersOf, needsOperator, slotsOf } from './members.ts';
 import { type Run, Violation } from './run.ts';
 import { runningMemberOf } from './sites.ts';
 
@@ -54,7 +54,10 @@ export async function checkProgressWhileSlow(run: Run, name: string): Promise<vo
     for (const until = fleet.world.now + ms; fleet.world.now < until; await fleet.sleep(1_000)) {
       const method = run.chance(0.5) ? 'PUT' : 'GET';
       const { outcome, text } = await access(run, name, method, { site, query: '?timeout=10s' });
-      if (outcome !== 'ok') failures.push(text);
+      // These writes may cause the hash check that finds a value which a fault has changed.
+      const isExcused =
+        text.includes('data-corrupt') && needsOperator(run, groupOf(run, name).tenant);
+      if (outcome !== 'ok' && !isExcused) failures.push(text);
       recordLeader();
     }
     return failures;
