@@ -113,7 +113,7 @@ function parse(env: Env, server: ServerVariables) {
     problems: messages,
     /** The S3 credentials and the jurisdictions' destinations, by their names without the prefix. */
     destinations,
-    /** `locationHints` is a default (router/env.ts, member-node.ts), and not the operator's choice. */
+    /** `locationHints` is a default (router/env.ts, control/member-control.ts), and not the operator's choice. */
     hasDefaultHints: false,
     /** The names under which an operator can allow access. */
     tokenName: nameIn(env, 'API_TOKEN'),

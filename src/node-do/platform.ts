@@ -116,8 +116,8 @@ export interface Network {
 
 /** A member's reports to the control plane and to the operator. */
 export interface Reports {
-  /** Called when a member starts in this slot. */
-  onMemberStart(members: Configuration): void;
+  /** Called when a member starts in this slot. A voter passes the slots of the learners that it knows. */
+  onMemberStart(learners: readonly number[] | null): void;
   /** Runs the control plane's due jobs (upkeep/due-jobs.ts). */
   runJobs(health: RegistryHealth): void;
   /** Sends a report (upkeep/usage.ts), and resolves to false if that failed. Null without a registry. */

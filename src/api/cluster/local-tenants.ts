@@ -4,18 +4,19 @@
  * starts.
  */
 
+import { perIsolate } from '../isolate.ts';
 import { parseMemberName, type TenantId } from '../member.ts';
 import { databaseRoom } from './database-room.ts';
 import type { ListEnv } from './node-list.ts';
 import { hasSlotNotesMark, objectNameOf, slotNotesDirectory } from './slot-notes.ts';
 
 const directoryUrl = 'http://notes/tenants/';
-const recordedTenants = new Set<TenantId>();
+const recordedTenants = perIsolate(() => new Set<TenantId>());
 
 /** Returns true if this node has not had a member of the tenant before. */
 export async function recordLocalTenant({ NOTES }: ListEnv, tenant: TenantId): Promise<boolean> {
-  if (!NOTES || recordedTenants.has(tenant)) return false;
-  recordedTenants.add(tenant);
+  if (!NOTES || recordedTenants().has(tenant)) return false;
+  recordedTenants().add(tenant);
   try {
     const known = await NOTES.fetch(directoryUrl + tenant, { method: 'HEAD' });
     if (known.ok) return false;
@@ -24,7 +25,7 @@ export async function recordLocalTenant({ NOTES }: ListEnv, tenant: TenantId): P
     );
     if (!response.ok) throw new Error(`status ${response.status}`);
   } catch (error) {
-    recordedTenants.delete(tenant);
+    recordedTenants().delete(tenant);
     console.error(`cannot add tenant ${tenant} to this node's list of tenants:`, error);
   }
   return true;
@@ -32,7 +33,7 @@ export async function recordLocalTenant({ NOTES }: ListEnv, tenant: TenantId): P
 
 export async function listLocalTenants({ NOTES }: ListEnv): Promise<TenantId[]> {
   const response = await NOTES?.fetch(directoryUrl);
-  if (!response?.ok) return [...recordedTenants];
+  if (!response?.ok) return [...recordedTenants()];
   const files = (await response.json()) as { readonly name: TenantId }[];
   return files.map(({ name }) => name);
 }

@@ -109,7 +109,7 @@ export async function warnOfLostData(env: ControlEnv): Promise<void> {
   }
 }
 
-/** Called when a member starts (src/member-node.ts). The first round starts at once. */
+/** Called when a member starts (control/member-control.ts). The first round starts at once. */
 export async function scheduleBackups(env: ControlEnv): Promise<void> {
   if (cache().isScheduled || !configOf(env).backupEvery) return;
   cache().isScheduled = true;

@@ -52,7 +52,7 @@ export async function registryPlacement(context: ControlContext): Promise<Regist
 const requestMs = 10_000;
 
 /**
- * Called when a voter of the registry starts (src/member-node.ts), with the learners that it knows. Starts a move
+ * Called when a voter of the registry starts (control/member-control.ts), with the learners that it knows. Starts a move
  * if they differ from REGISTRY_REPLICAS. If that fails, the next start tries again.
  */
 export async function followRegistryReplicas(env: ControlEnv, learners: readonly number[]) {

@@ -83,7 +83,7 @@ const monitorSchema: v.GenericSchema<MissingMemberWatch> = v.object({
   replacing: v.optional(v.object({ lost: slots, voters: slots })),
 });
 
-/** Called at a tenant's leader, or at a damaged member (src/member-node.ts). Throws RegistryError. */
+/** Called at a tenant's leader, or at a damaged member (control/member-control.ts). Throws RegistryError. */
 export async function watchVoters(
   env: ControlEnv,
   id: TenantId,

@@ -36,7 +36,7 @@ export async function possibleImplicitTenants(env: ControlEnv): Promise<TenantId
   return candidatesIn(nodeList(env) === null ? await listLocalTenants(env) : await tenantsOf(env));
 }
 
-/** Called whenever a member starts (src/member-node.ts). A node searches its own tenants once. */
+/** Called whenever a member starts (control/member-control.ts). A node searches its own tenants once. */
 export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
   if (!env.NOTES || steadyMs() < cache().nextSearchAt) return;
   cache().nextSearchAt = Number.POSITIVE_INFINITY;

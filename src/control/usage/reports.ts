@@ -63,7 +63,7 @@ const leaderQueryMs = 1_000;
 const recentMs = 300_000;
 
 /**
- * Called at a member (src/member-node.ts), which reports again if this throws. It usually takes one read and one
+ * Called at a member (control/member-control.ts), which reports again if this throws. It usually takes one read and one
  * commit. If the tenant has lost its name, only the counters are stored.
  */
 export async function reportUsage(env: ControlEnv, report: MemberReport): Promise<void> {

@@ -23,7 +23,7 @@ export class Invocation implements Subrequests {
   /** The call depth of the newest event: 0 for an alarm, 1 for a Worker's request. */
   depth = 0;
   /** False in the object's constructor, which runs before the depth of the first event is known. */
-  hasBegun = false;
+  private hasBegun = false;
   private readonly calls = { internal: 0, external: 0 };
   private readonly waiting = new Set<() => void>();
   private readonly requestAlarm: () => void;
@@ -42,6 +42,11 @@ export class Invocation implements Subrequests {
     if (this.waiting.size === 0 || depth >= backgroundDepthMax) return;
     for (const resume of this.waiting) resume();
     this.waiting.clear();
+  }
+
+  /** A timer can fire before the first event, whose chain of calls may already be too deep. */
+  get assumedDepth(): number {
+    return this.hasBegun ? this.depth : Number.POSITIVE_INFINITY;
   }
 
   get needsAlarm(): boolean {

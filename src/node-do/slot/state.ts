@@ -351,7 +351,9 @@ export class SlotState {
     // Loading the member may have found damage.
     if (this.damaged) member.stop();
     else this.contents = { kind: 'member', identity: this.identity ?? identity, member, service };
-    platform.onMemberStart(member.core.configuration);
+    const { voters, learners } = member.core.configuration;
+    const isVoter = voters.some((id) => slotOf(id) === platform.slot);
+    platform.onMemberStart(isVoter ? learners.map(slotOf) : null);
     return member;
   }
 

@@ -1,0 +1,99 @@
+/**
+ * Connects one instance of a member to the control plane. The registry's members run its jobs, and every leader
+ * reports to it. The Durable Object (src/member-node.ts) and the simulators share this class.
+ */
+
+import { recordLocalTenant } from '../api/cluster/local-tenants.ts';
+import { configOf, withConfig } from '../api/config.ts';
+import { hintsAround } from '../api/location-hints.ts';
+import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from '../api/member.ts';
+import type { RegistryHealth } from '../api/registry-health.ts';
+import type { MemberReport } from '../api/usage.ts';
+import { isSoleVotersClockWrong } from './agreed-time.ts';
+import { alertOnRegistry } from './alerts/registry.ts';
+import { scheduleBackups, warnOfLostData } from './backups/round.ts';
+import type { ControlEnv } from './env.ts';
+import { followRegistryReplicas } from './members/registry-move.ts';
+import { watchVoters } from './members/replacement.ts';
+import { growBuiltInGroups } from './nodes/balance.ts';
+import { requestRebalance, storeNodeList } from './nodes/change.ts';
+import { discoverLocalTenants } from './nodes/discovery.ts';
+import { checkFounding } from './restore/founding.ts';
+import { type RunningJobs, runDueJobs } from './runner.ts';
+import { SurveyServer } from './survey/remote.ts';
+import { reportUsage } from './usage/reports.ts';
+
+interface MemberHost {
+  /** Called at each use, because an application's subclass may change its variables. */
+  env(): ControlEnv;
+  region(): string | null;
+}
+
+export class MemberControl {
+  private readonly runningJobs: RunningJobs = new Map();
+  private readonly surveys = new SurveyServer();
+  private readonly host: MemberHost;
+  private readonly runner: typeof runDueJobs;
+
+  constructor(host: MemberHost, runner = runDueJobs) {
+    this.host = host;
+    this.runner = runner;
+  }
+
+  /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
+  private controlEnv(): ControlEnv {
+    const env = this.host.env();
+    if (configOf(env).isSelfHosted || configOf(env).locationHints) return env;
+    const ownHints = () => hintsAround(this.host.region());
+    let hints: string | undefined;
+    return withConfig(env, {
+      hasDefaultHints: true,
+      // Most instances never make such a call, and need not read their region.
+      get locationHints() {
+        hints ??= ownHints();
+        return hints;
+      },
+    });
+  }
+
+  onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
+    const env = this.controlEnv();
+    void storeNodeList(env).then(() => growBuiltInGroups(env, tenant));
+    const { isSelfHosted, reportsDaily } = configOf(env);
+    const isBuiltIn = tenant === systemTenant || isDefaultId(tenant);
+    // This reads the registry once in each isolate, which on Cloudflare may be whenever a member wakes.
+    if (isBuiltIn || isSelfHosted || !reportsDaily) void scheduleBackups(env);
+    void discoverLocalTenants(env);
+    if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);
+    // On Cloudflare each member may have its own isolate, so only these tenants log the warning.
+    if (isBuiltIn) void warnOfLostData(env);
+    void recordLocalTenant(env, tenant).then((isNew) =>
+      isNew ? requestRebalance(env) : undefined,
+    );
+  }
+
+  checkFounding(tenant: TenantId, depth: number): Promise<FoundingVerdict> {
+    return checkFounding(this.controlEnv(), tenant, depth);
+  }
+
+  isClockWrong(isRecovered: boolean): Promise<boolean> {
+    return isSoleVotersClockWrong(this.controlEnv(), isRecovered);
+  }
+
+  runJobs(health: RegistryHealth): Promise<void> {
+    const env = this.controlEnv();
+    return alertOnRegistry(env, health, this.runner(env, this.runningJobs));
+  }
+
+  surveyTenants(request: Request): Promise<Response> {
+    return this.surveys.serve(this.controlEnv(), request);
+  }
+
+  reportUsage(report: MemberReport): Promise<boolean> {
+    return reportUsage(this.controlEnv(), report).then(() => true);
+  }
+
+  reportUnresponsiveVoter(tenant: TenantId, name: string, isDamaged: boolean): Promise<void> {
+    return watchVoters(this.controlEnv(), tenant, name, isDamaged);
+  }
+}
