@@ -22,11 +22,8 @@ import { hintsOfSlot } from '../../src/api/spread.ts';
 import { depthHeader } from '../../src/api/subrequests.ts';
 import type { MemberReport } from '../../src/api/usage.ts';
 import { memberPathOf } from '../../src/api/wire/short-messages.ts';
-import { alertOnRegistry } from '../../src/control/alerts/registry.ts';
-import { watchVoters } from '../../src/control/members/replacement.ts';
-import { checkFounding } from '../../src/control/restore/founding.ts';
-import { type RunningJobs, runDueJobs } from '../../src/control/runner.ts';
-import { reportUsage } from '../../src/control/usage/reports.ts';
+import { MemberControl } from '../../src/control/member-control.ts';
+import { runDueJobs } from '../../src/control/runner.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createRouter } from '../../src/router/app.ts';
@@ -173,28 +170,28 @@ export class Fleet {
     const known = this.groups.get(tenant);
     if (known !== undefined) return known;
     // The jobs stop with the instance that runs them.
-    const jobs = new WeakMap<Instance, RunningJobs>();
+    const controls = new WeakMap<Instance, MemberControl>();
+    const controlOf = (instance: Instance) => {
+      const control = controls.get(instance) ?? this.newControl(tenant, instance);
+      controls.set(instance, control);
+      return control;
+    };
     const doChores = (instance: Instance, health: RegistryHealth) => {
-      const running = jobs.get(instance) ?? new Map();
-      jobs.set(instance, running);
-      const env = this.envOf(instance);
-      alertOnRegistry(env, health, this.jobRunner(env, running)).catch(() => {});
+      controlOf(instance)
+        .runJobs(health)
+        .catch(() => {});
     };
     const isRegistry = tenant === systemTenant;
     const report = async (instance: Instance, sent: MemberReport) => {
       if (!this.countsUsage && !('atMs' in sent)) return true;
-      return reportUsage(
-        this.envOf(instance, tenant),
-        this.countsUsage ? sent : { ...sent, days: [] },
-      ).then(
-        () => true,
-        () => false,
-      );
+      return controlOf(instance)
+        .reportUsage(this.countsUsage ? sent : { ...sent, days: [] })
+        .catch(() => false);
     };
     const reportSilentVoter = (instance: Instance, name: string, isDamaged: boolean) => {
-      watchVoters(this.envOf(instance, tenant), tenant as TenantId, name, isDamaged).catch(
-        () => {},
-      );
+      controlOf(instance)
+        .reportUnresponsiveVoter(tenant as TenantId, name, isDamaged)
+        .catch(() => {});
     };
     const work = {
       latencyMs: (from: number, to: number) => (isRegistry ? 1 : this.latencyMs(from, to)),
@@ -213,12 +210,22 @@ export class Fleet {
     group.hintFor = (slot) =>
       hintsOfSlot(this.vars.LOCATION_HINTS ?? '', tenant as TenantId, slot).hint;
     group.checkFounding = (instance) =>
-      checkFounding(this.envOf(instance, tenant), tenant as TenantId, instance.invocation.depth);
+      controlOf(instance).checkFounding(tenant as TenantId, instance.invocation.depth);
     group.slowMs = (kind, ...slots) =>
       this.slowdowns.delayMs(kind, this.world.now, ...slots.map((slot) => ({ tenant, slot })));
     group.onStep = (slot) => this.onCrashPoint?.(() => group.stop(slot, 'crash'));
     this.groups.set(tenant, group);
     return group;
+  }
+
+  /** Only the deployment simulation also calls `onMemberStart`. Other tests start that work themselves. */
+  protected newControl(
+    tenant: string,
+    instance: Instance,
+    env = () => this.envOf(instance, tenant),
+  ): MemberControl {
+    const region = () => this.group(tenant).createdIn.get(instance.slot) ?? null;
+    return new MemberControl({ env, region }, (...args) => this.jobRunner(...args));
   }
 
   protected optionsOf(_tenant: string): ClusterOptions {

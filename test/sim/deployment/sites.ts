@@ -42,18 +42,11 @@ import {
   systemTenant,
   type TenantId,
 } from '../../../src/api/member.ts';
-import { scheduleBackups } from '../../../src/control/backups/round.ts';
-import { watchVoters } from '../../../src/control/members/replacement.ts';
-import { growBuiltInGroups } from '../../../src/control/nodes/balance.ts';
-import { requestRebalance, storeNodeList } from '../../../src/control/nodes/change.ts';
 import { rebuildState } from '../../../src/control/rebuild/cluster.ts';
-import { checkFounding } from '../../../src/control/restore/founding.ts';
-import { type RunningJobs, runDueJobs } from '../../../src/control/runner.ts';
-import { reportUsage } from '../../../src/control/usage/reports.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { numericId } from '../../../src/node-do/ids.ts';
-import type { Founding, Reports } from '../../../src/node-do/platform.ts';
+import type { Founding, Platform, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import { createRouter } from '../../../src/router/app.ts';
@@ -64,7 +57,9 @@ import { snapshotTuning } from '../damage.ts';
 import { Bucket, Deployment, minute } from '../disaster.ts';
 
 /** Everything that connects a member to the control plane. The rest of `Reports` is only output. */
-type ControlPlane = Founding & Omit<Reports, 'log' | 'beginSpan' | 'registerGauges'>;
+type ControlPlane = Founding &
+  Pick<Platform, 'depth'> &
+  Omit<Reports, 'log' | 'beginSpan' | 'registerGauges'>;
 
 export interface Layout {
   /** The number of nodes, or 0 on Cloudflare. */
@@ -367,7 +362,7 @@ export class Sites extends Deployment {
     return this.overConnection(super.callMember(meter, from, name, url, init, hint), init);
   }
 
-  /** Connects a member to the control plane, as src/member-node.ts does. */
+  /** Runs the member's calls to the control plane in its isolate. */
   private controlPlaneOf(group: Cluster, instance: Instance): ControlPlane {
     const id = group.tenant as TenantId;
     const site = this.siteOf(id, instance.slot);
@@ -381,35 +376,28 @@ export class Sites extends Deployment {
     } as RouterEnv;
     // A node is one process. On Cloudflare, a member need not share an isolate with anything.
     const isolate = this.layout.nodes > 0 ? this.processAt(site) : new Isolate();
-    const run = <T>(work: (env: RouterEnv) => Promise<T>) => running.run(isolate, work, env);
-    const start = (work: (env: RouterEnv) => Promise<unknown>) =>
+    const run = <T>(work: () => T) => running.run(isolate, work);
+    const start = (work: () => Promise<void>) =>
       void run(work).catch((error) => console.error(error));
-    const succeeds = (work: () => Promise<unknown>) =>
-      run(work).then(
-        () => true,
-        () => false,
-      );
+    const control = this.newControl(id, instance, () => env);
     const served = { id, counters: instance.counters, isSampled: false };
     this.served.push(served);
-    const jobs: RunningJobs = new Map();
     const check = returnCheckOf(env, id, instance.slot);
     return {
-      runJobs: () => start(() => runDueJobs(env, jobs)),
-      reportUsage: (usage) => succeeds(() => reportUsage(env, usage)),
+      depth: () => instance.invocation.assumedDepth,
+      runJobs: (health) => start(() => control.runJobs(health)),
+      reportUsage: (usage) => run(() => control.reportUsage(usage)).catch(() => false),
       isBackedUp: group.isBackedUp,
       reportUnresponsiveVoter: (name, isDamaged = false) => {
         if (isDamaged) this.onDamageReport(group, instance.slot);
-        start(() => watchVoters(env, id, name, isDamaged));
+        start(() => control.reportUnresponsiveVoter(id, name, isDamaged));
       },
-      onMemberStart: () =>
+      onMemberStart: (learners) =>
         queueMicrotask(() => {
           served.isSampled ||= !runningMemberOf(instance)?.machine.settings.current;
-          start(() => storeNodeList(env).then(() => growBuiltInGroups(env, id)));
-          if (id === systemTenant) start(scheduleBackups);
-          if (!this.hostedAt(site).has(id)) start(requestRebalance);
-          this.hostedAt(site).add(id);
+          run(() => control.onMemberStart(id, learners));
         }),
-      checkFounding: () => run(() => checkFounding(env, id, instance.invocation.depth)),
+      checkFounding: () => run(() => control.checkFounding(id, instance.invocation.depth)),
       mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
       furtherSlots: () => furtherSlots(env),
       founderSlots: () => founderSlots(env, id),
@@ -417,10 +405,10 @@ export class Sites extends Deployment {
       isInherited: () => isInherited(env, id, instance.slot),
       isOnRemovedNode: (slot) => isOnRemovedNode(env, id, slot),
       returnCheck: {
-        isDue: () => running.run(isolate, check.isDue),
-        complete: () => running.run(isolate, check.complete),
-        isSilent: (slot) => running.run(isolate, () => check.isSilent(slot)),
-        recordQuery: (...query) => running.run(isolate, () => check.recordQuery(...query)),
+        isDue: () => run(check.isDue),
+        complete: () => run(check.complete),
+        isSilent: (slot) => run(() => check.isSilent(slot)),
+        recordQuery: (...query) => run(() => check.recordQuery(...query)),
       },
       witnessSlots: () => witnessSlots(env, id),
       nodeNameOf: (slot) => nodeNameOf(env, id, slot),
@@ -449,6 +437,9 @@ export class Sites extends Deployment {
         return Response.json(
           this.notedSlots(site).map(({ tenant, place }) => ({ name: `${tenant}.${place}` })),
         );
+      const [, id] = url.split('/tenants/');
+      if (id && init?.method === 'PUT') this.hostedAt(site).add(id);
+      if (id) return new Response(null, { status: this.hostedAt(site).has(id) ? 200 : 404 });
       return Response.json([...this.hostedAt(site)].map((name) => ({ name })));
     };
     return { ...env, NODE: String(site), NETWORK: { fetch }, NOTES: { fetch: notes } } as RouterEnv;
