@@ -22,6 +22,7 @@ async function deploy(release: Release, isReleased: (slot: number) => boolean) {
     '0.5.0': bundleOf('0.5.0'),
     '0.6.0': bundleOf('0.6.0'),
     '0.7.0': bundleOf('0.7.0'),
+    '0.8.0': bundleOf('0.8.0'),
   };
   const { present, [release]: released } = bundles;
   const bundle: Bundle = (globals) => ({

@@ -4,12 +4,13 @@ import { readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
 import type { WorkerCode } from '../../src/serving/workerd-config.ts';
 import { releasedScript } from './released-worker.ts';
 
-/** The oldest release that may run beside this version, and the latest three. */
+/** The oldest release that may run beside this version, and those since 0.5.0. */
 const files = {
   '0.1.0': 'worker-rules-14.js',
   '0.5.0': 'worker-0.5.0.js',
   '0.6.0': 'worker-0.6.0.js',
   '0.7.0': 'worker-0.7.0.js',
+  '0.8.0': 'worker-0.8.0.js',
 };
 export type Release = keyof typeof files;
 

@@ -115,6 +115,7 @@ it.for([
   ['0.5.0', null],
   // The README of 0.6.0 has the same Worker.
   ['0.7.0', 'no-store'],
+  // The README of 0.8.0 has the same Worker.
 ] as const)(
   'the Worker of the README of %s works unchanged',
   { tags: 'long' },

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { build } from 'esbuild';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
+import { dayMs } from '../../../src/api/util/parse-time.ts';
 import { kvNamespace } from '../../../src/client/entries/kv.ts';
 import * as rateLimit from '../../../src/client/entries/rate-limit.ts';
 import { connect, type LockHandle } from '../../../src/client/index.ts';
@@ -28,6 +29,7 @@ import {
   type Deployment,
   oldKeys,
   oldNamespace,
+  quietRequests,
   type RebuiltNode,
   readOld,
   send,
@@ -65,10 +67,10 @@ function unpack(name: string, directory: string): string {
 const readDeployment = (version: string): Deployment =>
   JSON.parse(releasedText(`deployment-${version}.json`));
 
-function writeFiles(files: Deployment['files']): void {
+function writeFiles(files: Deployment['files'], directory = dataDir): void {
   for (const [path, contents] of Object.entries(files)) {
-    mkdirSync(dirname(join(dataDir, path)), { recursive: true });
-    writeFileSync(join(dataDir, path), contents, 'base64');
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), contents, 'base64');
   }
 }
 
@@ -270,10 +272,14 @@ withEach(['0.4.0', ...releases])(
   },
 );
 
-/** Today's Worker, with a clock that starts at `timeMs`, because stored responses expire after a day. */
+/**
+ * Today's Worker, with a clock that starts at `timeMs`, because stored responses expire after a day. The header
+ * `store-id` opens a store by its ID.
+ */
 async function workerAt(timeMs: number) {
   const contents = `
     import * as worker from './src/index.ts';
+    import { openStore } from './src/worker.ts';
     const [now, ageMs] = [Date.now, ${Date.now() - timeMs}];
     Date.now = () => now() - ageMs;
     export class RaftNode extends worker.RaftNode {
@@ -283,7 +289,12 @@ async function workerAt(timeMs: number) {
         super(ctx, env);
       }
     }
-    export default worker.default;`;
+    export default {
+      fetch(request, env, ctx) {
+        const id = request.headers.get('store-id');
+        return id ? openStore(env, { id }).fetch('http://store' + request.url) : worker.default.fetch(request, env, ctx);
+      },
+    };`;
   const stdin = { contents, resolveDir: workerBuild.absWorkingDir };
   const { outputFiles } = await build({ ...workerBuild, stdin });
   return { script: outputFiles[0]?.text ?? '', compatibility: await readCompatibility() };
@@ -377,29 +388,70 @@ withEach(releases)(
   },
 );
 
-it('the commits of 0.7.0 return their stored responses, and its usage is still counted', async () => {
-  const { commits, usage, recordedAtMs } = unpackDeployment('0.7.0');
-  expect(commits).toHaveLength(45);
-  const worker = () => workerAt(recordedAtMs);
-  await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
-    const { read } = callsTo(url);
-    const list = () => read('GET', '/t/bank/v1/kv?prefix=');
-    const before = await list();
-    for (const { call, ...response } of commits)
-      expect(await read(...call), JSON.stringify(call)).toMatchObject(response);
-    expect(await list()).toEqual(before);
+withEach(releases.slice(2))(
+  'the commits of %s return their stored responses, and its usage is still counted',
+  async (version) => {
+    const { commits, usage, recordedAtMs } = unpackDeployment(version);
+    expect(commits).toHaveLength(45);
+    const worker = () => workerAt(recordedAtMs);
+    await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
+      const { read } = callsTo(url);
+      const list = () => read('GET', '/t/bank/v1/kv?prefix=');
+      const before = await list();
+      for (const { call, ...response } of commits)
+        expect(await read(...call), JSON.stringify(call)).toMatchObject(response);
+      expect(await list()).toEqual(before);
 
-    const addedTo = async ({ id, day, requests }: Deployment['usage'][number]) => {
-      const { body } = await read('GET', `/admin/usage?id=${id}&from=${day}&to=${day}`);
-      return Number((body as { items: typeof usage }).items[0]?.requests) - requests;
-    };
-    for (const item of usage) expect(await addedTo(item), item.id).toBeGreaterThanOrEqual(0);
-    const bank = usage.find(({ id }) => id === 'bank') ?? expect.unreachable();
-    await expect.poll(() => addedTo(bank), { timeout: waits.job }).toBeGreaterThan(0);
-    // The recorded requests must not be counted again.
-    expect(await addedTo(bank)).toBeLessThan(bank.requests);
-  });
-});
+      const addedTo = async ({ id, day, requests }: Deployment['usage'][number]) => {
+        const { body } = await read('GET', `/admin/usage?id=${id}&from=${day}&to=${day}`);
+        return Number((body as { items: typeof usage }).items[0]?.requests) - requests;
+      };
+      for (const item of usage) expect(await addedTo(item), item.id).toBeGreaterThanOrEqual(0);
+      const bank = usage.find(({ id }) => id === 'bank') ?? expect.unreachable();
+      await expect.poll(() => addedTo(bank), { timeout: waits.job }).toBeGreaterThan(0);
+      // The recorded requests must not be counted again.
+      expect(await addedTo(bank)).toBeLessThan(bank.requests);
+    });
+  },
+);
+
+withEach(releases.slice(3))(
+  'the former IDs, the unfinished erasure and the unsent daily report of %s take effect',
+  async (version) => {
+    const { backups, formerIds, usage, recordedAtMs } = unpackDeployment(version);
+    const backupDir = mkdtempSync(join(tmpdir(), 'quorate-released-backups-'));
+    onTestFinished(() => rmSync(backupDir, { recursive: true }));
+    writeFiles(backups, backupDir);
+    const erasable = () =>
+      readdirSync(join(backupDir, 'erased')).filter((name) => name.endsWith('.snapshot'));
+    expect(erasable()).not.toEqual([]);
+    expect(formerIds).toEqual(['replaced', expect.stringMatching(/^_/)]);
+    expect(usage.find(({ id }) => id === 'quiet')?.requests ?? 0).toBeLessThan(quietRequests);
+
+    const env = { ...variables, BACKUP_TO: backupDir, USAGE_REPORTS: 'daily' };
+    const worker = () => workerAt(recordedAtMs + 2 * dayMs);
+    await withServer({ dataDir, env, worker }, async ({ url }) => {
+      const { read } = callsTo(url);
+      for (const id of formerIds)
+        expect(await read('GET', '/v1/kv/owner', null, null, { 'store-id': id })).toEqual({
+          status: 200,
+          body: 'successor',
+        });
+
+      // The recorded alarm follows the real clock, so a request has to wake the tenant.
+      await read('GET', '/t/quiet/v1/status');
+      const day = new Date(recordedAtMs).toISOString().slice(0, 10);
+      await expect
+        .poll(() => read('GET', `/admin/usage?id=quiet&from=${day}&to=${day}`), {
+          timeout: waits.job,
+        })
+        .toMatchObject({ body: { items: [{ requests: quietRequests }] } });
+
+      await expect.poll(erasable, { timeout: waits.job }).toEqual([]);
+      expect(await read('GET', '/t/erased/v1/kv/owner')).toMatchObject({ status: 404 });
+    });
+  },
+);
 
 withEach(releases.slice(1))(
   'the results, a claim and a lock handle that %s stored still work',

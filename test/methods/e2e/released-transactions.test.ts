@@ -5,6 +5,7 @@ import type { MemberStatus } from '../../../src/api/member.ts';
 import { type Client, connect, type Transaction } from '../../../src/client/index.ts';
 import { mixedWorker, type Stage } from '../../support/mixed-worker.ts';
 import { releasedClient } from '../../support/released-client.ts';
+import { nightlyIfOlder, type Release, releases } from '../../support/released-worker.ts';
 import { withServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
 
@@ -25,15 +26,15 @@ function book(on: Pick<Client, 'transaction'>, meanwhile: () => Promise<unknown>
   );
 }
 
-it('transactions conflict and commit in every pairing with 0.7.0', async () => {
+async function bookInEveryPairing(version: Release): Promise<void> {
   const stages: Stage[] = [
     { ...rolledBack, router: 'present' },
     { released: [], router: 'released' },
     rolledBack,
   ];
   let stage = rolledBack;
-  await withServer({ worker: () => mixedWorker('0.7.0', stage) }, async (server) => {
-    const [db, old] = [connect(server.url), releasedClient('0.7.0').connect(server.url)];
+  await withServer({ worker: () => mixedWorker(version, stage) }, async (server) => {
+    const [db, old] = [connect(server.url), releasedClient(version).connect(server.url)];
     await old.transaction((tx) => tx.put('credits', 12));
     for (const next of stages) {
       const deployAndBook = async () => {
@@ -48,7 +49,14 @@ it('transactions conflict and commit in every pairing with 0.7.0', async () => {
       await expect(book(client, async () => {})).rejects.toMatchObject({ code: 'counter-limit' });
     expect((await db.list({ prefix: 'seats/' })).items).toHaveLength(12);
   });
-});
+}
+
+for (const version of releases.slice(2))
+  it(
+    `transactions conflict and commit in every pairing with ${version}`,
+    nightlyIfOlder(version),
+    () => bookInEveryPairing(version),
+  );
 
 it('ALLOW_ROLLBACK_TO keeps every tenant usable by 0.7.0, and stored responses outlast each step', async () => {
   const upgraded: Stage = { released: [], router: 'present' };

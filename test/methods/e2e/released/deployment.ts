@@ -25,7 +25,12 @@ export interface Deployment {
   readonly commits: readonly Exchange[];
   /** The registry's usage on the day of the recording. Members may report more later. Recorded since 0.7.0. */
   readonly usage: Admin['usage']['items'];
+  /** The IDs that the tenant `replaced` had before each of two restores. Recorded since 0.8.0. */
+  readonly formerIds: readonly string[];
 }
+
+/** The requests of the tenant `quiet`, whose daily report is still unsent. Recorded since 0.8.0. */
+export const quietRequests = 5;
 
 /** The format of the `cluster-*.json` fixtures, which make-cluster.ts writes. */
 export interface RebuiltNode {

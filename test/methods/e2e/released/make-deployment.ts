@@ -6,15 +6,16 @@
  *   npx node test/methods/e2e/released/make-deployment.ts ../released 0.6.0
  *
  * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
- * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0) and 610f71b (0.7.0).
+ * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0), 610f71b (0.7.0) and c2d6c08 (0.8.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import type { Client } from '../../../../src/client/index.ts';
 import {
@@ -27,6 +28,7 @@ import {
   oldKeys,
   oldNamespace,
   pathsIn,
+  quietRequests,
   readOld,
   send,
   until,
@@ -59,6 +61,7 @@ const server = spawn(process.execPath, ['scripts/serve.ts'], {
     ...process.env,
     ...variables,
     ...(isAtLeast('0.5.0') && backupVariables(backupDir)),
+    ...(isAtLeast('0.8.0') && { USAGE_REPORTS: 'daily' }),
     PORT: '0',
     DATA_DIR: dataDir,
     MEMBERS: '3',
@@ -93,6 +96,11 @@ async function backUp(): Promise<void> {
   await until(isRoundOver);
   await write('POST', '/admin/backups');
   await until(isRoundOver);
+}
+
+function untilRules(name: string, version: number): Promise<void> {
+  const hasThem = ({ rules }: { rules?: { applied: number } }) => (rules?.applied ?? 0) >= version;
+  return until(async () => (await write('GET', `/t/${name}/v1/status`)).members.every(hasThem));
 }
 
 /** The revision of the tenant `unsaved` before its last transactions. */
@@ -228,8 +236,45 @@ async function runTransactions(): Promise<Exchange[]> {
     tx.put(`seats/${items.length}`, 'mine');
     tx.delete('payments/0');
   });
+  if (isAtLeast('0.8.0')) {
+    await untilRules('bank', 19);
+    // Unlike a transaction, this makes the members save their state, which packs the responses.
+    await write('POST', '/t/bank/v3/auth/role/add', { name: 'teller' });
+  }
   await record(200, 'GET', '/t/bank/v1/kv?prefix=');
   return commits;
+}
+
+/** Restores a tenant twice, and returns its former IDs once their groups are purged. */
+async function replaceTwice(name: string): Promise<string[]> {
+  const path = `/admin/tenants/${name}`;
+  const backup = pathsIn(backupDir).find((file) => file.startsWith(`${name}/`));
+  const ids: string[] = [];
+  while (ids.length < 2) {
+    ids.push((await write('GET', path)).id);
+    await write('POST', `${path}/restore`, { backup, replace: true });
+  }
+  await write('PUT', `/t/${name}/v1/kv/owner`, 'successor');
+  for (const id of ids) await send(`${url}`, ['DELETE', `${path}?purge=1&id=${id}`]);
+  await until(async () =>
+    (await write('GET', '/admin/tenants?state=deleted')).items.every(
+      ({ id }: { id: string }) => !ids.includes(id),
+    ),
+  );
+  return ids;
+}
+
+/** Begins an erasure that cannot reach the tenant's backups. Returns the function that brings them back. */
+async function beginErasure(id: string): Promise<() => void> {
+  const [folder, hidden] = [join(backupDir, id), `${backupDir}-hidden`];
+  renameSync(folder, hidden);
+  writeFileSync(folder, '');
+  const { pending } = await write('POST', '/admin/erasures', { id });
+  if (!pending) throw new Error('The erasure has finished');
+  return () => {
+    rmSync(folder);
+    renameSync(hidden, folder);
+  };
 }
 
 await write('PUT', '/admin/tenants/acme', { labels: { plan: 'gold' }, quota_bytes: 1 << 28 });
@@ -285,6 +330,14 @@ if (isAtLeast('0.4.0')) {
 }
 const handle = isAtLeast('0.6.0') ? await startJobs() : undefined;
 const commits = isAtLeast('0.7.0') ? await runTransactions() : [];
+if (isAtLeast('0.8.0')) {
+  for (const name of ['replaced', 'erased']) {
+    await write('PUT', `/admin/tenants/${name}`, { size: 1 });
+    await write('PUT', `/t/${name}/v1/kv/owner`, 'first');
+  }
+  await backUp();
+}
+const formerIds = isAtLeast('0.8.0') ? await replaceTwice('replaced') : [];
 if (isAtLeast('0.5.0')) {
   // Rules 18 record that a tenant was never migrated when its audit log drops the first entry.
   for (let round = 0; round < 26; round += 1)
@@ -316,12 +369,18 @@ if (isAtLeast('0.5.0')) {
   await until(() => pathsIn(backupDir).some((path) => path.endsWith('.purged')));
   await backUp();
 
+  if (isAtLeast('0.8.0')) {
+    await write('PUT', '/admin/tenants/quiet', {});
+    for (let n = 0; n < quietRequests; n += 1) {
+      await write('GET', '/t/quiet/v1/kv?prefix=');
+      // A member saves its counters when it becomes idle.
+      await sleep(3_000);
+    }
+  }
+
   // The adapters cause the adoption of rules 18, under which these transactions are only in the Raft log.
   await useAdapters(`${url}/t/unsaved`);
-  const rulesOf = ({ rules }: { rules?: { applied: number } }) => rules?.applied ?? 0;
-  await until(async () =>
-    (await write('GET', '/t/unsaved/v1/status')).members.map(rulesOf).every((n: number) => n >= 18),
-  );
+  await untilRules('unsaved', 18);
   savedRevision = (await write('GET', '/t/unsaved/v1/kv?prefix=')).revision;
   const put = { type: 'put', key: 'only-in-log', value: 'a' };
   const increment = { type: 'increment', key: 'counter', by: 2, ttl };
@@ -337,6 +396,7 @@ if (isAtLeast('0.5.0')) {
   await record(200, 'GET', '/t/unsaved/v1/kv?prefix=');
   await record(200, 'GET', '/t/unsaved/v1/changes?prefix=&limit=100');
 }
+const returnBackups = isAtLeast('0.8.0') ? await beginErasure('erased') : null;
 // In a release with packed rows, the last writes are only in the Raft log.
 await write('POST', `${acme}/v1/locks/job`, { ttl, owner: 'ann' });
 
@@ -361,6 +421,7 @@ const usage = isAtLeast('0.7.0') ? (await write('GET', '/admin/usage')).items : 
 
 server.kill();
 await once(server, 'exit');
+returnBackups?.();
 const deployment: Deployment = {
   files: filesIn(dataDir),
   backups: filesIn(backupDir),
@@ -371,6 +432,7 @@ const deployment: Deployment = {
   handle,
   commits,
   usage,
+  formerIds,
 };
 if (isAtLeast('0.5.0') && !pathsIn(dataDir).some(hasUnsavedTransactions))
   throw new Error('Every member has saved its transactions, so none would be replayed');
