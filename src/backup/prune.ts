@@ -53,7 +53,11 @@ function batchesOf({ name, parts }: Backup): string[][] {
  * The oldest chain comes first, because its retention lock expires first. Within a chain the newest backup
  * comes first, so a refused delete leaves no incremental backup without its base.
  */
-function expiredChains(listing: readonly File[], rule: Rule | null, nowMs: number): Backup[][] {
+export function expiredChains(
+  listing: readonly File[],
+  rule: Rule | null,
+  nowMs: number,
+): Backup[][] {
   const found = parseListing(listing);
   const finished = found.filter(isFinished);
   const kept = new Set(rule === null ? finished : keptOf(finished, rule));

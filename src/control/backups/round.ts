@@ -53,6 +53,7 @@ import { reportsOf, usageOf } from '../rows/reports.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
 import { missingFinalBackups } from './deleted.ts';
 import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
+import type { FolderPages } from './folder-pages.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
 import { type BackupStatus, backupStatusesOf, clearFailure, readBackupStatus } from './status.ts';
@@ -251,13 +252,14 @@ class RoundStep {
       if (typeof registry === 'object') return resumeWith({ registry });
     }
     this.secret = (await secretOf(this.context.env))?.fingerprint;
+    const pages = new Map<string, FolderPages>();
     const pass = await continuePass(
       this.context,
       { after: round.after, paused: round.begun.map(resumeTask) },
       {
         concurrency,
         itemsAfter: (position) => this.itemsAfter(position),
-        run: (task) => runTask(this.context, keep, task),
+        run: (task) => runTask(this.context, keep, task, pages),
       },
     );
     const { after } = pass;

@@ -14,7 +14,7 @@ import {
   suffixOf,
 } from '../../backup/destination.ts';
 import { DiskFiles } from '../../backup/disk.ts';
-import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
+import { type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { R2Files } from '../../backup/r2.ts';
 import { endpointOf, isS3, S3Files } from '../../backup/s3.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
@@ -117,7 +117,7 @@ export function configuredDestination(
 }
 
 /** Throws StorageError if the destination does not respond in time. */
-export async function listWithin(ms: number, list: () => Promise<File[]>): Promise<File[]> {
+export async function listWithin<T>(ms: number, list: () => Promise<T>): Promise<T> {
   try {
     return await withTimeout(ms, list);
   } catch (error) {

@@ -8,12 +8,14 @@ import { dayMs } from '../../api/util/parse-time.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { writeMarker } from '../../backup/markers.ts';
 import { discardParts } from '../../backup/parts.ts';
-import { prune } from '../../backup/prune.ts';
+import { expiredChains, prune } from '../../backup/prune.ts';
+import { R2Files } from '../../backup/r2.ts';
 import { assertListed, backupsIn, folderOf, isRestorable } from '../../backup/saved.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { callMs, hasTime, withOwnDeadline } from '../jobs/budget.ts';
 import type { TaskResult } from '../jobs/pass.ts';
 import { type ControlContext, RegistryError } from '../registry.ts';
+import { FolderPages } from './folder-pages.ts';
 import {
   type BackupProgress,
   beginBackup,
@@ -50,11 +52,15 @@ const partFailuresMax = 4;
 /** A large tenant gets a full backup at least this often. */
 const fullEveryMs = dayMs;
 
-/** A tenant without a destination counts as done, because no retry can save it. Throws only RegistryError. */
+/**
+ * A tenant without a destination counts as done, because no retry can save it. The tasks of one step share
+ * `pagesByDestination`. Throws only RegistryError.
+ */
 export async function runTask(
   context: ControlContext,
   keep: Rule | null,
   task: BackupTask,
+  pagesByDestination: Map<string, FolderPages>,
 ): Promise<TaskResult<BackupTask>> {
   const { tenant } = task;
   const destination = destinationFor(context.env, tenant.id);
@@ -64,9 +70,12 @@ export async function runTask(
     if (!isKnown) await reportFailure(context, tenant, reason, 'permanent');
     return 'done';
   }
+  const pages = pagesByDestination.get(destination.id) ?? new FolderPages();
+  pagesByDestination.set(destination.id, pages);
   try {
     const directory = new TenantFolder(context, destination.open(), tenant, keep);
-    const started = task.action === 'resume' ? task.backup : await begin(context, directory, task);
+    const started =
+      task.action === 'resume' ? task.backup : await begin(context, directory, pages, task);
     if (started === 'unchanged') return 'done';
     const backup = await saveParts(context, directory.files, started);
     if (backup.cursor !== null) return { paused: resumeTask(backup) };
@@ -96,11 +105,13 @@ export function reportFailure(
 async function begin(
   context: ControlContext,
   directory: TenantFolder,
+  pages: FolderPages,
   { tenant, action, backupStatus }: Exclude<BackupTask, { action: 'resume' }>,
 ): Promise<BackupProgress | 'unchanged'> {
-  const listing = await directory.list();
+  // An incremental backup is useless if its base has just been deleted.
+  const needsBase = action === 'save' && backupStatus?.last?.next !== undefined;
   // Pruning first makes room in a destination that is full.
-  await directory.prune(listing);
+  const listing = await directory.listAndPrune(needsBase ? null : pages);
   const last =
     backupStatus?.last && isIntact(listing, tenant, backupStatus.last)
       ? backupStatus.last
@@ -179,6 +190,19 @@ class TenantFolder {
 
   list(): Promise<File[]> {
     return listWithin(listMs, () => this.files.list(folderOf(this.tenant)));
+  }
+
+  /** Returns the listing from before the pruning. A shared page suffices only if it shows nothing to delete. */
+  async listAndPrune(pages: FolderPages | null): Promise<readonly File[]> {
+    const { files, keep, tenant } = this;
+    const paged =
+      pages && files instanceof R2Files
+        ? await listWithin(listMs, () => pages.list(files, folderOf(tenant)))
+        : null;
+    if (paged && expiredChains(paged.files, keep, dateMs()).length === 0) return paged.files;
+    const listing = paged && !paged.isShared ? paged.files : await this.list();
+    await this.prune(listing);
+    return listing;
   }
 
   /** A refused delete is logged, and does not make the backup fail. */
