@@ -17,14 +17,17 @@ import { restoreClock } from '../support/real-clock.ts';
 class SmallRegistry extends Deployment {
   readonly alerts: { text: string; data: { attention: string[] } }[] = [];
 
-  constructor() {
+  constructor(USAGE_REPORTS = 'continuous') {
     super(new Bucket(), { ALERT_URL: 'https://pager.example/', OPEN_TENANTS: 'true' });
     const fetch = async (_: string, { body }: RequestInit) => {
       this.alerts.push(JSON.parse(String(body)));
       return new Response();
     };
     Object.assign(this.vars, { ALERTS: { fetch } });
-    this.group('_system').settings = { ...registrySettings(configOf()), quotaBytes: 2 ** 21 };
+    this.group('_system').settings = {
+      ...registrySettings(configOf({ USAGE_REPORTS })),
+      quotaBytes: 2 ** 21,
+    };
   }
 
   get context(): ControlContext {
@@ -121,6 +124,17 @@ test('the registry clears an alarm that an earlier release has raised', async ()
   await site.raiseAlarm();
   await site.must('PUT', '/admin/tenants/late');
   expect(await site.reasons()).toBeUndefined();
+});
+
+test('a full registry with rules 19 still deletes tenants', { tags: 'long' }, async () => {
+  site = new SmallRegistry('daily');
+  await site.must('PUT', '/admin/tenants/acme');
+  await site.writeUsage('large', 1_000_000);
+  await site.fillTo(2);
+  expect(site.group('_system').status(1).rules?.applied).toBe(19);
+  expect((await site.call('PUT', '/admin/tenants/late')).status).toBe(507);
+  await site.must('DELETE', '/admin/tenants/acme');
+  expect((await site.call('DELETE', '/admin/tenants/acme?purge=1&id=acme')).status).toBe(204);
 });
 
 test('a full registry refuses only new tenants and usage, even after an alarm', async () => {

@@ -19,6 +19,22 @@ const waitMs = 1_000;
 /** A tenant that has stored fewer responses would save too little to give up a rollback. */
 const responsesMin = 32;
 
+/**
+ * Called once, at the member that has just created a group. A registry with daily reports begins with packed
+ * responses. No registry adopts them later, so one whose founder fails here keeps the older rules.
+ */
+export async function adoptAtCreation(platform: Platform, member: LocalMember): Promise<void> {
+  if (platform.tenant !== systemTenant || !platform.settings.reportsDaily) return;
+  // The founding members have just announced their versions, so this need not wait for them.
+  await adoptRules(member, packedResponseRulesVersion, platform.now());
+}
+
+async function adoptRules(member: LocalMember, version: number, deadline: number): Promise<void> {
+  // The empty sweep puts the rules into the log, because this instance may get no further write.
+  if (await member.mayWriteRules(version, deadline))
+    await member.propose(encodeCommand({ case: 'expire', value: {} }), deadline + waitMs);
+}
+
 export class ReplayRules {
   private readonly platform: Platform;
   private readonly member: LocalMember;
@@ -71,9 +87,7 @@ export class ReplayRules {
     // The birth record is not enough, because a founder may have been rolled back since.
     const isKnown =
       member.hasHeardAll || (await member.waitUntil(() => member.hasHeardAll, deadline));
-    // The empty sweep puts the rules into the log, because this instance may get no further write.
-    if (isKnown && (await member.mayWriteRules(version, deadline)))
-      await member.propose(encodeCommand({ case: 'expire', value: {} }), deadline + waitMs);
+    if (isKnown) await adoptRules(member, version, deadline);
     this.isAdopting = false;
   }
 }

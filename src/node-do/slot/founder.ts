@@ -6,6 +6,7 @@ import { type BirthAnswer, BirthRecordSchema, Tombstone_Kind } from '../../api/g
 import { foundingSlots } from '../../api/limits.ts';
 import type { FoundingVerdict } from '../../api/member.ts';
 import type { Platform } from '../platform.ts';
+import { adoptAtCreation } from '../service/replay-rules.ts';
 import { failure, redirect } from '../service/replies.ts';
 import { writeRefusal } from '../write-refusals.ts';
 import { foundersOf, knownGroup, redirectToGroup, slotsOfRivalGroups } from './birth.ts';
@@ -132,7 +133,10 @@ export class Founder {
       // The first tenant of a name has the name as its ID, and may be created by a resend.
       successorMs: platform.tenant.startsWith('_') ? BigInt(platform.wallTime()) : 0n,
     });
-    await state.becomeMember(identity, birth).findLeader(0, platform.now() + birthTimeoutMs);
+    const member = state.becomeMember(identity, birth);
+    await member.findLeader(0, platform.now() + birthTimeoutMs);
+    // A turn that throws has already aborted the object and logged why.
+    adoptAtCreation(platform, member).catch(() => {});
     return null;
   }
 
