@@ -2,9 +2,13 @@
  * A day of customers on three continents, each with a nearby store that is opened by its ID. The schedules of
  * reports and backups are those of examples/customers, unless a row says otherwise.
  */
+
+import { parseRule, type Rule } from '../../src/api/settings.ts';
 import { dayMs } from '../../src/api/util/parse-time.ts';
+import { retained } from '../../src/backup/rule.ts';
+import { backupsIn, nameOf } from '../../src/backup/saved.ts';
 import { Bucket } from '../../test/sim/disaster.ts';
-import { bucketPrices, dollarsOf } from '../support/cloudflare.ts';
+import { bucketPrices, dollarsOf, storagePrices } from '../support/cloudflare.ts';
 import { median } from '../support/statistics.ts';
 import { type Application, applications, type Site, withSite } from './applications.ts';
 import { bundleFile } from './bundle.ts';
@@ -25,6 +29,10 @@ export interface Customers {
   /** The payments that each customer has made at sign-up. */
   readonly earlierPayments?: number;
   readonly isPlain?: boolean;
+  /** The settings of a store whose customer is in this region. */
+  readonly layout?: (origin: Origin) => object;
+  /** The registry never hibernates, as in a large deployment. */
+  readonly hasBusyRegistry?: boolean;
 }
 
 /** A store packs its responses into fewer rows once it has stored 32. */
@@ -49,6 +57,22 @@ export const customerRows: readonly (Customers & { name: string; count: number }
   { name: 'A payment on one plain Durable Object', ...hourly, isPlain: true },
 ];
 
+/** `count` is the number of customers that are added to a deployment with one. */
+export const marginalRows: typeof customerRows = [
+  { name: 'Idle', ...usual, perDay: 0, earlierPayments: 0, count: 9 },
+  { name: 'A payment a day', ...daily, count: 9 },
+  { name: 'A payment an hour', ...hourly, count: 3 },
+  {
+    name: '… with three members in one region',
+    ...hourly,
+    count: 3,
+    layout: (origin) => ({ regions: [origin, origin, origin] }),
+  },
+  { name: '… with one member', ...hourly, count: 3, layout: () => ({ size: 1 }) },
+];
+
+const keep = '7 daily, 4 weekly';
+const filesPerPage = 1_000;
 const worker = await bundleFile('bench/app/customers.worker.ts');
 
 function applicationOf({ isPlain, reports, hasBackups }: Customers, bucket: Bucket): Application {
@@ -58,7 +82,7 @@ function applicationOf({ isPlain, reports, hasBackups }: Customers, bucket: Buck
   if (!hasBackups) return { ...operations, vars };
   const backups = {
     BACKUP_EVERY: '1d',
-    BACKUP_KEEP: '7 daily, 4 weekly',
+    BACKUP_KEEP: keep,
     BACKUP_SECRET: 'x'.repeat(32),
   };
   return { ...operations, vars: { ...vars, ...backups }, bucket };
@@ -76,7 +100,12 @@ async function signUp(site: Site, row: Customers, number: number): Promise<Custo
   const name = `customer-${number}`;
   const { id } = row.isPlain
     ? { id: name }
-    : await site.operate<{ id: string }>('PUT', `/admin/tenants/${name}`, {}, origin);
+    : await site.operate<{ id: string }>(
+        'PUT',
+        `/admin/tenants/${name}`,
+        row.layout?.(origin) ?? {},
+        origin,
+      );
   const newIsolate = () => site.newIsolate(origin, row.isPlain ? undefined : worker);
   const send = async (isolate: Isolate, operation: Operation) => {
     const startMs = world.now;
@@ -106,13 +135,52 @@ async function runDay(
   return (await Promise.all([Promise.all(requests), world.pass(dayMs)]))[0];
 }
 
+/** Copies each store's newest backup to the earlier days that the retention rule would have kept. */
+function fillRetention(bucket: Bucket, count: number): void {
+  for (let n = 0; n < count; n += 1) {
+    const folder = `customer-${n}`;
+    const names = bucket.names(`${folder}/`);
+    const [newest] = backupsIn(names.map((name) => ({ name, bytes: 0 })));
+    if (!newest) throw new Error(`${folder} has no backup`);
+    const data = bucket.objects.get(newest.name) as Uint8Array;
+    for (const name of names) bucket.objects.delete(name);
+    const days = Array.from({ length: 35 }, (_, ago) => ({
+      ...newest,
+      atMs: newest.atMs - ago * dayMs,
+    }));
+    for (const backup of retained(days, parseRule(keep) as Rule))
+      bucket.objects.set(nameOf(folder, backup), data);
+  }
+}
+
+function storageDollarsPerMonth(site: Site, bucket: Bucket): number {
+  let dollars = 0;
+  for (const { sql } of site.objects.values()) dollars += sql.databaseSize * storagePrices.object;
+  for (const { length } of bucket.objects.values()) dollars += length * storagePrices.bucket;
+  return dollars;
+}
+
+/** What one more customer costs: the difference between two deployments, in which the fixed costs cancel out. */
+export async function measureMarginal(row: Customers, added: number) {
+  const few = await measureCustomers({ ...row, hasBusyRegistry: true }, 1);
+  const more = await measureCustomers({ ...row, hasBusyRegistry: true }, 1 + added);
+  const each = (name: keyof typeof few.totals) => (more.totals[name] - few.totals[name]) / added;
+  // Both buckets fit into one page, so the customer's share of a page is missing from the difference.
+  const listing = (each('files') / filesPerPage) * bucketPrices.list;
+  return {
+    latencyMs: more.latencyMs,
+    dollarsPerDay: each('dollars') + listing,
+    storageDollarsPerMonth: each('storageDollarsPerMonth'),
+  };
+}
+
 /**
  * The figures are for one request. They cover the second day from 08:00 UTC, which includes one night's reports and
  * one round of backups, but no work that the sign-ups have caused.
  */
 export function measureCustomers(row: Customers, count: number) {
   const bucket = new Bucket();
-  bucket.pageSize = 1_000;
+  bucket.pageSize = filesPerPage;
   return withSite(applicationOf(row, bucket), async (site) => {
     const { world } = site;
     // Jobs run in the order of their keys, which needs timestamps of 13 digits.
@@ -120,7 +188,11 @@ export function measureCustomers(row: Customers, count: number) {
     const customers = [];
     for (let n = 0; n < count; n += 1) customers.push(await signUp(site, row, n));
     await world.pass(Date.parse('2027-01-01T08:00Z') - world.now);
-    await runDay(site, customers, { ...row, perDay: 1 });
+    if (row.hasBusyRegistry)
+      for (const object of site.objects.values())
+        if (object.name.startsWith('_system/')) object.stayAwake();
+    await runDay(site, customers, { ...row, perDay: Math.min(row.perDay, 1) });
+    if (row.hasBackups && !row.isPlain) fillRetention(bucket, count);
 
     let registryCalls = 0;
     site.onCall = (from, to) => {
@@ -143,6 +215,11 @@ export function measureCustomers(row: Customers, count: number) {
       /** The files that the day has added to the bucket. */
       backups: bucket.names('').filter((name) => !earlier.has(name)),
       dollarsPerMillion: (dollars / requests.length) * 1e6,
+      totals: {
+        dollars,
+        files: bucket.objects.size,
+        storageDollarsPerMonth: storageDollarsPerMonth(site, bucket),
+      },
     };
   });
 }

@@ -1,6 +1,6 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [marginal] [prices]
  * By default, it runs the first three parts.
  */
 import { median } from '../support/statistics.ts';
@@ -9,7 +9,7 @@ import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { bindingRows, measureBinding } from './binding.ts';
 import { origins } from './cloud.ts';
-import { customerRows, measureCustomers } from './customers.ts';
+import { customerRows, marginalRows, measureCustomers, measureMarginal } from './customers.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
 import {
   locks,
@@ -155,6 +155,34 @@ const parts: Record<string, () => Promise<void>> = {
           registryCalls.toFixed(2),
           bucketCalls.toFixed(2),
           `$${dollarsPerMillion.toFixed(2)}`,
+        ];
+      },
+    ),
+  marginal: () =>
+    printTable(
+      [
+        'One more customer',
+        'Europe',
+        'North America',
+        'Asia',
+        'A million payments or idle days',
+        'Operations of 10,000 for a month',
+        'Their storage',
+      ],
+      marginalRows,
+      async (row) => {
+        const { latencyMs, dollarsPerDay, storageDollarsPerMonth } = await measureMarginal(
+          row,
+          row.count,
+        );
+        const dollars = [
+          (dollarsPerDay / (row.perDay || 1)) * 1e6,
+          dollarsPerDay * 30 * 10_000,
+          storageDollarsPerMonth * 10_000,
+        ];
+        return [
+          ...origins.map((origin) => (row.perDay > 0 ? `${Math.round(latencyMs(origin))} ms` : '')),
+          ...dollars.map((amount) => `$${amount.toFixed(2)}`),
         ];
       },
     ),

@@ -44,6 +44,9 @@ export const prices: Usage = {
 /** R2's list prices in dollars, by operation. */
 export const bucketPrices = { put: 4.5e-6, list: 4.5e-6, get: 0.36e-6, delete: 0 };
 
+/** List prices in dollars for one byte and one month. */
+export const storagePrices = { object: 0.2e-9, bucket: 0.015e-9 };
+
 export const dollarsOf = (usage: Usage) =>
   (Object.keys(prices) as (keyof Usage)[]).reduce(
     (sum, name) => sum + usage[name] * prices[name],
