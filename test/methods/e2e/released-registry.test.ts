@@ -76,6 +76,6 @@ it('0.8.0 follows, leads and opens a new registry with daily reports, and restor
     await until(async () => (await succeed(url, 'GET', '/admin/restore')).state === 'done');
     expect(await namesAt(url)).toEqual(names);
     for (const name of names)
-      expect(await succeed(url, 'GET', `/t/${name}/v1/kv/owner`)).toBe(name);
+      expect((await succeed(url, 'GET', `/t/${name}/v1/kv/owner`)).value).toBe(`"${name}"`);
   });
 }, 300_000);

@@ -439,7 +439,7 @@ withEach(releases.slice(3))(
         });
 
       // The recorded alarm follows the real clock, so a request has to wake the tenant.
-      await read('GET', '/t/quiet/v1/status');
+      await read('GET', '/t/quiet/v1/kv?prefix=');
       const day = new Date(recordedAtMs).toISOString().slice(0, 10);
       await expect
         .poll(() => read('GET', `/admin/usage?id=quiet&from=${day}&to=${day}`), {
