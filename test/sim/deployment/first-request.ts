@@ -58,10 +58,13 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
       }
     },
   );
-  const node = run.anyRouter();
-  const survives = (id: string) =>
+  const survives = (id: string, node: number) =>
     hasSoundMajority(run, fleet.group(id), (slot) => fleet.siteOf(id, slot) === node);
-  if (fleet.down.size > 0 || !survives(holder) || !survives(systemTenant)) return;
+  // If each group has one member, a random node is seldom dispensable.
+  const candidates = [run.anyRouter(), ...(run.isSmall ? fleet.routers : [])];
+  if (fleet.down.size > 0) return;
+  const node = candidates.find((each) => survives(holder, each) && survives(systemTenant, each));
+  if (node === undefined) return;
   run.log(`node ${node} stops`);
   run.events.add('first request while a node is down');
   // With local reads, a new leader serves nothing until the old read leases have expired.
@@ -72,7 +75,7 @@ export async function checkFirstRequests(run: Run, name: string): Promise<void> 
     ),
   );
   stopNode(run, node);
-  await sendEach(former.filter((id) => !survives(id) || awaitsLeases.includes(id)));
+  await sendEach(former.filter((id) => !survives(id, node) || awaitsLeases.includes(id)));
   startNode(run, node);
 }
 
