@@ -72,7 +72,7 @@ const programFor = (version: string) => `
   export const response: Awaited<ReturnType<Client['txn']>> = await txn({ compare: comparisons });
   // @ts-expect-error: a comparison needs a key or a range.
   await db.txn({ compare: [{ target: 'version', value: 0 }] });
-  ${derived[version] ?? derived['0.7.0']}`;
+  ${derived[version] ?? ''}`;
 
 /** A module that imports each name that an entry point of the release exports. */
 function importsOf(declarations: Files): string {
