@@ -14,6 +14,8 @@ export interface Contender {
   lease: string;
   /** Set once a request has had no response, and so may still arrive. */
   retire?: boolean;
+  /** Why the client cannot follow the queue at the moment. */
+  outage?: QuorateError | undefined;
 }
 
 export interface Joined {

@@ -96,6 +96,7 @@ export async function whenFirst<T>(
         const hasLeft =
           !(hasLease || inFlight) || (await leave(calls, contender, inFlight, signal));
         if (mayRetry && hasQueued && !isHeld) throw lockHeld(null, failure);
+        if (isHeld && contender.outage) failure.cause = contender.outage;
         if (hasLeft || !isUncertain || !failure) throw error;
         throw new QuorateError(amended(failure, { outcome: 'unknown' }));
       }
@@ -177,8 +178,14 @@ async function waitInQueue(
     const hooks = {
       prefer,
       canPoll: true,
-      seen: () => keepAlive(!mayVanish),
-      lost: () => keepAlive(true),
+      seen() {
+        contender.outage = undefined;
+        keepAlive(!mayVanish);
+      },
+      lost(error: QuorateError) {
+        contender.outage = error;
+        keepAlive(true);
+      },
     };
     // Deletions arrive in order, so a client whose key outlasts all older ones needs no confirmation.
     if (ahead.size > 0)
@@ -195,6 +202,7 @@ async function waitInQueue(
   } catch (error) {
     // A client that cannot watch keeps repeating its request, which reports any lasting error.
     if (!(error instanceof QuorateError)) throw error;
+    if (!signal.aborted) contender.outage = error;
   } finally {
     keepAlive(true);
     stop.abort();

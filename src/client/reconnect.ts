@@ -59,10 +59,12 @@ async function refusesOnlyWatches(
     );
   // A gateway may have a route for only one of the two kinds of read.
   const { key, prefix, start } = range as Record<string, Key | undefined>;
-  const first = [key, prefix, start].find((bound) => bound?.length) ?? '0';
+  const bound = prefix ?? start ?? '';
+  // A key that ends with a slash would not be sent in the path.
+  const inRange = key ?? (typeof bound === 'string' ? `${bound}0` : bound);
   return (
     (await isServed(countPathOf(range), { revision: 'number' })) ||
-    isServed(pathOf(first, ''), itemShape)
+    isServed(pathOf(inRange, ''), itemShape)
   );
 }
 

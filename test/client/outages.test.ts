@@ -147,12 +147,24 @@ test('a watch that has opened outlasts any number of refusals', () =>
     expect(watch.error).toBeNull();
   }));
 
-test.each([404, 502])("a wait for a lock names a gateway's %d as its cause", (status) =>
+test('a watch throws behind a gateway that routes only the paths of keys', () =>
+  simulated(async ({ db, proxy }) => {
+    await db.get('a');
+    proxy.answer = (url) => (url.includes('/v1/kv/flags/') ? undefined : page(404)());
+    await expect(db.watch({ prefix: 'flags/' }).next()).rejects.toMatchObject({ status: 404 });
+  }));
+
+test.each([
+  [404, page(404)],
+  [502, page(502)],
+  [405, onlyWatches(page(405))],
+  [503, onlyWatches(page(503))],
+])("a wait for a lock names a gateway's %d as its cause", (status, answer) =>
   simulated(async ({ db, direct, proxy, fleet }) => {
     await direct.acquireLock('job');
     const waiting = db.acquireLock('job', { wait: '5s' }).catch((error) => error);
     await fleet.sleep(500);
-    proxy.answer = page(status);
+    proxy.answer = answer;
     proxy.cut();
     expect(await waiting).toMatchObject({
       code: 'lock-held',

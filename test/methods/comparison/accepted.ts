@@ -46,6 +46,13 @@ export const accepted: readonly Accepted[] = [
   },
   {
     releases: ['0.7.0'],
+    when: 'update,past=restored|name-reused,headers=id-dropped,fault=lost-response|lost-request|stall|stalled-body|502,step=2',
+    symptom: /became tenant-replaced \(unknown\)$/,
+    reason:
+      "If only the ID's header is missing, the response looks like a first tenant's. As in 0.8.0, update does not omit its check.",
+  },
+  {
+    releases: ['0.7.0'],
     when: 'watch,fault=404|302,lasts=always',
     symptom: /^not-quorate \(not-applied\) became a hang$/,
     reason: 'Since 0.8.0, a watch outlasts a gateway that refuses every request.',

@@ -4,8 +4,11 @@ import type { Fetch, Init } from './http.ts';
 import type { Conditions } from './scenario.ts';
 
 const links = { fast: { ms: 5, bytesPerMs: 1e5 }, slow: { ms: 200, bytesPerMs: 300 } };
-const standardHeaders =
-  /^(content-|cache-control|etag|date|vary|retry-after|location|link|www-auth)/;
+const keptHeaders = {
+  kept: /./,
+  dropped: /^(content-|cache-control|etag|date|vary|retry-after|location|link|www-auth)/,
+  'id-dropped': /^(?!kv-tenant-id)/,
+};
 const loginPage = 'https://id.invalid/login';
 const never = () => new Promise<never>(() => {});
 
@@ -121,8 +124,7 @@ export class Gateway {
           stream.enqueue(value);
         },
       });
-    const isKept = ([name]: [string, string]) =>
-      this.conditions.headers === 'kept' || standardHeaders.test(name);
+    const isKept = ([name]: [string, string]) => keptHeaders[this.conditions.headers].test(name);
     return new Response(body, {
       status: response.status,
       headers: [...response.headers].filter(isKept),

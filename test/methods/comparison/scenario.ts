@@ -15,7 +15,7 @@ export const surroundings = {
   /** A stale router or client was last used before the tenant's past. */
   router: ['warm', 'new', 'stale'],
   client: ['warm', 'new', 'stale'],
-  headers: ['kept', 'dropped'],
+  headers: ['kept', 'dropped', 'id-dropped'],
   link: ['fast', 'slow'],
   versions: ['same', 'old-client', 'old-worker'],
 } as const;
