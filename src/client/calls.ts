@@ -56,12 +56,14 @@ export class Calls {
   /** URLs whose last failure needs more than a retry, such as a host name that does not resolve. */
   readonly unusable = new Set<string>();
   readonly session = new Session();
-  private readonly gate: ReturnType<typeof createSemaphore>;
+  readonly gate: ReturnType<typeof createSemaphore>;
   readonly breaker: ReturnType<typeof createBreaker>;
   /** Whether the service has ever responded, which proves that its URL is not mistyped. */
   hasWorked = false;
   /** Whether the last key that was read came without the service's own headers. */
   dropsHeaders = false;
+  /** Whether `update` has failed to get the last tenant ID that it requested from `/v1/txn`. */
+  lacksTxn = false;
 
   constructor(settings: Settings) {
     this.settings = settings;

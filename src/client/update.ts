@@ -127,7 +127,9 @@ class Reader {
   private get needsTxn(): boolean {
     const { calls, isFenced } = this.target;
     return (
-      (calls.dropsHeaders || this.isNotFirst) && !isFenced && this.txnFailures < txnFailuresMax
+      ((calls.dropsHeaders && !calls.lacksTxn) || this.isNotFirst) &&
+      !isFenced &&
+      this.txnFailures < txnFailuresMax
     );
   }
 
@@ -140,8 +142,15 @@ class Reader {
     return { wire, tenantId: isHidden ? undefined : tenantId };
   }
 
-  /** Makes one attempt, which leaves time for a get and a write. */
   private async fromTxn(): Promise<Found | undefined> {
+    const { calls } = this.target;
+    const found = await calls.gate(this.limits, () => this.tryTxn());
+    calls.lacksTxn = !found;
+    return found;
+  }
+
+  /** Makes one attempt, which leaves time for a get and a write. */
+  private async tryTxn(): Promise<Found | undefined> {
     const { calls, key } = this.target;
     const waitMs = Math.min(calls.settings.attemptMs, (this.limits[deadline] - nowMs()) / 2);
     const then = [{ type: 'get', key }] as const;

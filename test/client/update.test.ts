@@ -95,3 +95,22 @@ describe.each([/^kv-/, /^kv-tenant-id/])('without the headers %s', (dropped) => 
       }),
   );
 });
+
+test('update keeps to the concurrency limit without headers, and does not keep trying a refused route', () =>
+  simulated(async ({ direct, serve, fleet }) => {
+    const keys = [...'abcd'];
+    for (const key of keys) await direct.put(key, 0);
+    let [active, most, refusals] = [0, 0, 0];
+    const fetch = async (url: string, init: RequestInit = {}) => {
+      most = Math.max(most, ++active);
+      await fleet.sleep(10);
+      active -= 1;
+      if (init.method !== 'POST') return new Response((await serve(url, init)).body);
+      refusals += 1;
+      return new Response('', { status: 404 });
+    };
+    const db = connect({ fetch }, { token: 'secret', concurrency: 1 });
+    await db.get('a');
+    await Promise.all(keys.map((key) => db.update(key, addOne)));
+    expect([await db.update('a', addOne), most, refusals]).toEqual([2, 1, keys.length]);
+  }));

@@ -52,6 +52,15 @@ export const accepted: readonly Accepted[] = [
       "If only the ID's header is missing, the response looks like a first tenant's. As in 0.8.0, update does not omit its check.",
   },
   {
+    releases: ['0.7.0', '0.8.0'],
+    when: 'update,timeout=call-2s,headers=dropped,link=slow,fault=502|429|lost-request|lost-response,lasts=always|route',
+    example: 'past=undeleted,credential=api-tokens,router=stale',
+    symptom:
+      /^(not-quorate|unreachable|no-answer) (\(\S+\)) became (not-quorate|unreachable|no-answer) \2$/,
+    reason:
+      'The read through /v1/txn shifts the retries, so the time runs out at another point of the outage.',
+  },
+  {
     releases: ['0.7.0'],
     when: 'watch,fault=404|302,lasts=always',
     symptom: /^not-quorate \(not-applied\) became a hang$/,
