@@ -150,3 +150,9 @@ it('update --replicas waits for the replacement of a member, which comes first',
   );
   expect([code, polls]).toEqual([0, []]);
 });
+
+it('reminds the operator of the tenants that were created after --at', async () => {
+  const at = '2026-12-21T10:00Z';
+  const { errors } = await tenants(`restore --all --at ${at}`, () => [200, report(0, false)]);
+  expect(errors).toContain(`those that were created after ${at}`);
+});

@@ -135,6 +135,51 @@ test('a lost sign-up gets its ID back if only its replaced data was purged', asy
   expect((await site.must('PUT', acme, {})).id).toBe('acme');
 });
 
+describe('a restore to a time before a sign-up', () => {
+  async function lose(remove = erase) {
+    const lost = await deployed(['kept']);
+    await lost.backUp();
+    const at = new Date(lost.world.now).toISOString();
+    await lost.world.pass(minute);
+    for (const name of ['acme', 'alive', 'replaced']) await create(lost, name);
+    await remove(lost);
+    await lost.must('POST', '/admin/tenants/replaced/replace', {});
+    await lost.world.pass(hour);
+    await create(lost, 'acme', 'second customer');
+    await lost.world.pass(hour);
+    expect(lost.bucket.names('_deleted/acme')).toEqual([]);
+    return { site: successorOf(lost), at };
+  }
+
+  test.each([erase, purge])('retires only the IDs of removed customers (%#)', async (remove) => {
+    const { site, at } = await lose(remove);
+    expect(await site.restore({ at })).toMatchObject({ incomplete: false, warnings: [] });
+    await expectRetired(site);
+    for (const name of ['alive', 'replaced'])
+      expect((await site.must('PUT', `/admin/tenants/${name}`, {})).id).toBe(name);
+  });
+
+  test.each(['access denied (10003)', 'internal error (10001)', 'no response'])(
+    "only warns if the registry's newest backup fails with %s",
+    async (fault) => {
+      const { site, at } = await lose();
+      const newest = site.bucket.names('_registry').sort().at(-1);
+      site.bucket.before = async (_, key) => {
+        if (key !== newest) return;
+        if (fault === 'no response') await new Promise(() => {});
+        throw new Error(fault);
+      };
+      const warnings = [expect.stringContaining('A later backup of the registry')];
+      expect(await site.restore({ at })).toMatchObject({ incomplete: false, warnings });
+      expect(await read(site, 'kept')).toBe('kept');
+      site.bucket.before = () => {};
+      // A hanging download leaves no time for the previous backup.
+      if (fault === 'no response') await site.restore({ at });
+      await expectRetired(site);
+    },
+  );
+});
+
 describe('a purge after a recovery', () => {
   test.each([
     ['deleted', 'first'],
@@ -206,4 +251,33 @@ test("a restore under the same name warns only if the backup's ID will not open 
   expect(await warningOf(first)).toBeUndefined();
   await erase(site);
   expect(await read(site, 'acme')).toBe(404);
+});
+
+test('the warning advises a purge only if no living customer can have been replaced', async () => {
+  const site = await deployed(['acme']);
+  await site.backUp();
+  const [backup] = site.bucket.names('acme/');
+  await purge(site);
+  await create(site, 'acme', 'living');
+  const { id } = await site.must('GET', acme);
+  const { warning } = await site.must('POST', `${acme}/restore`, { backup, replace: true });
+  expect(warning).not.toMatch('purge');
+  expect(warning).toMatch(`undelete acme ${id} --replace`);
+  await site.must('POST', `${acme}/undelete`, { id, replace: true });
+  beginIsolate();
+  expect(await read(site, 'acme')).toBe('living');
+  await site.must('DELETE', `${acme}?purge=1`);
+  await site.must('PUT', acme, {});
+  expect((await site.must('POST', `${acme}/restore`, { backup })).warning).toMatch('purge acme');
+});
+
+test('an erased tenant cannot be revived', async () => {
+  const lost = await deployed(['acme', 'kept']);
+  await lost.backUp();
+  await erase(lost);
+  const site = successorOf(lost);
+  expect((await site.restore({ revive: ['acme'] })).counts.failed).toBe(1);
+  expect(await read(site, 'acme')).toBe(503);
+  await purge(site);
+  await expectRetired(site);
 });

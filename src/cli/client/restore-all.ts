@@ -91,7 +91,7 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
   );
   if (!dryRun)
     console.error(
-      'Before you accept sign-ups, recreate the tenants that no backup knows, or remove their IDs from your application. A new tenant with such a name would get the same ID.',
+      `Before you accept sign-ups, recreate the tenants that no backup knows${at ? ` and those that were created after ${at}` : ''}, or remove their IDs from your application. A new tenant with such a name would get the same ID.`,
     );
   if (incomplete)
     console.error(

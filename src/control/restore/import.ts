@@ -108,8 +108,8 @@ export async function importBatch(
 }
 
 /**
- * Schedules the retirement of names that only a purge marker shows to have been used. Their first IDs may have
- * data in this deployment, so `retireId` decides (claim.ts). Idempotent.
+ * Schedules the retirement of names that only a purge marker or a later registry backup shows to have been used.
+ * Their first IDs may have data in this deployment, so `retireId` decides (claim.ts). Idempotent.
  */
 export function importPurgedNames(
   base: ControlContext,

@@ -29,6 +29,7 @@ import { parseRestore, type Restore, restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import { batchesOf } from './batches.ts';
 import { importBatch, importPurgedNames, importSecrets } from './import.ts';
+import { namesPurgedLater } from './purges.ts';
 import { withSearchFailure } from './source.ts';
 import { type RestoreStepResult, TenantRestorer } from './tenant.ts';
 import { UnlistedTenants } from './unlisted.ts';
@@ -90,7 +91,10 @@ async function importStep(context: ControlContext, from: Restore): Promise<JobOu
       if (error.isTransient && searchFailures < searchFailuresMax) throw error;
       restore = { ...restore, source: withSearchFailure(source, error.message) };
     }
-    return proceed({ ...restore, phase: 'claiming' });
+    const later = await namesPurgedLater(context.env, source);
+    await importPurgedNames(context, restore, unlisted.unknownAmong(later.names));
+    const warnings = [...new Set([...restore.source.warnings, ...later.warnings])];
+    return proceed({ ...restore, source: { ...restore.source, warnings }, phase: 'claiming' });
   };
   try {
     return await withTimeout(limitMs(context), work);

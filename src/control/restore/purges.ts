@@ -3,9 +3,10 @@
  * not show whether the purge erased a customer, or only data that a successor with the same origin had replaced.
  */
 import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
-import type { Files } from '../../backup/files.ts';
+import { type Files, reasonOf } from '../../backup/files.ts';
 import { Markers, markerFolder } from '../../backup/markers.ts';
-import { folderOf } from '../../backup/saved.ts';
+import { type Backup, folderOf } from '../../backup/saved.ts';
+import { withTimeout } from '../../group/deadline.ts';
 import { isUnreadable } from '../backups/deployment.ts';
 import { listRegistryBackups, readBatches } from '../backups/registry-file.ts';
 import { configuredDestination, listWithin } from '../backups/storage.ts';
@@ -13,7 +14,8 @@ import type { ControlEnv } from '../env.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import { hasServed, originOf } from '../rows/record.ts';
 import type { RestoreSource } from '../rows/restore.ts';
-import { isDeletedEntry } from './records.ts';
+import { openFile } from './batches.ts';
+import { isDeletedEntry, isExpired } from './records.ts';
 
 const listMs = 20_000;
 
@@ -101,4 +103,41 @@ export async function readPurges(
   }
 
   return { markers, hasLivingSuccessor };
+}
+
+/**
+ * The names whose first customer is gone in the newest readable registry backup after the restored time. A tenant
+ * without a backup of its own leaves no marker. The restore needs no data from these files, so errors become a warning.
+ */
+export async function namesPurgedLater(env: ControlEnv, source: RestoreSource) {
+  const [general] = source.files;
+  if (!general || source.untilMs === Number.MAX_SAFE_INTEGER) return { names: [], warnings: [] };
+  const warnings: string[] = [];
+  const warn = (error: unknown) => {
+    warnings[0] ??= `A later backup of the registry could not be read, so a new tenant may get the ID of one that was erased or purged after the restored time. Run the restore again, or remove those IDs from your application. The cause was: ${reasonOf(error)}`;
+    return null;
+  };
+  const names = await withTimeout(listMs, async () => {
+    const files = openFile(env, general);
+    for (const backup of await listRegistryBackups(files)) {
+      if (backup.group !== source.deployment || backup.atMs <= source.untilMs) continue;
+      const found = await purgedNamesIn(files, backup).catch(warn);
+      if (found) return found;
+    }
+    return null;
+  }).catch(warn);
+  return { names: names ?? [], warnings };
+}
+
+/** A replacement or deletion also retires a name, but the operator may recreate that customer under its first ID. */
+async function purgedNamesIn(files: Files, backup: Backup): Promise<string[]> {
+  const living = new Set<string>();
+  const names: string[] = [];
+  for await (const { entries = [], retired = [] } of readBatches(files, backup)) {
+    for (const entry of entries)
+      if (!entry.record?.tenant.replaced_by && !isExpired(entry))
+        living.add(originOf(entry.record?.tenant ?? entry).id);
+    names.push(...retired.filter((name) => !living.has(name)));
+  }
+  return names;
 }

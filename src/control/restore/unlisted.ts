@@ -69,15 +69,18 @@ export class UnlistedTenants {
     for (const firstId of retired) this.ids.add(firstId);
   }
 
+  /** The names whose first ID this restore has not met. */
+  unknownAmong(names: readonly string[]): string[] {
+    return names.filter((name) => name !== defaultTenant && !this.ids.has(name));
+  }
+
   /** An entry may override an earlier one with the same id. Throws StorageError. */
   async *search(from: SearchPosition = [0, '']) {
     for (const [index, { jurisdiction, fromMs }] of searchesOf(this.source).entries()) {
       const destination = configuredDestination(this.env, jurisdiction);
       if (index < from[0] || destination === 'none') continue;
       const purges = await readPurges(destination.open(), jurisdiction, this.source);
-      const unlisted = purges.markers
-        .purgedNames()
-        .filter((name) => name !== defaultTenant && !this.ids.has(name));
+      const unlisted = this.unknownAmong(purges.markers.purgedNames());
       for (let after: string | null = index === from[0] ? from[1] : ''; after !== null; ) {
         const page = await pageOfBackups(destination.open(), after);
         after = page.next;

@@ -182,10 +182,18 @@ async function savedIdOf(call: Call, name: string, backup: string): Promise<Tena
   return originOfId(call, name, owner.id as TenantId);
 }
 
-function originWarning(tenant: Tenant, savedId: TenantId | null): string | undefined {
+/** `replaced` may be a living customer's tenant, which must not be purged. */
+function originWarning(
+  tenant: Tenant,
+  savedId: TenantId | null,
+  replaced: TenantRecord | null,
+): string | undefined {
   const { id } = originOf(tenant);
   if (savedId === null || savedId === id) return undefined;
-  return `the backup belongs to the ID ${savedId}, which will neither open nor erase the restored data, because ${tenant.name} has the origin ${id}. To keep the backup's ID, purge ${tenant.name} and restore the backup again without creating the tenant first`;
+  const advice = replaced
+    ? `The backup may be another customer's. If it replaced data, undo that with \`quorate tenants undelete ${tenant.name} ${replaced.tenant.id} --replace\``
+    : `To keep the backup's ID, purge ${tenant.name} and restore the backup again without creating the tenant first`;
+  return `the backup belongs to the ID ${savedId}, which will neither open nor erase the restored data, because ${tenant.name} has the origin ${id}. ${advice}`;
 }
 
 /** A tenant that is restored from its own backup keeps its origin, which certificates and stored IDs name. */
@@ -253,7 +261,8 @@ async function restoreNamed(
   const restored = { ...original, env: envFor(original.env, tenant), tenant: tenant.id };
   const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace, outage });
   await hooks.beforeUpload();
-  const source = { ...openSource(), warning: originWarning(tenant, savedId) };
+  const warning = originWarning(tenant, savedId, query.replace ? record : null);
+  const source = { ...openSource(), warning };
   return restoreTenant(restored, source, query, keepGoing, hooks);
 }
 
