@@ -50,11 +50,14 @@ export class Markers {
     return (this.byName.get(name) ?? []).filter(({ fate }) => fate === 'purged');
   }
 
-  /** The names with a purge that their first customer is not known to have outlived. */
-  purgedNames(): string[] {
+  /** The names with an earlier purge that their first customer is not known to have outlived. */
+  purgedNames(beforeMs: number): string[] {
     return [...this.byName.keys()].filter((name) => {
       const keptMs = this.lastKeptMs({ name, id: name }, Infinity);
-      return tenantPattern.test(name) && this.purgesOf(name).some(({ atMs }) => atMs > keptMs);
+      return (
+        tenantPattern.test(name) &&
+        this.purgesOf(name).some(({ atMs }) => atMs > keptMs && atMs < beforeMs)
+      );
     });
   }
 

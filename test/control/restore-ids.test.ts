@@ -184,7 +184,7 @@ describe('a purge after a recovery', () => {
   test.each([
     ['deleted', 'first'],
     ['deleted', 'second'],
-    ['active', 'first'],
+    ['active', 'second'],
     ['unreadable', 'second'],
   ])(
     'of a tenant that was %s holds for the backups of the %s deployment',
@@ -205,6 +205,24 @@ describe('a purge after a recovery', () => {
       const third = await recoverAgain(site, {}, source === 'first' ? first : undefined);
       expect(await listed(third, '?state=deleted')).toEqual([]);
       await expectRetired(third);
+    },
+  );
+
+  test.each([{}, { BACKUP_EVERY: '' }])(
+    'takes no customer and no ID from the first deployment (%j)',
+    async (vars) => {
+      const production = await deployed(['acme']);
+      await production.backUp();
+      const first = await idOf(production);
+      const rehearsal = successorOf(production, vars);
+      await rehearsal.restore();
+      await purge(rehearsal);
+      await create(rehearsal, 'late');
+      await rehearsal.world.pass(2 * hour);
+      await rehearsal.must('DELETE', '/admin/tenants/late?purge=1');
+      const site = await recoverAgain(rehearsal, {}, first);
+      expect(await read(site, 'acme')).toBe('acme');
+      expect((await site.must('PUT', '/admin/tenants/late', {})).id).toBe('late');
     },
   );
 

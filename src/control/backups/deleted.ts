@@ -12,7 +12,14 @@ import { type ControlContext, readKeys, readRow, tenantKey } from '../registry.t
 import type { BackupSelector } from '../rows/backup-entry.ts';
 import { hasServed, originOf, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { parseOrFailed, readTenantRestore, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import {
+  parseOrFailed,
+  readTenantRestore,
+  type TenantRestore,
+  tenantRestoreKey,
+} from '../rows/tenant-restore.ts';
+import { readDeployment } from './deployment.ts';
+import { listRegistryBackups } from './registry-file.ts';
 import type { TenantRef } from './save.ts';
 import {
   type BackupStatus,
@@ -21,7 +28,7 @@ import {
   finalBackupKey,
   parseBackupStatuses,
 } from './status.ts';
-import { destinationFor, scheduleOf } from './storage.ts';
+import { configuredDestination, destinationFor, scheduleOf } from './storage.ts';
 
 const markerMs = 5_000;
 
@@ -61,18 +68,20 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
     context.env,
   );
   const last = statuses.find((status) => status.id === id && status.last)?.last;
-  const groups = new Set([
-    ...(last ? [last.group] : []),
-    ...(await restoredGroups(context, tenant)),
-  ]);
+  const restored = await readTenantRestore(context, id);
+  const groups = new Set([...(last ? [last.group] : []), ...deletedGroups(tenant, restored)]);
   // A successor needs a marker even without a backup, because its predecessors' backups are the same customer's.
   if (groups.size === 0 && tenant.replaced && !isScratchId(id)) groups.add(undefined);
-  if (groups.size === 0) return;
+  const deployment = groups.size === 0 && restored ? await readDeployment(context) : null;
+  if (groups.size === 0 && !deployment) return;
   // The time is read before the holder, so that the holder's own purge gets a later one.
   const atMs = dateMs();
   try {
     await withTimeout(markerMs, async () => {
       const files = destination.open();
+      // Without a backup of this registry, a restore would attribute the marker to the earlier deployment.
+      if (deployment && (await hasRegistryBackup(context, deployment.id))) groups.add(undefined);
+      if (groups.size === 0) return;
       for (const group of groups)
         await writeMarker(files, folderOf(tenant), { group, atMs }, 'purged');
       const holder = (await readRecord(context, tenantKey(name)))?.tenant;
@@ -84,16 +93,21 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
   }
 }
 
-/** The groups of the tenant's backups in a lost deployment. Undefined stands for backups of an unknown group. */
-async function restoredGroups(
-  context: ControlContext,
-  { id, replaced_by, deleted_at = '' }: Tenant,
-) {
-  const { origin, state } = (await readTenantRestore(context, id)) ?? {};
+/**
+ * The groups of a restored tenant's backups, if their own deployment had deleted it too. Any other tenant may still
+ * be in use there, because a recovery can be a rehearsal. Undefined stands for backups of an unknown group.
+ */
+function deletedGroups({ deleted_at = '' }: Tenant, restored: TenantRestore | null) {
+  const { origin, state } = restored ?? {};
   const groupOf = ({ group }: BackupSelector) => (/^(any|none)$/.test(group) ? undefined : group);
-  if (state?.step === 'deleted') return state.entry.selectors.map(groupOf);
-  if (!origin || origin.id) return [];
-  // The lost deployment does not know this successor, so it would seem that the whole customer was purged.
-  const isReplacedHere = replaced_by && Date.parse(deleted_at) > origin.restoredMs;
-  return [isReplacedHere ? undefined : groupOf(origin.selector)];
+  if (state?.step === 'deleted')
+    return state.entry.record?.tenant.state === 'deleted' ? state.entry.selectors.map(groupOf) : [];
+  const wasDeleted = origin && !origin.id && Date.parse(deleted_at) < origin.restoredMs;
+  return wasDeleted ? [groupOf(origin.selector)] : [];
+}
+
+async function hasRegistryBackup({ env }: ControlContext, deployment: string): Promise<boolean> {
+  const general = configuredDestination(env, null);
+  const backups = general === 'none' ? [] : await listRegistryBackups(general.open());
+  return backups.some(({ group }) => group === deployment);
 }

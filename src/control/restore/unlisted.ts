@@ -80,7 +80,7 @@ export class UnlistedTenants {
       const destination = configuredDestination(this.env, jurisdiction);
       if (index < from[0] || destination === 'none') continue;
       const purges = await readPurges(destination.open(), jurisdiction, this.source);
-      const unlisted = this.unknownAmong(purges.markers.purgedNames());
+      const unlisted = this.unknownAmong(purges.markers.purgedNames(this.source.sharedFromMs));
       for (let after: string | null = index === from[0] ? from[1] : ''; after !== null; ) {
         const page = await pageOfBackups(destination.open(), after);
         after = page.next;
