@@ -58,10 +58,11 @@ describe('in a page', () => {
   });
   const streams = () => fetchedUrls.filter((url) => url.includes('/v1/watch')).length;
 
-  it('each call works, and all watches share one connection', { tags: 'long' }, async () => {
+  it('each call works, and no watch needs a stream', { tags: 'long' }, async () => {
     openPage();
     expect(await useAll(connect('http://quorate/t/page'))).toEqual(expected);
-    expect([PageSocket.opened.length, streams()]).toEqual([1, 0]);
+    // The page has no token, so its later watch connects again with the current cookie.
+    expect([PageSocket.opened.length, streams()]).toEqual([2, 0]);
   });
 
   it('watches resume after their connection is lost, and miss nothing', async () => {
