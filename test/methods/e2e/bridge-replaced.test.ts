@@ -46,13 +46,11 @@ it('open watches are canceled, and later calls and watches reach the successor',
     await server.restart();
     expect((await fetch(`${server.url}/v1/kv/k`, { method: 'PUT', body: 'x' })).status).toBe(200);
 
-    // A call on a socket is not repeated, so its client is told to retry.
+    // A call on a socket is not repeated, so the router checks the group before it accepts one.
     await server.restart();
-    for (const expected of ['etcdserver: no leader', '"count":"1"']) {
-      const socket = new WebSocket(`${server.url}/v3/kv/range`);
-      await once(socket, 'open');
-      socket.send('{"key":"aw=="}');
-      expect((await once(socket, 'message'))[0].data).toContain(expected);
-    }
+    const socket = new WebSocket(`${server.url}/v3/kv/range`);
+    await once(socket, 'open');
+    socket.send('{"key":"aw=="}');
+    expect((await once(socket, 'message'))[0].data).toContain('"count":"1"');
     expect(server.log()).not.toMatch(/uncaught|never consumed/i);
   }));
