@@ -41,6 +41,16 @@ const tasks = {
     steps: [['vitest', 'run', '--tags-filter=long || nightly || scaled']],
     env: { LONG_TESTS: 'true' },
   },
+  'test:releases': {
+    steps: [
+      [
+        '--single-threaded-gc',
+        '--max-semi-space-size=64',
+        '--no-flush-bytecode',
+        'test/methods/comparison/main.ts',
+      ],
+    ],
+  },
   'bench:app': {
     steps: [['--single-threaded-gc', '--max-semi-space-size=64', 'bench/app/main.ts']],
   },

@@ -110,7 +110,9 @@ test('rebalancing reaches the last of 3,000 tenants, and partial progress is not
     const real = context.env.RAFT_NODE;
     const get = (name: string) =>
       name.startsWith('tenant-') ? slowMember(name) : real.get(name as never);
-    const env = { ...context.env, ...cluster, RAFT_NODE: { ...real, get } };
+    // Unlike spreading, this drops the parsed configuration, which lacks the cluster.
+    const variables = Object.fromEntries(Object.entries(context.env));
+    const env = { ...variables, ...cluster, RAFT_NODE: { ...real, get } };
     return reconcile({ ...context, env: env as never }, job);
   });
   await schedule(site, [dueKey(Date.now(), jobIds.rebalance)]);

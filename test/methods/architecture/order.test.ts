@@ -37,6 +37,7 @@ const orders: Readonly<Record<string, Order>> = {
     ['*'],
   ],
   control: [
+    ['member-control.ts'],
     ['runner.ts'],
     ['restore', 'rebuild', 'erasure'],
     ['survey'],
