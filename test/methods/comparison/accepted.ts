@@ -61,6 +61,13 @@ export const accepted: readonly Accepted[] = [
       'The read through /v1/txn shifts the retries, so the time runs out at another point of the outage.',
   },
   {
+    releases: ['0.8.0'],
+    when: 'put|workers-kv,size=large,past=restored|name-reused,settings=standalone,router=new,fault=lost-response|stall|stalled-body|502|302|401|404',
+    symptom: /^the state has k=100000 bytes(; k\Wmetadata\S+)? instead of k=0$/,
+    reason:
+      'Version 0.8.0 refuses the first large put after a restart, and the fault prevents its retry.',
+  },
+  {
     releases: ['0.7.0'],
     when: 'watch,fault=404|302,lasts=always',
     symptom: /^not-quorate \(not-applied\) became a hang$/,

@@ -145,7 +145,7 @@ export const replayMutants: readonly Mutant[] = [
   {
     bug: 'packed responses: the birth record suffices for the adoption',
     within: 'ReplayRules.adopt',
-    find: 'isKnown &&',
+    find: 'if (isKnown)',
     replace: '',
     foundBy: 'waits for a founder that was rolled back',
   },
