@@ -160,7 +160,7 @@ function storageDollarsPerMonth(site: Site, bucket: Bucket): number {
   return dollars;
 }
 
-/** What one more customer costs: the difference between two deployments, in which the fixed costs cancel out. */
+/** Measures the cost of one more customer as the difference between two deployments, in which the fixed costs cancel out. */
 export async function measureMarginal(row: Customers, added: number) {
   const few = await measureCustomers({ ...row, hasBusyRegistry: true }, 1);
   const more = await measureCustomers({ ...row, hasBusyRegistry: true }, 1 + added);

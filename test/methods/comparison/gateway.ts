@@ -1,4 +1,4 @@
-/** What lies between a program and its router: a link, a gateway, and the scenario's fault. */
+/** Emulates the link and the gateway in front of a router, and injects the scenario's fault. */
 import { sleep } from '../../../src/api/clock.ts';
 import type { Fetch, Init } from './http.ts';
 import type { Conditions } from './scenario.ts';

@@ -100,7 +100,7 @@ const crossings: readonly Crossing[] = [
       ['past', 'client'],
     ],
   },
-  // Who sends a retry.
+  // A retry may have another token.
   {
     sets: [['credential', 'step', 'fault']],
     only: { fault: ['lost-response'], credential: ['api-tokens', 'jwts', 'jwt-users', 'logins'] },

@@ -1,4 +1,4 @@
-/** What has happened to the tenant before a program starts. Each build plays each past once. */
+/** Plays the tenant's history before a program starts. Each build plays each past once. */
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 import { sleep } from '../../../src/api/clock.ts';
 import type { Build } from './build.ts';

@@ -20,7 +20,7 @@ export interface Result {
   readonly outcome: string;
   readonly message?: string;
   readonly state: string;
-  /** What must not happen in any build. */
+  /** Names the broken guarantee, if there is one. */
   readonly violation: string | undefined;
   readonly steps: readonly string[];
 }
