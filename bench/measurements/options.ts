@@ -62,7 +62,7 @@ export const usage = `npm run bench -- [options]
   --beside DIR               only compare CPU time and throughput with the checkout in DIR (run npm ci there
                              first); defaults to --only quorate --clients 1,64 --rate 0 --budget 160. Repeat it
                              for more checkouts, and add etcd or etcd-nodes to --only to compare with etcd
-  --docs                     the throughput, latency and watch tables of docs/reference/benchmarks.md and the README,
+  --docs                     the throughput, latency and watch tables of docs/reference/benchmarks.md,
                              as Markdown; add --beside DIR to include that comparison
   --forms                    only compare storage tasks with the checkout in --beside DIR (default: this
                              one, which shows the noise)

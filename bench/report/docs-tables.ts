@@ -1,4 +1,4 @@
-/** `--docs`: the Markdown tables of docs/reference/benchmarks.md and the README. */
+/** `--docs`: the Markdown tables of docs/reference/benchmarks.md. */
 import type { ContenderName } from '../contenders/contender.ts';
 import type { Operation } from '../load/workload.ts';
 import type { FanOutLine } from '../measurements/fan-out.ts';
@@ -94,14 +94,6 @@ export function docsTables({ throughput, openLoop, fanOut }: Results): string {
         ['Ratio', (line) => number(ratio(line.lastMs, lastOfEtcd(line)), 2)],
       ],
     ),
-    'README.md': markdown(
-      loads.filter((load) => [1, 64].includes(load('quorate')?.clients ?? 0)),
-      [
-        ['Workload', (load) => plainLabelOf(load('quorate'))],
-        column('Quorate, 3 nodes', 'nodes', 'opsPerSecond'),
-        column('etcd, 3 nodes', 'etcd-nodes', 'opsPerSecond'),
-      ],
-    ),
   };
   return Object.entries(sections)
     .map(([title, table]) => `## ${title}\n\n${table}`)
@@ -110,11 +102,6 @@ export function docsTables({ throughput, openLoop, fanOut }: Results): string {
 
 function labelOf(line?: Pick<ThroughputLine, 'op' | 'clients'>): string {
   return `${line?.op}, ${line?.clients}`;
-}
-
-function plainLabelOf(line?: ThroughputLine): string {
-  const clients = line?.clients === 1 ? '1 client' : `${line?.clients} clients`;
-  return `${line?.op === 'get' ? 'Reads' : 'Writes'}, ${clients}`;
 }
 
 function number(value: unknown, digits: number): string {
