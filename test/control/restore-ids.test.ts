@@ -172,6 +172,29 @@ test('a lost sign-up gets its ID back if only its replaced data was purged', asy
   expect((await site.must('PUT', acme, {})).id).toBe('acme');
 });
 
+test.each(['lives', 'was purged again', 'was erased', 'is in a file that hangs'])(
+  'a lost sign-up that was restored after its purge, and %s',
+  async (fate) => {
+    const lost = await deployed(['kept']);
+    await lost.backUp();
+    const at = new Date(lost.world.now).toISOString();
+    await create(lost, 'acme');
+    await lost.world.pass(hour + minute);
+    await purge(lost);
+    await lost.must('POST', `${acme}/restore`, { backup: lost.bucket.names('acme/')[0] });
+    await lost.world.pass(hour);
+    if (fate === 'was purged again') await lost.must('DELETE', `${acme}?purge=1`);
+    if (fate === 'was erased') await erase(lost);
+    const site = successorOf(lost);
+    const newest = site.bucket.names('_registry').sort().at(-1);
+    site.bucket.before = async (_, key) => {
+      if (fate.endsWith('hangs') && key === newest) await new Promise(() => {});
+    };
+    expect((await site.restore({ at })).incomplete).toBe(false);
+    expect((await site.must('PUT', acme, {})).id === 'acme').toBe(fate === 'lives');
+  },
+);
+
 describe('a restore to a time before a sign-up', () => {
   async function lose(remove = erase) {
     const lost = await deployed(['kept']);

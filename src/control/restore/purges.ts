@@ -105,6 +105,15 @@ export async function readPurges(
   return { markers, hasLivingSuccessor };
 }
 
+/** Omits the names whose first customer was restored after its purge. In doubt, a name counts as purged. */
+export function withoutLiving(names: string[], purges: Purges): Promise<string[]> {
+  const isLiving = (name: string) => purges.hasLivingSuccessor({ name, id: name, selectors: [] });
+  return withTimeout(listMs, () => Promise.all(names.map(isLiving))).then(
+    (living) => names.filter((_, index) => !living[index]),
+    () => names,
+  );
+}
+
 /**
  * The names whose first customer is gone in the newest readable registry backup after the restored time. A tenant
  * without a backup of its own leaves no marker. The restore needs no data from these files, so errors become a warning.

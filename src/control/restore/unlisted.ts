@@ -19,7 +19,7 @@ import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { Tenant } from '../rows/record.ts';
 import type { RestoreSource, Search, SearchPosition } from '../rows/restore.ts';
 import { batchesOf } from './batches.ts';
-import { type Purges, readPurges } from './purges.ts';
+import { type Purges, readPurges, withoutLiving } from './purges.ts';
 import { defaultRecord, isDeletedEntry } from './records.ts';
 
 const listMs = 20_000;
@@ -86,7 +86,8 @@ export class UnlistedTenants {
         after = page.next;
         const position: SearchPosition = after === null ? [index + 1, ''] : [index, after];
         const entries = await this.entriesOf(page.backups, fromMs, purges);
-        yield { entries, purgedNames: after === null ? unlisted : [], position };
+        const purgedNames = after === null ? await withoutLiving(unlisted, purges) : [];
+        yield { entries, purgedNames, position };
       }
     }
   }
