@@ -207,14 +207,18 @@ describe('openStore', () => {
   });
 
   it('shares calls within an invocation, but not between tenants', async () => {
+    let tenants: string[];
     const countCalls = async () => {
-      const { value, calls } = await rig.run('fanOutToAll', ['first', 'second']);
+      const { value, calls } = await rig.run('fanOutToAll', tenants);
       expect(value).toEqual([true, true]);
       return calls;
     };
-    // The first run also creates the tenants.
-    expect(await countCalls()).toBeLessThan(200);
-    // 14 calls carry the 800 operations. A stall adds pings, so this waits for a run without one.
+    // A stall adds pings and retries, so each step waits for a run without one. The first creates the tenants.
+    await vi.waitUntil(async () => {
+      tenants = [randomUUID(), randomUUID()];
+      return (await countCalls()) < 200;
+    }, waits.prompt);
+    // 14 calls carry the 800 operations.
     await vi.waitUntil(async () => (await countCalls()) < 40, waits.prompt);
   });
 });
