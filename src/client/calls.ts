@@ -60,10 +60,8 @@ export class Calls {
   readonly breaker: ReturnType<typeof createBreaker>;
   /** Whether the service has ever responded, which proves that its URL is not mistyped. */
   hasWorked = false;
-  /** Whether the last key that was read came without the service's own headers. */
-  dropsHeaders = false;
-  /** Whether `update` has failed to get the last tenant ID that it requested from `/v1/txn`. */
-  lacksTxn = false;
+  /** Whether `/v1/txn` shows a tenant ID that a gateway drops from the headers. Undefined until `update` has checked. */
+  hasHiddenId: boolean | undefined;
 
   constructor(settings: Settings) {
     this.settings = settings;

@@ -54,7 +54,7 @@ import {
   wireOf,
 } from './txn.ts';
 import { encodeTyped, itemOf } from './typed.ts';
-import { type UpdateTarget, update, wereDropped } from './update.ts';
+import { type UpdateTarget, update } from './update.ts';
 
 export type GetManyOptions = Pick<ReadOptions, 'revision' | 'timeout' | 'signal'>;
 
@@ -513,12 +513,8 @@ export class Keys {
     more?: Pick<ApiRequest, 'bytesMax' | 'onHeaders'>,
   ) {
     const path = pathOf(key, readQuery(options));
-    const onHeaders = (headers: Headers, status: number) => {
-      more?.onHeaders?.(headers, status);
-      if (status === 200) this.calls.dropsHeaders = wereDropped(headers);
-    };
     return this.calls
-      .read<WireItem | undefined>(path, itemShape, options, { ...more, onHeaders })
+      .read<WireItem | undefined>(path, itemShape, options, more)
       .catch(nullIfMissing);
   }
 }

@@ -102,7 +102,7 @@ export async function update(target: UpdateTarget, edit: Edit, limits: Limits): 
 }
 
 /** Whether a gateway has dropped the service's own headers. A test's fake lacks `Cache-Control` too, and may not expect a transaction. */
-export const wereDropped = (headers: Headers) =>
+const wereDropped = (headers: Headers) =>
   !headers.has('kv-revision') && !headers.has('kv-tenant-id') && headers.has('cache-control');
 
 /** Reads the item with its tenant's ID. A gateway may drop that header, but a transaction's body has the ID too. */
@@ -110,6 +110,7 @@ class Reader {
   /** The service has refused the ID that a missing header stands for. */
   isNotFirst = false;
   lastMs = 0;
+  private lacksHeaders = false;
   private txnFailures = 0;
   private readonly target: UpdateTarget;
   private readonly limits: Limits;
@@ -121,42 +122,46 @@ class Reader {
 
   async read(): Promise<Found> {
     const sinceMs = nowMs();
-    const triesTxnFirst = this.needsTxn;
-    let found = (triesTxnFirst && (await this.fromTxn())) || (await this.fromGet());
-    if (!triesTxnFirst && this.needsTxn && found.wire) found = (await this.fromTxn()) ?? found;
+    const found = (this.needsTxn && (await this.fromTxn())) || (await this.fromGet());
     this.lastMs = nowMs() - sinceMs;
-    return found.wire && !this.target.isFenced ? found : { ...found, tenantId: undefined };
+    if (!found.wire || this.target.isFenced) return { ...found, tenantId: undefined };
+    // A wrong guess only matters if a response is lost, so checking it may take little of the time.
+    const checkMs = 2 * this.lastMs + 250;
+    const isGuess = this.lacksHeaders && this.target.calls.hasHiddenId === undefined;
+    return (isGuess && this.leftMs > 4 * checkMs && (await this.fromTxn(checkMs))) || found;
+  }
+
+  private get leftMs(): number {
+    return this.limits[deadline] - nowMs();
   }
 
   private get needsTxn(): boolean {
     const { calls, isFenced } = this.target;
-    return (
-      ((calls.dropsHeaders && !calls.lacksTxn) || this.isNotFirst) &&
-      !isFenced &&
-      this.txnFailures < txnFailuresMax
-    );
+    return (calls.hasHiddenId || this.isNotFirst) && !isFenced && this.txnFailures < txnFailuresMax;
   }
 
   private async fromGet(): Promise<Found> {
     let tenantId = firstTenant;
     const wire = await this.target.get((headers) => {
       tenantId = tenantIdOf(headers);
+      this.lacksHeaders = wereDropped(headers);
     });
     const isHidden = tenantId === firstTenant && this.isNotFirst && !this.needsTxn;
     return { wire, tenantId: isHidden ? undefined : tenantId };
   }
 
-  private async fromTxn(): Promise<Found | undefined> {
+  private async fromTxn(limitMs = Infinity): Promise<Found | undefined> {
     const { calls } = this.target;
-    const found = await calls.gate(this.limits, () => this.tryTxn());
-    calls.lacksTxn = !found;
+    const found = await calls.gate(this.limits, () => this.tryTxn(limitMs));
+    if (this.lacksHeaders || calls.hasHiddenId)
+      calls.hasHiddenId = !!found && found.tenantId !== firstTenant;
     return found;
   }
 
   /** Makes one attempt, which leaves time for a get and a write. */
-  private async tryTxn(): Promise<Found | undefined> {
+  private async tryTxn(limitMs: number): Promise<Found | undefined> {
     const { calls, key } = this.target;
-    const waitMs = Math.min(calls.settings.attemptMs, (this.limits[deadline] - nowMs()) / 2);
+    const waitMs = Math.min(limitMs, calls.settings.attemptMs, this.leftMs / 2);
     const then = [{ type: 'get', key }] as const;
     const options = { signal: this.limits.signal, [deadline]: nowMs() + waitMs };
     try {

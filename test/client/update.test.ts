@@ -29,6 +29,28 @@ test('update sends a scripted fake only a get and a put', () =>
     expect(await connect({ fetch }).update('n', addOne)).toBe(2);
   }));
 
+test.each([
+  { timeout: '2s', GET: 750, POST: 750, PUT: 750, changeMs: 0, checks: 0 },
+  { timeout: '2s', GET: 1_200, POST: 1_200, PUT: 0, changeMs: 0, checks: 0 },
+  { timeout: '2s', GET: 0, POST: 60_000, PUT: 0, changeMs: 1_200, checks: 1 },
+  { timeout: '2s', GET: 0, POST: 0, PUT: 0, changeMs: 0, checks: 1 },
+] as const)('without headers, update checks the ID once, if it has time to spare: %j', (row) =>
+  simulated(async ({ direct, serve, fleet }) => {
+    await direct.put('n', 0);
+    let checks = 0;
+    const fetch = async (url: string, init: RequestInit = {}) => {
+      if (init.method === 'POST') checks += 1;
+      await fleet.sleep(row[init.method as 'GET']);
+      const { body } = await serve(url, init);
+      return new Response(body, { headers: { 'cache-control': 'no-store' } });
+    };
+    const db = connect({ fetch }, { token: 'secret', timeout: row.timeout });
+    const change = (n: unknown) => fleet.sleep(row.changeMs).then(() => addOne(n));
+    for (const expected of [1, 2]) expect(await db.update('n', change)).toBe(expected);
+    expect(checks).toBe(row.checks);
+  }),
+);
+
 /** The next tenant has a generated ID, and the same revisions. */
 async function replace({ api, direct }: Simulated, n: number): Promise<void> {
   await api('POST', '/admin/tenants/default/replace', {});

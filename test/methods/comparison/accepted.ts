@@ -16,33 +16,11 @@ export const accepted: readonly Accepted[] = [
     reason: 'After a conflict, update starts no write that is likely to run out of time.',
   },
   {
-    releases: ['0.8.0'],
-    when: 'update,rival=yes,timeout=call-2s,past=restored|name-reused,headers=dropped',
-    example: 'size=large,link=slow',
-    symptom: /^(no-answer|tenant-replaced) \(\S+\) became precondition-failed \(not-applied\)$/,
-    reason: 'The first write has the right tenant ID, so update learns of the conflict in time.',
-  },
-  {
     releases: ['0.7.0'],
     when: 'update,rival=yes,timeout=call-2s,fault=delay,step=2',
     symptom: /^a success became precondition-failed \(not-applied\)$/,
     reason:
       'The lost write took longer than the time that is left. As in 0.8.0, update prefers a known outcome.',
-  },
-  {
-    releases: ['0.8.0'],
-    when: 'update,rival=yes,timeout=call-2s,past=restored|name-reused,headers=dropped,fault=delay,step=2',
-    symptom: /^a success became precondition-failed \(not-applied\)$/,
-    reason:
-      'The delayed write now meets the conflict, as it does with headers. In 0.8.0, it had the wrong tenant ID.',
-  },
-  {
-    releases: ['0.7.0', '0.8.0'],
-    when: 'update,timeout=call-2s,headers=dropped,link=slow,fault=delay,step=2',
-    example: 'rival=yes,client=new',
-    symptom: /^the state has k=(1 instead of k=0|101 instead of k=100)$/,
-    reason:
-      "Both builds report an unknown outcome. Today's write follows a read through /v1/txn, and is accepted.",
   },
   {
     releases: ['0.7.0'],
@@ -52,13 +30,11 @@ export const accepted: readonly Accepted[] = [
       "If only the ID's header is missing, the response looks like a first tenant's. As in 0.8.0, update does not omit its check.",
   },
   {
-    releases: ['0.7.0', '0.8.0'],
-    when: 'update,timeout=call-2s,headers=dropped,link=slow,fault=502|429|lost-request|lost-response,lasts=always|route',
-    example: 'past=undeleted,credential=api-tokens,router=stale',
-    symptom:
-      /^(not-quorate|unreachable|no-answer) (\(\S+\)) became (not-quorate|unreachable|no-answer) \2$/,
-    reason:
-      'The read through /v1/txn shifts the retries, so the time runs out at another point of the outage.',
+    releases: ['0.7.0'],
+    when: 'update,timeout=call-2s,past=restored|name-reused,headers=dropped,link=slow',
+    example: 'fault=502,step=2',
+    symptom: /became tenant-replaced \(unknown\)$/,
+    reason: 'Without time to read the tenant ID first, update guesses it, as in 0.8.0.',
   },
   {
     releases: ['0.8.0'],
