@@ -4,7 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { beingCreated, heldByResponses } from '../../src/api/errors.ts';
+import { cutOffReason } from '../../src/api/cluster/serving-check.ts';
+import { beingCreated, etcdErrors, heldByResponses } from '../../src/api/errors.ts';
 import { noSuchTenantDetail } from '../../src/group/post.ts';
 import { simulated } from '../client/simulated.ts';
 
@@ -15,6 +16,31 @@ it('routers compare these details in full', () => {
       'recent idempotent responses take up the space; it is free again after 90 seconds',
     noSuchTenantDetail: 'or no tenant has had this ID',
   });
+});
+
+it('the bridge compares this reason in full', () => {
+  expect(cutOffReason).toBe('the node cannot reach a majority of the nodes');
+});
+
+it.each([
+  ['Compacted', 'etcdserver: mvcc: required revision has been compacted'],
+  [
+    'DiskFull',
+    'quorate: the disk is full; the node recovers by itself when an operator frees up space',
+  ],
+  ['MigrationDiverged', "quorate: the source's events do not continue the tenant's history"],
+  ['NoLeader', 'etcdserver: no leader'],
+  ['OutcomeUnknown', 'etcdserver: request timed out, possibly due to connection lost'],
+  ['PermissionDenied', 'etcdserver: permission denied'],
+  ['ReplyTooLarge', 'quorate: the response is too large; set a limit and read the range in pages'],
+  ['Stopped', 'etcdserver: server stopped'],
+  ['Timeout', 'etcdserver: request timed out'],
+  [
+    'TooManyVisits',
+    'quorate: the transaction reads too many keys or too much data; use smaller ranges',
+  ],
+] as const)('the bridge or the CLI recognizes %s by its message', (name, message) => {
+  expect(etcdErrors[name].message).toBe(message);
 });
 
 it.each([
@@ -32,6 +58,14 @@ it.each([
     /`quorate-grpc: client certificate rejected/,
     'bridge/listener/connections.ts',
   ],
+  ['bridge/common/status.ts', /\['Client certificate required'/, 'bridge/listener/refusals.ts'],
+  ['bridge/common/status.ts', /'grpc: error unmarshalling request'/, 'router/etcd/format.ts'],
+  ['problemOfCheck', /`\[-\]\$\{name\} failed: \$\{reason\}/, 'router/health.ts'],
+  ['setupAdvice', /returned an invalid reply/, 'group/call.ts'],
+  ['obstacleOf', /`jurisdiction: .*`regions: /s, 'control/tenants/change.ts'],
+  ['obstacleOf', /`regions: .*`jurisdiction: .*'jurisdiction: /s, 'control/tenants/create.ts'],
+  ['obstacleOf', /`replicas: .*`local_reads: /s, 'api/tenant-settings.ts'],
+  ['obstacleOf', /'replicas: /, 'control/tenants/errors.ts'],
   ['failsToStart', /returned status \$\{status\}/, 'api/wire/short-messages.ts'],
   ['wasReopened', /detail: JSON\.stringify\(detail\)/, 'kv/commands/audit.ts'],
   ['growsRegistry', /text = JSON\.stringify\(detail\)/, 'control/registry.ts'],
