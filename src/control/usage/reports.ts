@@ -101,16 +101,19 @@ async function hasJustReported(env: ControlEnv, { id, atMs }: TenantUsage, slot:
   return Math.abs(atMs - reportedAtMs) < recentMs;
 }
 
-/** Returns whether it has stored the report, together with `writes`. Throws Conflict. */
+/**
+ * Returns whether it has stored the report, together with `writes`. If the report `mayBeStale`, as on a retry, a later
+ * one takes precedence. Throws Conflict.
+ */
 export async function saveReport(
   context: ControlContext,
   report: TenantUsage,
-  isRetry: boolean,
+  mayBeStale: boolean,
   read: RowReader = (key) => readRow(context, key),
   writes = noWrites,
 ): Promise<boolean> {
   const stored = await readStored(read, report);
-  if (stored === null || !isNews(report, stored.previous, isRetry)) return false;
+  if (stored === null || !isNews(report, stored.previous, mayBeStale)) return false;
   const change = await changeFor(context, stored, report);
   if (!(await shouldStore(context, stored.previous, change))) return false;
 
@@ -139,7 +142,7 @@ interface Stored {
   readonly registered: TenantRecord | null;
 }
 
-/** The report to store, and the tenant's record before and after it. */
+/** The report to store, and the tenant's record before and after it. An unchanged record is the same object. */
 interface Change {
   readonly usage: TenantUsage;
   readonly record: TenantRecord;
@@ -157,10 +160,9 @@ async function readStored(read: RowReader, report: TenantUsage): Promise<Stored 
   return { key, modRevision: row?.modRevision ?? 0n, previous: lastReport(row), registered };
 }
 
-function isNews(report: TenantUsage, previous: TenantUsage | null, isRetry: boolean): boolean {
+function isNews(report: TenantUsage, previous: TenantUsage | null, mayBeStale: boolean): boolean {
   if (previous === null) return true;
-  // The conflict may have been with a later report.
-  if (isRetry && !previous.isReminder && previous.atMs > report.atMs) return false;
+  if (mayBeStale && !previous.isReminder && previous.atMs > report.atMs) return false;
   if (report.isReminder) return previous.id !== report.id || isAging(previous, report);
   return !isOutdated(report, previous);
 }
