@@ -128,7 +128,10 @@ class Reader {
     // A wrong guess only matters if a response is lost, so checking it may take little of the time.
     const checkMs = 2 * this.lastMs + 250;
     const isGuess = this.lacksHeaders && this.target.calls.hasHiddenId === undefined;
-    return (isGuess && this.leftMs > 4 * checkMs && (await this.fromTxn(checkMs))) || found;
+    if (!isGuess || this.leftMs <= 4 * checkMs) return found;
+    // Concurrent updates must not each queue a check.
+    this.target.calls.hasHiddenId = false;
+    return (await this.fromTxn(checkMs)) ?? found;
   }
 
   private get leftMs(): number {

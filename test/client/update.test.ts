@@ -145,5 +145,5 @@ test('update keeps to the concurrency limit without headers, and does not keep t
     const db = connect({ fetch }, { token: 'secret', concurrency: 1 });
     await db.get('a');
     await Promise.all(keys.map((key) => db.update(key, addOne)));
-    expect([await db.update('a', addOne), most, refusals]).toEqual([2, 1, keys.length]);
+    expect([await db.update('a', addOne), most, refusals]).toEqual([2, 1, 1]);
   }));
