@@ -3,6 +3,7 @@
  * not show whether the purge erased a customer, or only data that a successor with the same origin had replaced.
  */
 import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
+import type { TenantId } from '../../api/member.ts';
 import { type Files, reasonOf } from '../../backup/files.ts';
 import { Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, folderOf } from '../../backup/saved.ts';
@@ -107,7 +108,8 @@ export async function readPurges(
 
 /** Omits the names whose first customer was restored after its purge. In doubt, a name counts as purged. */
 export function withoutLiving(names: string[], purges: Purges): Promise<string[]> {
-  const isLiving = (name: string) => purges.hasLivingSuccessor({ name, id: name, selectors: [] });
+  const isLiving = (name: string) =>
+    purges.hasLivingSuccessor({ name, id: name as TenantId, selectors: [] });
   return withTimeout(listMs, () => Promise.all(names.map(isLiving))).then(
     (living) => names.filter((_, index) => !living[index]),
     () => names,
