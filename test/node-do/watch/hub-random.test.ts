@@ -204,8 +204,12 @@ class Run {
 
 async function runToEnd(run: Run): Promise<void> {
   for (let step = 0; step < 250; step += 1) await run.step();
-  for (let round = 0; round < 100; round += 1) {
+  for (let round = 0; ; round += 1) {
     await run.at.settle();
+    run.read();
+    if (!run.watchers.some(({ awaitsMore }) => awaitsMore)) break;
+    // Every page advances a watch by at least one change.
+    expect(round).toBeLessThan(run.history.length * run.watchers.length);
     run.takeMore();
   }
   expect(run.socket.closed).toBeNull();
@@ -217,6 +221,8 @@ describe('a watch at a member', { tags: 'scaled' }, () => {
   it.each(runs)('receives every event exactly once (seed %i)', (seed) =>
     runToEnd(new Run(seed, false)),
   );
+
+  it('catches up with a backlog of over 100 pages', () => runToEnd(new Run(81020131, false)));
 
   it.each(runs)(
     "misses nothing even if its socket's attachment overflows (seed %i)",
