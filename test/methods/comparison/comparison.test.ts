@@ -112,7 +112,7 @@ describe('version 0.8.0', { tags: 'nightly', timeout: 900_000 }, () => {
     for (const fault of [
       /update,credential=api-tokens,\S+: applied twice/,
       /watch,fault=404,lasts=route: .* became a hang/,
-      /http-put,size=large,past=restored,settings=standalone,router=new: a success became 503/,
+      /http-put,size=large,past=restored,settings=standalone,router=new,client=new: a success became 503/,
       /update,rival=yes,timeout=call-2s,link=slow: a success became precondition-failed/,
       /update,past=\S+,headers=dropped,\S+: a success became tenant-replaced/,
     ])
