@@ -13,6 +13,7 @@ import { ChangeMembershipSchema } from '../../api/gen/member_pb.js';
 import type { MemberStatus, TenantId } from '../../api/member.ts';
 import type { Move } from '../../api/responses/tenant.ts';
 import { remainingMs } from '../../group/deadline.ts';
+import { hasLeader } from '../../group/leader.ts';
 import { memberStatus } from '../../group/status.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
@@ -211,6 +212,11 @@ async function takeNextAction(
     await replaceMembers(context, spec, leader, nextVoters, [...learners, ...temporary], former);
     return 'acted' as const;
   };
+  const waitForMembers = async () => {
+    // A leader that has restarted does not know that a member is behind, until a request makes it send again.
+    if (leader.atRest) await hasLeader(env, id, Math.min(1_000, remainingMs(context.deadline)));
+    return 'wait' as const;
+  };
   const copying = voters.filter((slot) => !leader.voters.includes(slot));
   if (renewing.length > 0) {
     const isKept = (slot: number) => !renewing.includes(slot);
@@ -220,7 +226,7 @@ async function takeNextAction(
   if (move.phase === 'copying') {
     if (!isSameSlots([...learners, ...copying], leader.learners))
       return change(leader.voters, copying);
-    if (unplaced.length === 0) return 'wait';
+    if (unplaced.length === 0) return waitForMembers();
     throw new Unfinished(`${id}: no slot for a replica in ${unplaced.join(' or ')} is reachable`);
   }
   // A resize or a replacement leaves the leader where an operator may have put it.
@@ -237,7 +243,7 @@ async function takeNextAction(
     const regionOf = slotRegions(placement.foundingRegions, status);
     const ready = voters.filter((slot) => isReady(view, slot));
     const successor = desiredLeader(env, ready, leader.place, target.regions, regionOf);
-    if (successor === undefined) return 'wait';
+    if (successor === undefined) return waitForMembers();
     if (successor !== leader.place) {
       const op = { case: 'transferLeader', value: successor } as const;
       await submit(context, id, { kind: 'write', op });
