@@ -100,6 +100,11 @@ const crossings: readonly Crossing[] = [
       ['past', 'client'],
     ],
   },
+  // A retry may have guessed the tenant's ID.
+  {
+    sets: [['past', 'headers', 'step', 'fault']],
+    only: { past: ['restored'], headers: ['dropped'], fault: ['lost-response'] },
+  },
   // A retry may have another token.
   {
     sets: [['credential', 'step', 'fault']],
