@@ -505,6 +505,20 @@ describe('a PUT that removes a member which was added through /v3 also removes i
     expect(errorIn(await add(cluster, urlOf(4)))).toBe('ok');
   });
 
+  it('even if it loses a race with `member remove`', { tags: 'long' }, async () => {
+    const expected = { voters: [1, 2, 3, 4] };
+    const conditional = create(ChangeMembershipSchema, { voters: [1, 2, 3], expected });
+    for (let delayMs = 0; delayMs < 12; delayMs++) {
+      const cluster = await startCluster();
+      const { ID } = addedIn(await add(cluster, urlOf(4)));
+      const removal = cluster.request(1, opOf({ case: 'remove', value: { ID } as never }));
+      await cluster.world.pass(delayMs);
+      const rival = cluster.request(1, { ...change, value: conditional });
+      await cluster.world.settle(Promise.all([removal, rival]));
+      expect(await describeMembers(cluster)).toEqual(['place-1', 'place-2', 'place-3']);
+    }
+  });
+
   it('even if the leader crashes right after the removal', async () => {
     const cluster = await startCluster();
     expect(errorIn(await add(cluster, urlOf(4), true))).toBe('ok');

@@ -143,7 +143,7 @@ export class ClusterService {
   ): Promise<ChangeOutcome> {
     const { roster, core } = this.member;
     const context = { credentials, permitted: () => null, deadline };
-    const records = new Map<bigint, MemberRecord>();
+    const records = new Map<bigint, [MemberId, MemberRecord]>();
     for (const { id, member, slot } of roster.list(core.configuration)) {
       const record = roster.record(id);
       if (!record || member === null || wanted.voters.includes(slot ?? 0)) continue;
@@ -154,15 +154,18 @@ export class ClusterService {
         ? this.putRecord(id, { ...record, isLearner: true }, context)
         : this.deleteRecord(id, context));
       if (outcome !== 'done') return records.size > 0 ? 'unknown' : outcome;
-      records.set(id, record);
+      records.set(id, [member, record]);
     }
     const outcome = await change();
     // The next leader gets the same request. This member cannot restore the records in that case.
     if (outcome === 'unknown' || outcome === 'notLeader') return outcome;
-    // A refused change changes nothing, so all records are restored.
+    // A refused change restores the records, unless another change has begun to remove their members.
     if (outcome !== 'done')
-      for (const [id, record] of records)
+      for (const [id, [member, record]] of records) {
+        const { voters, learners } = this.member.core.configuration;
+        if (![...voters, ...learners].includes(member)) continue;
         if ((await this.putRecord(id, record, context)) !== 'done') return 'unknown';
+      }
     return outcome;
   }
 
