@@ -45,6 +45,13 @@ export const accepted: readonly Accepted[] = [
   },
   {
     releases: ['0.7.0'],
+    when: 'http-status,settings=standalone,router=new,client=new,fault=lost-reply',
+    symptom: /^a success became 503 no-leader \(not-applied\)$/,
+    reason:
+      'A new router of 0.7.0 queries the only member twice, which hides one lost reply. Version 0.8.0 reports it too.',
+  },
+  {
+    releases: ['0.7.0'],
     when: 'watch,fault=404|302,lasts=always',
     symptom: /^not-quorate \(not-applied\) became a hang$/,
     reason: 'Since 0.8.0, a watch outlasts a gateway that refuses every request.',
