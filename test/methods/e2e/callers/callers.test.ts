@@ -207,18 +207,14 @@ describe('openStore', () => {
   });
 
   it('shares calls within an invocation, but not between tenants', async () => {
-    let tenants: string[];
     const countCalls = async () => {
-      const { value, calls } = await rig.run('fanOutToAll', tenants);
+      const { value, calls } = await rig.run('fanOutToAll', ['first', 'second']);
       expect(value).toEqual([true, true]);
       return calls;
     };
-    // A stall adds pings and retries, so each step waits for a run without one. The first creates the tenants.
-    await vi.waitUntil(async () => {
-      tenants = [randomUUID(), randomUUID()];
-      return (await countCalls()) < 200;
-    }, waits.prompt);
-    // 14 calls carry the 800 operations.
+    // The first run also creates the tenants.
+    expect(await countCalls()).toBeLessThan(200);
+    // 14 calls carry the 800 operations. A stall adds pings, so this waits for a run without one.
     await vi.waitUntil(async () => (await countCalls()) < 40, waits.prompt);
   });
 });
