@@ -23,6 +23,7 @@ async function deploy(release: Release, isReleased: (slot: number) => boolean) {
     '0.6.0': bundleOf('0.6.0'),
     '0.7.0': bundleOf('0.7.0'),
     '0.8.0': bundleOf('0.8.0'),
+    '0.8.1': bundleOf('0.8.1'),
   };
   const { present, [release]: released } = bundles;
   const bundle: Bundle = (globals) => ({

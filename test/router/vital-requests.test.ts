@@ -30,6 +30,7 @@ const libraries = [
   ['0.6.0', () => releasedClient('0.6.0').connect],
   ['0.7.0', () => releasedClient('0.7.0').connect],
   ['0.8.0', () => releasedClient('0.8.0').connect],
+  ['0.8.1', () => releasedClient('0.8.1').connect],
 ] as const;
 
 it.each(libraries)('the client of %s keeps and releases its locks', async (_, library) => {

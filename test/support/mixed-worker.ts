@@ -11,6 +11,7 @@ const files = {
   '0.6.0': 'worker-0.6.0.js',
   '0.7.0': 'worker-0.7.0.js',
   '0.8.0': 'worker-0.8.0.js',
+  '0.8.1': 'worker-0.8.1.js',
 };
 export type Release = keyof typeof files;
 

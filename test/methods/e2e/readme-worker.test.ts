@@ -118,6 +118,7 @@ it.for([
   // The README of 0.6.0 has the same Worker.
   ['0.7.0', 'no-store'],
   // The README of 0.8.0 has the same Worker.
+  ['0.8.1', 'no-store'],
 ] as const)(
   'the Worker of the README of %s works unchanged',
   { tags: 'long' },
