@@ -24,7 +24,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { basename, join, posix, relative, sep } from 'node:path';
+import { basename, join, posix, relative, resolve, sep } from 'node:path';
 import { build, type Plugin } from 'esbuild';
 import { tenantFileSchema } from '../src/router/openapi/tenant-file.ts';
 import { buildConsole } from './build-console.ts';
@@ -69,18 +69,19 @@ async function buildPackagedWorker(): Promise<void> {
     metafile: true,
   });
   await buildWorkerModules(join(scratch, 'worker'), emptyMap);
-  const packages = new Set(
-    Object.keys({ ...page.inputs, ...metafile.inputs }).flatMap((path) => {
-      const [, name] = /node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path) ?? [];
-      return name === undefined ? [] : [name];
-    }),
-  );
-  const licenses = [...packages].sort().map((name) => `${name}\n\n${licenseOf(name)}`);
+  const directories = new Map<string, string>();
+  for (const path of Object.keys({ ...page.inputs, ...metafile.inputs })) {
+    // pnpm nests its packages, so the name follows the last node_modules.
+    const [directory, name] = /^.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path) ?? [];
+    if (directory && name) directories.set(name, resolve(root, directory));
+  }
+  const licenses = [...directories]
+    .map(([name, directory]) => `${name}\n\n${licenseOf(directory)}`)
+    .sort();
   writeFileSync(join(scratch, 'LICENSES.txt'), licenses.join(`\n${'-'.repeat(80)}\n`));
 }
 
-function licenseOf(name: string): string {
-  const directory = join(root, 'node_modules', name);
+function licenseOf(directory: string): string {
   const file = readdirSync(directory).find((entry) => /^licen[cs]e/i.test(entry));
   if (file !== undefined) return readFileSync(join(directory, file), 'utf8');
   const { license } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
