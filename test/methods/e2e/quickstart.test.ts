@@ -1,6 +1,6 @@
 // @module-tag long
 // @module-tag linux
-/** The commands of the README and the Quickstart print what the comments below them show. */
+/** The commands of the README and the Quickstart print what the blocks below them show. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -17,10 +17,11 @@ const pages = ['README.md', 'docs/start/quickstart.md']
   .map((page) => readFileSync(page, 'utf8'))
   .join('')
   .replaceAll('8787', port);
-const script = [...pages.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block]) => block).join('');
-const steps = [...script.matchAll(/^(\w.*?)(?: +#.*)?\n((?:# .*\n)*)/gm)].map(
-  ([, command = '', comments = '']) => ({ command, shown: comments.replace(/^# /gm, '').trim() }),
+const blocks = [...pages.matchAll(/^```sh\n([^`]*)\n```(?:\n\n```text\n([^`]*)\n```)?/gm)].map(
+  ([, script = '', shown = '']) => ({ commands: script.split('\n'), shown }),
 );
+const isRequest = (command: string) => command.startsWith('curl');
+const wranglerDev = 'npx wrangler dev --var OPEN_DEFAULT:true --var OPEN_TENANTS:true';
 const failover = 'npm run example:failover';
 const slow = { timeout: waits.job };
 
@@ -54,17 +55,31 @@ function runInTerminal(command: string, variables = {}) {
   return terminal;
 }
 
+/** Each request has one line in the block of output. */
+async function expectShownResponses(KV: string): Promise<void> {
+  for (const { commands, shown } of blocks)
+    for (const [index, command] of commands.filter(isRequest).entries()) {
+      const response = shown.split('\n')[index] || 'missing';
+      const curl = runInTerminal(command, { KV });
+      await expect.poll(() => curl.stdout, { message: command }).toMatch(patternOf(response));
+    }
+}
+
 it('both pages use one server, whose console shows three members', async () => {
-  const others = steps.map(({ command }) => command).filter((text) => !text.startsWith('curl'));
+  const others = blocks.flatMap(({ commands }) => commands).filter((text) => !isRequest(text));
   const KV = `http://127.0.0.1:${port}`;
-  expect(others).toEqual(['npm start', failover, 'npm test', `KV=${KV}`, failover]);
+  expect(others).toEqual([
+    'npm start',
+    failover,
+    'npm test',
+    'npm install',
+    wranglerDev,
+    `KV=${KV}`,
+    failover,
+  ]);
   const server = runInTerminal('npm start', { PORT: port, DATA_DIR: temporaryDirectory() });
   await expect.poll(() => server.stdout + server.stderr, slow).toContain(`is listening on ${KV}`);
-  for (const { command, shown } of steps.filter((step) => !others.includes(step.command))) {
-    expect(shown, command).not.toBe('');
-    const curl = runInTerminal(command, { KV });
-    await expect.poll(() => curl.stdout).toMatch(patternOf(shown));
-  }
+  await expectShownResponses(KV);
   if (isBrowserMissing) return;
   const browser = await openBrowser();
   onTestFinished(() => browser.close());
@@ -76,12 +91,23 @@ it('both pages use one server, whose console shows three members', async () => {
   });
 });
 
+it('the direct wrangler command serves the same requests', { tags: ['nightly'] }, async () => {
+  const flags = `--port ${port} --inspector-port 0 --persist-to ${temporaryDirectory()}`;
+  const server = runInTerminal(`${wranglerDev} ${flags}`, {
+    WRANGLER_SEND_METRICS: 'false',
+    WRANGLER_HIDE_BANNER: 'true',
+    CLOUDFLARE_CF_FETCH_ENABLED: 'false',
+  });
+  await expect.poll(() => server.stdout + server.stderr, slow).toContain('Ready on');
+  await expectShownResponses(`http://127.0.0.1:${port}`);
+});
+
 it('the failover example elects another leader, loses nothing and cleans up', async () => {
   const TMPDIR = temporaryDirectory();
   const example = runInTerminal(failover, { TMPDIR, API_TOKEN: 'unrelated' });
   expect((await example.closed)[0], example.stderr).toBe(0);
   const general = (text: string) => text.replace(/\b(\d+|[abc])\b/g, '_');
-  expect(general(example.stdout)).toContain(general(steps.at(-1)?.shown || 'missing'));
+  expect(general(example.stdout)).toContain(general(blocks.at(-1)?.shown || 'missing'));
   expect(new Set(example.stdout.match(/Node . is the/g)).size).toBe(2);
   await expectCleanedUp(TMPDIR);
 });
