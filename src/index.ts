@@ -10,4 +10,4 @@ export { KV } from './kv-entrypoint.ts';
 export { RaftNode } from './member-node.ts';
 export { DiskDoor, PeerDoor } from './node-entrypoint.ts';
 
-export default { fetch: fetchHandlerAt(''), connect: refuseTunnel };
+export default { fetch: fetchHandlerAt('', { isClone: true }), connect: refuseTunnel };

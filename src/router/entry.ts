@@ -1,7 +1,15 @@
 /** The `fetch` handler that the deployed Worker and the packaged one share. */
 
 import { configureClock } from '../api/clock.ts';
-import { configOf, lacksFlag, oldDateProblem, ownEnv, warnOnce } from '../api/config.ts';
+import {
+  configOf,
+  lacksFlag,
+  oldDateProblem,
+  ownEnv,
+  perEnv,
+  warnOnce,
+  withConfig,
+} from '../api/config.ts';
 import { createRouter } from './app.ts';
 import type { RouterOptions } from './env.ts';
 import { framedOf } from './http/framed-request.ts';
@@ -10,7 +18,14 @@ import { problem } from './routing/problems.ts';
 
 const lacksSignal = lacksFlag('enable_request_signal');
 
-export function fetchHandlerAt(prefix: string) {
+/** Plain `wrangler dev` runs a clone with the settings for production, so its 401 names the remedy. */
+const cloneEnv = perEnv((env: object) => {
+  const { hasApiToken, jwtKeys, openDefault, isSelfHosted } = configOf(env);
+  const isConfigured = hasApiToken || jwtKeys || openDefault || isSelfHosted;
+  return isConfigured ? env : withConfig(env, { isUnconfiguredClone: true });
+});
+
+export function fetchHandlerAt(prefix: string, { isClone = false } = {}) {
   const router = createRouter(prefix);
   return (
     request: Request,
@@ -18,7 +33,7 @@ export function fetchHandlerAt(prefix: string) {
     ctx?: object,
     options?: RouterOptions,
   ): Response | Promise<Response> => {
-    const env = ownEnv(workerEnv);
+    const env = isClone ? cloneEnv(ownEnv(workerEnv)) : ownEnv(workerEnv);
     configureClock(configOf(env));
     if (!URL.canParse) return problem('misconfigured', oldDateProblem);
     if (lacksSignal)

@@ -65,17 +65,21 @@ export const etcdSurface: Surface = {
     ),
 };
 
+const localRemedy =
+  '. For local development, run `npm start` or `npx wrangler dev --var OPEN_DEFAULT:true --var OPEN_TENANTS:true`';
+
 const restSurface: Surface = {
   name: 'v1',
   options: restPreflight,
   finish: withCors,
   unauthenticated: (env, reason) => {
     if (reason !== undefined) return problem('unauthenticated', reason);
+    const { apiToken, tokenName, openName, isUnconfiguredClone } = configOf(env);
     return problem(
       'unauthenticated',
-      configOf(env).apiToken
+      apiToken
         ? 'send a valid token in the header Authorization: Bearer'
-        : `this deployment has no token yet: set the secret ${configOf(env).tokenName} and send it as Authorization: Bearer, or set ${configOf(env).openName}="true" to allow anonymous access`,
+        : `this deployment has no token yet: set the secret ${tokenName} and send it as Authorization: Bearer, or set ${openName}="true" to allow anonymous access${isUnconfiguredClone ? localRemedy : ''}`,
     );
   },
   denied: (reason) => problem('permission-denied', reason),

@@ -2,6 +2,7 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { createRouter } from '../../src/router/app.ts';
 import { isDeploymentSecret } from '../../src/router/auth/gate.ts';
+import { fetchHandlerAt } from '../../src/router/entry.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { fakeMembers, success } from './support/members.ts';
@@ -80,6 +81,21 @@ describe('a deployment without a token', () => {
     expect(JSON.parse(v1.text)).toMatchObject({ code: 'unauthenticated', status: 401 });
   });
 });
+
+test.each([
+  [true, {}, true],
+  [false, {}, false],
+  [true, { API_TOKEN: 's3cret' }, false],
+  [true, { JWT_KEYS: '{"keys":[]}', JWT_ISSUER: 'a', JWT_AUDIENCE: 'b' }, false],
+])(
+  'only a clone without credentials suggests npm start: %s, %j',
+  async (isClone, vars, suggests) => {
+    const { env } = fakeMembers((sent) => success(sent), { ...tokenRequired, ...vars });
+    const response = await fetchHandlerAt('', { isClone })(new Request('http://kv/v1/kv/a'), env);
+    expect(response.status).toBe(401);
+    expect((await response.text()).includes('npm start')).toBe(suggests);
+  },
+);
 
 test('the 401 response explains whether to set API_TOKEN or to send a token', async () => {
   const { text } = await send(tokenRequired, '/v1/kv/a');
