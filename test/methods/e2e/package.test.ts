@@ -444,14 +444,15 @@ describe('the package quorate', () => {
   it('passes the tests of examples/customers, extended with the customer recipes', async () => {
     const project = createProject({ example: 'customers' });
     const page = readFileSync(join(root, 'docs/develop/customer-recipes.md'), 'utf8');
-    for (const [, language, code = ''] of page.matchAll(/^```(\w+)\n(.*?)^```/gms))
+    for (const [, language, code = ''] of page.matchAll(/^```(ts|toml)\n(.*?)^```/gms))
       appendFileSync(join(project, language === 'ts' ? 'recipes.ts' : 'wrangler.toml'), code);
     const worker = join(project, 'worker.ts');
-    const extended = `import { monthlyCredits } from './recipes.ts';${/export default [^`]+/.exec(page)}`;
+    const extended = `import { jobs } from './recipes.ts';${/export default [^`]+jobs }/.exec(page)}`;
+    writeFileSync(join(project, 'table.json'), JSON.stringify(/CREATE TABLE[^']+/.exec(page)?.[0]));
     writeFileSync(worker, readFileSync(worker, 'utf8').replace('export default app', extended));
     cpSync(join(import.meta.dirname, 'customer-recipes.js'), join(project, 'recipes.test.js'));
     await compileWorker(project, 'recipes.ts', '--skipLibCheck');
-    expect(await runVitest(project)).toContain('12 passed');
+    expect(await runVitest(project)).toContain('16 passed');
   });
 
   it.skipIf(isBrowserMissing)(
