@@ -56,16 +56,20 @@ let pending: { tenant: string; kind: Kind; done(): void }[];
 let reached: number;
 /** The time that each iteration spends on other work. */
 let otherMs: () => number;
+/** The time that each request spends on the network, which occupies no thread. */
+let linkMs: number;
 
 beforeEach(() => {
   vi.useFakeTimers();
   restartSteadyClock();
   beginIsolate();
   otherMs = () => 0;
+  linkMs = 0;
   [env, pending, reached] = [{ SERVING_SINCE: '1' } as unknown as GroupEnv, [], 0];
 });
 afterEach(() => {
   vi.useRealTimers();
+  vi.unstubAllGlobals();
   restartSteadyClock();
 });
 
@@ -91,6 +95,7 @@ async function call(
   const deadline = startDeadline(timeoutMs, sentAt);
   const send = async (_: GroupRequest): Promise<GroupResult> => {
     reached += 1;
+    if (linkMs > 0) await sleep(linkMs);
     await new Promise<void>((done) => pending.push({ tenant, kind, done }));
     if (steadyMs() > deadline.atMs) return refused('Timeout', false, '');
     return {
@@ -286,6 +291,29 @@ describe('nothing is refused', () => {
     await settle(Promise.all([first, second]));
   });
 
+  it('on a link of three seconds', async () => {
+    linkMs = 3_000;
+    const gets = await settle(atRate(20, 100, (n) => call(`t${n % 500}`, 'get')));
+    expect(count(gets, 'served')).toBe(2_000);
+  });
+
+  it('on a slow link after a flood, although the process often pauses', async () => {
+    linkMs = 1_500;
+    let pausedMs = steadyMs();
+    otherMs = () => {
+      if (steadyMs() - pausedMs < 2_000) return 0;
+      pausedMs = steadyMs();
+      return 450;
+    };
+    const [gets] = await settle(
+      Promise.all([
+        atRate(50, 150, (n) => call(`t${n % 900}`, 'get')),
+        atRate(12, 300, () => call('heavy', 'list')),
+      ]),
+    );
+    expect(count(secondHalf(gets), 'TooManyRequests')).toBe(0);
+  });
+
   it('on Cloudflare', async () => {
     env = {} as GroupEnv;
     void atOnce(1_000, () => call('a', 'list'));
@@ -301,4 +329,16 @@ it("a lane follows another node's report once, and reopens when that node stops 
     return lane.limit;
   });
   expect(limits).toEqual([5, 5, 5, 10]);
+});
+
+it('sees a backlog although timers fire on time', async () => {
+  class QueuedStream extends TransformStream {
+    constructor() {
+      super({ transform: (chunk, out) => sleep(50).then(() => out.enqueue(chunk)) });
+    }
+  }
+  vi.stubGlobal('IdentityTransformStream', QueuedStream);
+  nodeLoad().measure(() => {});
+  await vi.advanceTimersByTimeAsync(500);
+  expect(nodeLoad().load).toBeGreaterThan(3);
 });

@@ -11,6 +11,8 @@ const probeMs = 20;
 export const windowMs = 100;
 /** A probe that has not woken for this long has ended with its request. */
 const lostMs = 10_000;
+/** An echo passes through workerd's queue about as many times as a request does. */
+const echoReads = 16;
 const commitsKept = 8;
 /** A node with this load counts as busy, until its load has been lower for `calmMs`. */
 const busyLoad = 0.5;
@@ -80,14 +82,19 @@ class NodeLoad {
   }
 
   private async probe(): Promise<void> {
+    let echoSinceMs: number | null = null;
     do {
       let [nowMs, delayMs] = [steadyMs(), 0];
+      if (echoSinceMs === null) {
+        echoSinceMs = nowMs;
+        void echo().finally(() => (echoSinceMs = null));
+      }
       for (let waitedMs = 0; waitedMs < windowMs; ) {
         const dueMs = nowMs + probeMs;
         this.probeLostAtMs = nowMs + lostMs;
         await sleep(probeMs);
         nowMs = steadyMs();
-        delayMs = Math.max(delayMs, nowMs - dueMs);
+        delayMs = Math.max(delayMs, nowMs - (echoSinceMs ?? dueMs));
         waitedMs += probeMs + Math.max(0, nowMs - dueMs);
       }
       this.delayMs = delayMs;
@@ -99,6 +106,19 @@ class NodeLoad {
     } while (this.onWindow() || this.isBusy);
     [this.delayMs, this.load, this.probeLostAtMs] = [0, 0, 0];
   }
+}
+
+/**
+ * Passes bytes through a native stream, whose reads queue behind workerd's other work. This reveals a backlog
+ * on the versions that fire timers on time despite it. On the others, an echo ends before the next timer.
+ */
+async function echo(): Promise<void> {
+  // The simulator runs this code in Node.
+  if (typeof IdentityTransformStream === 'undefined') return;
+  const { readable, writable } = new IdentityTransformStream();
+  const [reader, writer] = [readable.getReader(), writable.getWriter()];
+  for (let reads = 0; reads < echoReads; reads += 1)
+    await Promise.all([writer.write(new Uint8Array(1)), reader.read()]);
 }
 
 export const nodeLoad = perIsolate(() => new NodeLoad());

@@ -35,6 +35,8 @@ const patienceMinMs = 500;
 const tellingTimeoutMs = 2_000;
 /** An overload ends this long after the last request that ran out of time. */
 const overloadMs = 2_000;
+/** The nodes are swamped if both a request and an event loop were late within this time. A slow link delays no loop. */
+const swampedMs = 5_000;
 /** The seats beyond a lane's limit, for modest flows: for any of them in a burst, and later for urgent ones. */
 const spareSeats = { burst: 32, urgent: 8 };
 /** With fewer requests in progress, an urgent flow's next one need not wait for them. */
@@ -124,7 +126,8 @@ class Gate {
   /** For about how long the nodes have been late, or requests have waited, since it was last calm. */
   private busyMs = 0;
   private calmWindows = 0;
-  private overloadedUntilMs = 0;
+  private lateRequestAtMs = Number.NEGATIVE_INFINITY;
+  private lateLoopAtMs = Number.NEGATIVE_INFINITY;
 
   constructor() {
     nodeLoad().onWindow = () => this.onWindow();
@@ -177,7 +180,7 @@ class Gate {
   }
 
   private laneTo(node: number): Lane {
-    if (!this.lanes.has(node)) this.lanes.set(node, new Lane(node));
+    if (!this.lanes.has(node)) this.lanes.set(node, new Lane(node, this.isSwamped));
     return this.lanes.get(node) as Lane;
   }
 
@@ -209,6 +212,7 @@ class Gate {
     return (hasTimedOut) => {
       if (hasTimedOut && waiter) this.recordLate(seat.flow, waiter);
       if (!this.seats.has(seat)) return;
+      seat.lane.hasServed ||= !hasTimedOut;
       // Later requests need a new seat, so a busy tenant cannot keep this one.
       if (seat.flow.open === seat) seat.flow.open = null;
       seat.users -= 1;
@@ -277,7 +281,7 @@ class Gate {
   }
 
   private isOverdue(flow: Flow, waiter: Waiter, nowMs: number): boolean {
-    const isOverloaded = nowMs < this.overloadedUntilMs && !flow.isUrgent;
+    const isOverloaded = nowMs < this.lateRequestAtMs + overloadMs && !flow.isUrgent;
     const share =
       patience[nowMs < flow.shedUntilMs ? 'shed' : isOverloaded ? 'overloaded' : 'usual'];
     const timeoutMs = timeoutOf(waiter);
@@ -294,8 +298,8 @@ class Gate {
   /** Called when a request that had to wait has run out of time. */
   private recordLate(flow: Flow, waiter: Waiter): void {
     if (!this.isStanding || timeoutOf(waiter) < tellingTimeoutMs) return;
-    this.overloadedUntilMs = steadyMs() + overloadMs;
-    flow.shedUntilMs = this.overloadedUntilMs;
+    this.lateRequestAtMs = steadyMs();
+    flow.shedUntilMs = this.lateRequestAtMs + overloadMs;
   }
 
   private onWindow(): boolean {
@@ -303,6 +307,8 @@ class Gate {
     for (const seat of this.seats) if (nowMs - seat.sinceMs > seatLostMs) this.free(seat);
     const lanes = [...this.lanes.values()];
     const load = Math.max(0, ...lanes.map((lane) => lane.adjust(nowMs)));
+    if (load > 1) this.lateLoopAtMs = nowMs;
+    if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
     for (const flow of this.queue.keys()) {
@@ -328,6 +334,10 @@ class Gate {
     const cpuMs = this.seats.size * costMs.seat + this.weight * costMs.weight;
     // A flow's seats share their commits, and no admission could avoid those of the first flow.
     return cpuMs + (this.seatedFlows - 1) * nodeLoad().commitMs < delayTargetMs;
+  }
+
+  private get isSwamped(): boolean {
+    return steadyMs() - Math.min(this.lateRequestAtMs, this.lateLoopAtMs) < swampedMs;
   }
 
   private get isStanding(): boolean {

@@ -7,18 +7,30 @@ const idleLimit = 64;
 /** Below this load, the limit doubles in each window. */
 const idleLoad = 0.25;
 const [shrinkMax, growMax] = [0.5, 1.2];
+/** With less growth, a slow link would not regain its seats after a flood. */
+const swampedGrowth = 1.1;
 /** A node that has stopped responding may be down, and its tenants need requests to elect new leaders. */
 const reportValidMs = 2_000;
 
 export class Lane {
   /** The number of seats that are taken. */
   seats = 0;
-  limit = idleLimit;
+  limit: number;
+  /** Whether a request has finished in time since the last `holdBack`. */
+  hasServed = false;
   private readonly node: number;
   private usedReport: LoadReport | undefined;
 
-  constructor(node: number) {
+  constructor(node: number, isSwamped = false) {
     this.node = node;
+    this.limit = isSwamped ? 1 : idleLimit;
+  }
+
+  /** A swamped node's reports take seconds, so its lane keeps no unused seats, and grows only after a response. */
+  holdBack(): void {
+    const most = this.hasServed ? swampedGrowth * this.seats + 1 : Math.max(1, this.seats);
+    this.limit = Math.min(this.limit, most);
+    this.hasServed = false;
   }
 
   get isRestricted(): boolean {
