@@ -6,7 +6,7 @@
  * bridge   the gRPC bridge in Node
  * workerd  the member in the real runtime, through the Workers Vitest plugin
  * e2e      the built Worker on plain workerd, as a black box
- * alone    the tests of the limits on memory and open files, which need the CPU to themselves, and so run last
+ * alone    the tests of floods and of the limits on memory and open files, which need the CPU to themselves, and so run last
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -27,6 +27,7 @@ setSeed();
 
 const aloneTests = [
   'test/methods/cloudflare/memory.test.ts',
+  'test/methods/e2e/flood.test.ts',
   'test/methods/e2e/open-files.test.ts',
 ];
 

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, programs, releases, simulations, year, mutants, seeds]
+        part: [tests, programs, releases, workerd, simulations, year, mutants, seeds]
     steps:
       - uses: actions/checkout@v6
         with:
