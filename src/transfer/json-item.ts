@@ -13,6 +13,8 @@ import {
 } from './entry.ts';
 import type { JsonNode } from './json-node.ts';
 
+export const etcdAdvice = 'to copy the keys of etcd, use `quorate migrate`';
+
 export type Fields = Record<string, unknown>;
 
 const expiryFields = ['expires_at', 'expiration', 'expiration_ttl'];
@@ -61,6 +63,9 @@ export function parseItem(fields: Fields, warn: Warn): Entry {
     throw new EntryError('a lease cannot be kept; create the file with `quorate export`');
   if (fields.mod_revision || fields.create_revision || fields.version)
     warn('imported keys get new revisions and versions; only a snapshot keeps them');
+  // Quorate's own lists have revisions too, but they name their encoding.
+  if (fields.mod_revision && fields.encoding === undefined && fields.base64 === undefined)
+    warn(`keys and values from etcdctl stay in base64; ${etcdAdvice}`);
   return { key, value, metadata: fields.metadata, ...parseExpiry(fields) };
 }
 

@@ -14,6 +14,7 @@ import type { Format } from './formats.ts';
 import {
   decodeField,
   encodeField,
+  etcdAdvice,
   type Fields,
   fieldsOf,
   parseItem,
@@ -30,7 +31,7 @@ export function readJson(source: Source, given: Format | undefined): Contents {
   const { warn } = source;
   const root = JsonNode.rootOf(source);
   if (root.type === 'scalar') throw new Error(root.locate('expected a JSON object or array'));
-  const format = given ?? detectFormat(root);
+  const format = given ?? detectFormat(root, warn);
   if (root.type === 'array') {
     if (format === 'json') throw new Error(root.locate('expected an object, not an array'));
     return itemsIn(root, warn);
@@ -47,12 +48,14 @@ export function readJson(source: Source, given: Format | undefined): Contents {
   });
 }
 
-function detectFormat(root: JsonNode): Format {
+function detectFormat(root: JsonNode, warn: Warn): Format {
   if (root.type === 'array') return 'workers-kv';
   let isBulkGet: boolean | undefined;
   let itemFields = 0;
   for (const [name, node] of root.children()) {
     if (name === 'items' && node.type === 'array') return 'quorate';
+    if (name === 'kvs' && node.type === 'array')
+      warn(`"kvs" is imported as a single key; ${etcdAdvice}`);
     if (name === 'key' || name === 'value') itemFields += 1;
     if (isBulkGet !== false) isBulkGet = node.type === 'object' && isBulkGetResult(node);
   }

@@ -161,3 +161,16 @@ it('keeps the entries of a file of several megabytes, and yields them again', ()
     }));
   expect([readBack(), readBack()]).toEqual([items, items]);
 });
+
+const etcdItem = { key: 'YQ==', create_revision: 2, mod_revision: 2, version: 1, value: 'Yg==' };
+
+it.each([
+  [{ header: { revision: 2 }, kvs: [etcdItem], count: 1 }, 3, true],
+  [[etcdItem], 1, true],
+  [[{ ...etcdItem, encoding: 'utf8' }], 1, false],
+  [{ kvs: 'a string' }, 1, false],
+])("imports %j, and warns only of etcdctl's output", (content, count, warns) => {
+  const file = readKeyFile(Buffer.from(JSON.stringify(content)), 'f');
+  expect([...file.entries()]).toHaveLength(count);
+  expect([...file.warnings].join().includes('quorate migrate')).toBe(warns);
+});
