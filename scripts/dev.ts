@@ -71,7 +71,9 @@ const stopRequested = stopRequest('start', 'dev');
 const command = new Command('npm start --')
   .description('run Quorate under wrangler dev, and rebuild it when a source file changes')
   .addHelpText('after', variablesHelp);
-useOneLineErrors(command);
+useOneLineErrors(command, (message) =>
+  /'(--port|-p)\b/.test(message) ? `${message}; set the variable PORT instead` : message,
+);
 command.parse();
 const lock = await lockData(dataDirectory).catch(exitWithError);
 // Another server on this port would pass the readiness check below.

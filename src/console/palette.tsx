@@ -2,7 +2,8 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { defaultTenant, navigate, type Route } from './core/route.ts';
-import { fetchScope, fetchTenants } from './pages/tenants/registry.ts';
+import { hostTenant } from './core/service.ts';
+import { fetchScope, fetchTenants, namePattern } from './pages/tenants/registry.ts';
 import './palette.css';
 import { Dialog } from './shared/dialog.tsx';
 import { focusOnMount } from './shared/focus.ts';
@@ -37,6 +38,13 @@ async function fetchTenantLinks(signal: AbortSignal): Promise<Destination[]> {
   );
 }
 
+/** The name is not looked up, because a request can create the tenant. */
+function typedTenant(name: string): Destination[] {
+  if (hostTenant !== null || !name.match(namePattern)) return [];
+  const to = { tenant: name, page: 'overview', path: '', options: {} };
+  return [{ label: `Open the tenant ${name}`, to }];
+}
+
 export function Palette({ pages, listsTenants, onClose }: PaletteProps): JSX.Element {
   const tenants = useQuery(async (signal) => (listsTenants ? fetchTenantLinks(signal) : []), []);
   const [search, setSearch] = useState('');
@@ -46,6 +54,7 @@ export function Palette({ pages, listsTenants, onClose }: PaletteProps): JSX.Ele
     .filter(({ label, ids }) =>
       words.every((word) => label.toLowerCase().includes(word) || ids?.includes(word)),
     )
+    .concat(listsTenants ? [] : typedTenant(search.trim().toLowerCase()))
     .slice(0, shownMax);
   const choose = ({ to }: Destination) => {
     onClose();
@@ -64,7 +73,7 @@ export function Palette({ pages, listsTenants, onClose }: PaletteProps): JSX.Ele
       <div class="palette">
         <input
           aria-label="Page or tenant"
-          placeholder={listsTenants ? 'Page or tenant' : 'Page'}
+          placeholder={hostTenant === null ? 'Page or tenant' : 'Page'}
           autocomplete="off"
           spellcheck={false}
           ref={focusOnMount}

@@ -157,5 +157,8 @@ it.each([
 it('refuses an unknown flag', () => {
   const args = [join('scripts', 'dev.ts'), '--port', '9000'];
   const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' });
-  expect([status, stderr]).toEqual([1, "error: unknown option '--port'\n"]);
+  expect([status, stderr]).toEqual([
+    1,
+    "error: unknown option '--port'; set the variable PORT instead\n",
+  ]);
 });

@@ -88,6 +88,16 @@ it('both pages use one server, whose console shows three members', async () => {
     await expect
       .poll(() => Promise.all([/\bleader\b/i, /\bfollower\b/i].map(count)))
       .toEqual([1, 2]);
+
+    const requested: string[] = [];
+    page.on('request', (request) => requested.push(request.url()));
+    await page.getByRole('button', { name: 'Go to' }).click();
+    await page.getByLabel('Page or tenant', { exact: true }).pressSequentially('acme');
+    await page.getByRole('button', { name: 'Open the tenant acme' }).waitFor();
+    expect(requested.filter((url) => url.includes('/t/a'))).toEqual([]);
+    await page.keyboard.press('Enter');
+    await page.getByRole('link', { name: 'Keys', exact: true }).click();
+    await page.getByText('howdy').first().waitFor();
   });
 });
 

@@ -9,6 +9,7 @@ import { notify } from '../../shared/toasts.tsx';
 import { labelsIn } from './labels.ts';
 import { MembersField } from './limits.tsx';
 import { type Placement, RegionFields, regionsIn } from './regions.tsx';
+import { namePattern } from './registry.ts';
 
 interface NewTenantProps {
   readonly hasRegions: boolean;
@@ -28,7 +29,7 @@ export function NameField({ value = '' }: { readonly value?: string }): JSX.Elem
         title={nameRule}
         defaultValue={value}
         required
-        pattern="[a-z0-9]([a-z0-9\-]{0,61}[a-z0-9])?"
+        pattern={namePattern}
         autocomplete="off"
         spellcheck={false}
         ref={focusOnMount}

@@ -171,3 +171,6 @@ export const advice = ({ name, attention = [], region_risk }: Partial<BuiltIn>):
       (reason === 'region-risk' && region_risk?.detail) ||
       (reasons[reason]?.[1] ?? reason),
   );
+
+/** A tenant's name. An input's `pattern` uses the flag `v`, which needs the hyphen escaped. */
+export const namePattern = '^[a-z0-9]([a-z0-9\\-]{0,61}[a-z0-9])?$';
