@@ -5,7 +5,7 @@
  */
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { errorTable, rpcTable, tenantFieldTable } from './tables/api.ts';
+import { errorTable, routeTable, rpcTable, tenantFieldTable } from './tables/api.ts';
 import { commandTable, flagTable, serveFlagList } from './tables/cli.ts';
 import { clientReference } from './tables/client.ts';
 import { metricTable } from './tables/metrics.ts';
@@ -19,6 +19,7 @@ const generators: Readonly<Record<string, (...args: string[]) => string | Promis
   errors: errorTable,
   flags: flagTable,
   metrics: metricTable,
+  routes: routeTable,
   rpcs: rpcTable,
   'serve-flags': serveFlagList,
   'tenant-fields': tenantFieldTable,

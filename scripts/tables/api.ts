@@ -1,9 +1,23 @@
-/** The tables of error codes, etcd's RPCs and a tenant's fields. */
+/** The tables of routes, error codes, etcd's RPCs and a tenant's fields. */
 import { toJsonSchema } from '@valibot/to-json-schema';
 import { rpcs } from '../../src/api/etcd/rpcs.ts';
 import { settingList } from '../../src/api/tenant-settings.ts';
+import { adminRoutes } from '../../src/router/admin/table.ts';
+import { describeRoutes } from '../../src/router/openapi/document.ts';
+import { routes } from '../../src/router/rest/table.ts';
 import { problems } from '../../src/router/routing/problems.ts';
 import { code, table } from './markdown.ts';
+
+export function routeTable(): string {
+  const { paths } = describeRoutes([...routes, ...adminRoutes]);
+  const rows = Object.entries(paths).flatMap(([path, operations]) =>
+    Object.entries(operations).map(([method, { summary }]) => [
+      code(`${method.toUpperCase()} ${path}`),
+      summary,
+    ]),
+  );
+  return table(['Route', 'Purpose'], rows);
+}
 
 export function errorTable(): string {
   const rows = Object.entries(problems)

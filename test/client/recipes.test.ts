@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import { Hono } from 'hono';
+import * as v from 'valibot';
 import { expect, test, vi } from 'vitest';
 import { fixedWindow, rateLimiter } from '../../src/client/entries/rate-limit.ts';
 import { Conflict } from '../../src/client/index.ts';
@@ -10,7 +11,7 @@ import { inProcess } from './in-process.ts';
 const page = readFileSync('docs/develop/recipes.md', 'utf8');
 const [, program = ''] = /```js\n([\s\S]*?)```/.exec(page) ?? [];
 const [imports = '', connecting = ''] = program.split('\n');
-const recipes = [...page.matchAll(/^## (.+)\n[^#]*?```js\n([\s\S]*?)```/gm)].map(
+const recipes = [...page.matchAll(/^## (.+)\n(?:[^#\n].*\n|\n)*?```js\n([\s\S]*?)```/gm)].map(
   ([, title = '', code = '']) => [title, code] as const,
 );
 
@@ -23,16 +24,30 @@ test('the page has a recipe under each heading', () => {
 
 const first = program.split('\n').slice(2).join('\n');
 
-test.each([['the first program', first] as const, ...recipes])(
+const guideExamples = ['client', 'transactions']
+  .flatMap((name) => readFileSync(`docs/develop/${name}.md`, 'utf8').split(/^#+ /m))
+  .flatMap((section) =>
+    [...section.matchAll(/^```js\n(?!import)(.*?)^```/gms)].map(
+      ([, code = '']) => [section.slice(0, section.indexOf('\n')), code] as const,
+    ),
+  );
+
+test('the guide has examples of the ordinary calls', () => {
+  expect(guideExamples.map(([title]) => title)).toEqual(
+    expect.arrayContaining(['Lists', 'Updates', 'Watches', 'Run work once']),
+  );
+});
+
+test.each([['the first program', first] as const, ...recipes, ...guideExamples])(
   'the recipe runs and prints its documented output: %s',
   async (_, code) => {
     const { db } = inProcess();
     const printed: string[] = [];
     const fakeConsole = { log: (...values: unknown[]) => printed.push(values.join(' ')) };
     const expected = [...code.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, text]) => text);
-    const script = `export async function run({ db, Conflict, console }) {\n${code}\n}`;
+    const script = `export async function run({ db, Conflict, v, console }) {\n${code}\n}`;
     const { run } = await import(`data:text/javascript,${encodeURIComponent(script)}`);
-    await run({ db, Conflict, console: fakeConsole });
+    await run({ db, Conflict, v, console: fakeConsole });
     expect(expected.length).toBeGreaterThan(0);
     expect(printed).toEqual(expected);
   },

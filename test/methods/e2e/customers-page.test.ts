@@ -10,7 +10,8 @@ import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import { withServer } from '../../support/server.ts';
 
-const [, page = ''] = readFileSync('docs/operate/tenants.md', 'utf8').split('## Give a customer');
+const [page = ''] =
+  /^## Give a customer.*?^## /ms.exec(readFileSync('docs/operate/tenants.md', 'utf8')) ?? [];
 const blocks = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = '']) => block);
 
 it('the steps in docs/operate/tenants.md create a tenant, write to it and delete it', async () => {
