@@ -102,7 +102,7 @@ class Reference {
     return paragraphs(
       `### ${name}`,
       text,
-      bases && `It also has the fields of ${bases.join(' and ')}.`,
+      bases && `It extends ${bases.join(' and ')}.`,
       this.properties('Field', membersOf(node)),
     );
   }
