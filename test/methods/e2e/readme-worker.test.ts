@@ -118,13 +118,19 @@ it.for([
   // The README of 0.6.0 has the same Worker.
   ['0.7.0', 'no-store'],
   // The README of 0.8.0 has the same Worker.
-  ['0.8.1', 'no-store'],
 ] as const)(
   'the Worker of the README of %s works unchanged',
   { tags: 'long' },
   ([version, cacheControl]) =>
     checkReadmeWorker(releasedText(`readme-${version}.ts`), cacheControl),
 );
+
+it('the Worker of the README of 0.8.1 hands out tickets unchanged', { tags: 'long' }, async () => {
+  const worker = start(await bundle(releasedText('readme-0.8.1.ts')));
+  onTestFinished(() => worker.dispose());
+  const take = async () => (await fetch(await worker.ready, { method: 'POST' })).text();
+  expect([await take(), await take()]).toEqual(['Ticket 1', 'Ticket 2']);
+});
 
 it('a Worker can import all that the source exports', { tags: 'long' }, async () => {
   const namesOf = async (path: string) => {
