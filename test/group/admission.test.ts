@@ -342,3 +342,24 @@ it('sees a backlog although timers fire on time', async () => {
   await vi.advanceTimersByTimeAsync(500);
   expect(nodeLoad().load).toBeGreaterThan(3);
 });
+
+it.for([
+  [0, 3],
+  [2, 25],
+] as const)('if a read waits %i ms, 25 windows send %i echoes', async ([readMs, expected]) => {
+  let echoes = 0;
+  class CountedStream extends TransformStream {
+    constructor() {
+      super(
+        readMs ? { transform: (chunk, out) => sleep(readMs).then(() => out.enqueue(chunk)) } : {},
+      );
+      echoes += 1;
+    }
+  }
+  vi.stubGlobal('IdentityTransformStream', CountedStream);
+  for (let windows = 0; windows < 25; windows += 1) {
+    nodeLoad().measure(() => {});
+    await vi.advanceTimersByTimeAsync(100);
+  }
+  expect(echoes).toBe(expected);
+});

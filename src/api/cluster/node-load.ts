@@ -13,6 +13,8 @@ export const windowMs = 100;
 const lostMs = 10_000;
 /** An echo passes through workerd's queue about as many times as a request does. */
 const echoReads = 16;
+/** An echo takes about 1 ms of CPU time, so echoes are this far apart until a timer has overtaken one. */
+const rareEchoMs = 1_000;
 const commitsKept = 8;
 /** A node with this load counts as busy, until its load has been lower for `calmMs`. */
 const busyLoad = 0.5;
@@ -37,6 +39,8 @@ class NodeLoad {
   private commitsMs: readonly number[] = [];
   private busyUntilMs = 0;
   private probeLostAtMs = 0;
+  private lastEchoAtMs = Number.NEGATIVE_INFINITY;
+  private echoGapMs = rareEchoMs;
   /** Whether `measure` was called in this window. Without requests, a delay comes from other processes. */
   private hasRequests = false;
 
@@ -85,7 +89,8 @@ class NodeLoad {
     let echoSinceMs: number | null = null;
     do {
       let [nowMs, delayMs] = [steadyMs(), 0];
-      if (echoSinceMs === null) {
+      if (echoSinceMs === null && nowMs - this.lastEchoAtMs >= this.echoGapMs) {
+        this.lastEchoAtMs = nowMs;
         echoSinceMs = nowMs;
         void echo().finally(() => (echoSinceMs = null));
       }
@@ -94,6 +99,7 @@ class NodeLoad {
         this.probeLostAtMs = nowMs + lostMs;
         await sleep(probeMs);
         nowMs = steadyMs();
+        if (echoSinceMs !== null) this.echoGapMs = 0;
         delayMs = Math.max(delayMs, nowMs - (echoSinceMs ?? dueMs));
         waitedMs += probeMs + Math.max(0, nowMs - dueMs);
       }
