@@ -4,4 +4,6 @@ export interface RegistryHealth {
   readonly usedShare: number | null;
   /** The wall time at which the first job is due, or null if there is no job. */
   readonly firstDueMs: number | null;
+  /** The registry's own backups fail, or a round is stalled. Members do not know this. */
+  readonly isUnsaved?: boolean;
 }

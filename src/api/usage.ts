@@ -36,7 +36,7 @@ export interface TenantUsage extends TokenReport {
   readonly quotaBytes?: number;
   /** etcd's names for the alarms that block writes: NOSPACE, CORRUPT. */
   readonly alarms?: readonly string[];
-  /** The slots that had not replied when the leader became idle. */
+  /** The slots that have stopped replying to the leader. */
   readonly silent?: readonly number[];
   /** Present if the reporting member cannot find a leader. */
   readonly isLeaderless?: true;
@@ -47,6 +47,8 @@ export interface TenantUsage extends TokenReport {
    * omits it.
    */
   readonly limitedAtMs?: number;
+  /** The registry adds the reasons for attention that the webhook knows of, if there are any. */
+  readonly alerted?: readonly string[];
 }
 
 /**
@@ -76,6 +78,12 @@ export type MemberReport = (CountedUse | (TenantUsage & Partial<CountedUse>)) & 
 export const usageEveryMs = 3_600_000;
 /** A smaller relative change is stored only with the hourly report. */
 const changeMin = 0.1;
+export const nearlyFull = 0.9;
+/** The size varies from write to write, so it is reported at once only this far below a threshold. */
+const marginShare = 0.02;
+
+export const usedShareOf = ({ bytes, neededBytes = bytes, quotaBytes }: TenantUsage) =>
+  neededBytes / (quotaBytes ?? Number.POSITIVE_INFINITY);
 
 export function votersOf({ members, learners = [] }: TenantUsage): number[] {
   return members.filter((slot) => !learners.includes(slot));
@@ -93,7 +101,11 @@ export function isWorthStoring(last: TenantUsage | null, next: TenantUsage): boo
   if (last === null || last.id !== next.id) return true;
   const isOld = Math.abs(next.atMs - last.atMs) >= usageEveryMs;
   const differs = (from: number, to: number) => Math.abs(to - from) > changeMin * from;
+  const [before, after] = [usedShareOf(last), usedShareOf(next)];
+  const crosses = (share: number) =>
+    before < share ? after >= share : after < share - marginShare;
   const hasSizeChanged =
+    [nearlyFull, 1].some(crosses) ||
     differs(last.bytes, next.bytes) ||
     differs(last.neededBytes ?? last.bytes, next.neededBytes ?? next.bytes);
   const isFirstData = last.revision === 1 && next.revision > 1;

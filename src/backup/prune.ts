@@ -8,7 +8,7 @@
 import type { Rule } from '../api/settings.ts';
 import { dayMs } from '../api/util/parse-time.ts';
 import { type File, type Files, reasonOf } from './files.ts';
-import { retained } from './rule.ts';
+import { isFromFuture, retained } from './rule.ts';
 import { type Backup, chainOf, isFinished, parseListing } from './saved.ts';
 
 const partsPerBatch = 100;
@@ -60,7 +60,7 @@ export function expiredChains(
 ): Backup[][] {
   const found = parseListing(listing);
   const finished = found.filter(isFinished);
-  const kept = new Set(rule === null ? finished : keptOf(finished, rule));
+  const kept = new Set(rule === null ? finished : keptOf(finished, rule, nowMs));
   const chains = new Map<Backup, Backup[]>();
   for (const backup of found) {
     // Another run may still be writing an unfinished backup that is less than a day old.
@@ -91,14 +91,15 @@ function lineagesOf(backups: readonly Backup[]): Backup[][] {
   return lineages;
 }
 
-/** Returns the backups that the rule keeps, and those that they build on. */
-function keptOf(all: readonly Backup[], rule: Rule): Backup[] {
+/** Returns the backups that the rule keeps or that are dated in the future, and those that they build on. */
+function keptOf(all: readonly Backup[], rule: Rule, nowMs: number): Backup[] {
   const isRestorable = (backup: Backup) => chainOf(all, backup) !== 'broken';
-  return lineagesOf(all)
+  return lineagesOf(all.filter((backup) => !isFromFuture(backup, nowMs)))
     .flatMap((lineage) => [
       ...retained(lineage, rule),
       ...retained(lineage.filter(isRestorable), rule),
     ])
+    .concat(all.filter((backup) => isFromFuture(backup, nowMs)))
     .flatMap((backup) => {
       const chain = chainOf(all, backup);
       return chain === 'broken' ? [backup] : chain;

@@ -9,6 +9,9 @@ interface Dated {
   readonly atMs: number;
 }
 
+/** Such a backup was taken while a clock was fast. The minute allows for ordinary skew. */
+export const isFromFuture = ({ atMs }: Dated, nowMs: number) => atMs > nowMs + 60_000;
+
 /** Each function gives the same result for all times in one period. */
 const periods = {
   hourly: (atMs: number) => Math.floor(atMs / 3_600_000),

@@ -2,12 +2,14 @@
 import { dateMs } from '../api/clock.ts';
 import { systemTenant, withMetrics } from '../api/member.ts';
 import type { RegistryHealth } from '../api/registry-health.ts';
+import { nearlyFull } from '../api/usage.ts';
 import { groupOf } from '../group/group.ts';
 import { isInitialized, memberStatus } from '../group/status.ts';
+import { isRegistryUnsaved } from './backups/status.ts';
 import { duePrefix, parseJobKey } from './jobs/job.ts';
 import { type ControlContext, prefixEnd, readPage } from './registry.ts';
 import type { Reason } from './rows/alerts.ts';
-import { nearlyFull } from './rows/attention.ts';
+import { builtInTokens } from './usage/tokens.ts';
 
 /** Even a job that fails is rescheduled within a few minutes. */
 const stalledAfterMs = 15 * 60_000;
@@ -24,8 +26,22 @@ export function storageReasonsOf(usedShare: number): Reason[] {
 }
 
 export function registryReasonsOf(health: RegistryHealth): Reason[] {
-  const storage = storageReasonsOf(health.usedShare ?? 0);
-  return stalledForMs(health) >= 0 ? ['unfinished', ...storage] : storage;
+  const reasons = storageReasonsOf(health.usedShare ?? 0);
+  if (health.isUnsaved) reasons.push('unsaved');
+  return stalledForMs(health) >= 0 ? ['unfinished', ...reasons] : reasons;
+}
+
+/** Includes the operator tokens, and reads the registry's health unless `known` has it. Throws RegistryError. */
+export async function registryAttention(
+  context: ControlContext,
+  known?: RegistryHealth,
+): ReturnType<typeof builtInTokens> {
+  const [health, tokens] = await Promise.all([
+    known ?? readRegistryHealth(context),
+    builtInTokens(context, systemTenant),
+  ]);
+  const attention = [...registryReasonsOf(health), ...(tokens.attention ?? [])];
+  return attention.length > 0 ? { ...tokens, attention } : tokens;
 }
 
 /** Throws RegistryError. */
@@ -34,8 +50,12 @@ export async function readRegistryHealth(context: ControlContext): Promise<Regis
   const firstDueMs = rows[0] ? parseJobKey(rows[0].key).dueMs : null;
   if (revision === 0) return { usedShare: null, firstDueMs };
   const leader = groupOf(systemTenant).hint?.slot ?? 1;
-  const status = await memberStatus(context.env, systemTenant, leader, { [withMetrics]: '1' });
-  if (!isInitialized(status) || !status.metrics) return { usedShare: null, firstDueMs };
+  const [status, isUnsaved] = await Promise.all([
+    memberStatus(context.env, systemTenant, leader, { [withMetrics]: '1' }),
+    isRegistryUnsaved(context),
+  ]);
+  if (!isInitialized(status) || !status.metrics) return { usedShare: null, firstDueMs, isUnsaved };
   const { alarms, stateBytes, quotaBytes } = status.metrics;
-  return { usedShare: alarms?.includes('NOSPACE') ? 1 : stateBytes / quotaBytes, firstDueMs };
+  const usedShare = alarms?.includes('NOSPACE') ? 1 : stateBytes / quotaBytes;
+  return { usedShare, firstDueMs, isUnsaved };
 }

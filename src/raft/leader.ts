@@ -164,6 +164,7 @@ export function releaseWithheld(state: State, role: Leader, revise?: Revise): vo
   });
   state.log.append(entries);
   role.withheld = null;
+  state.confirmations += 1;
 }
 
 function hasQuorumReplied(state: State, { progress }: Leader): boolean {
@@ -213,4 +214,5 @@ export function syncProgressWithConfiguration(state: State, role: Leader): void 
 export function confirmLeader(state: State, leader: MemberId): void {
   state.suspicion = null;
   state.leader = leader;
+  state.confirmations += 1;
 }

@@ -28,6 +28,7 @@ export function recordContact(
 export function recordReply(state: State, progress: Progress, hasAdvanced: boolean): void {
   if (progress.timed && isAcknowledged(progress, progress.timed)) measureRoundTrip(state, progress);
   if (hasAdvanced) progress.advancedAt = state.now;
+  progress.liveness = 'responsive';
   progress.sentBytes = progress.inflightBytes;
   progress.retransmitMs = retransmitBase(state, progress);
   const hasEntries = progress.inflight.length > 0;
@@ -182,9 +183,13 @@ export function retransmit(state: State, role: Leader): void {
     const unresponsiveMs = state.now - (progress.waitingSince ?? state.now);
     // Work that came during this attempt gets another one, and a quorum may need a follower that is
     // far away. A read-only follower has reported that it cannot accept entries for now.
-    const triesForMs = progress.readOnly ? settings.retransmitMaxMs : settings.repairAfterMs;
+    const { readOnly, liveness } = progress;
+    const isExpected = readOnly || liveness === 'doubtful' || liveness === 'silent';
+    const triesForMs = isExpected ? settings.retransmitMaxMs : settings.repairAfterMs;
     const isUnresponsive = unresponsiveMs >= Math.max(triesForMs, replyTimeoutMs(state, progress));
-    const isExcused = progress.neededSinceSent || state.now < progress.excusedUntil;
-    if (isUnresponsive && !isExcused) progress.onRepairList = true;
+    if (!isUnresponsive || state.now < progress.excusedUntil) continue;
+    if (!progress.neededSinceSent) progress.onRepairList = true;
+    if (progress.onRepairList || unresponsiveMs >= settings.repairAfterMs)
+      progress.liveness = 'silent';
   }
 }

@@ -268,6 +268,8 @@ export interface State {
    * member knows that, so it looks for the next leader, which will find out.
    */
   leftMembersBehind: boolean;
+  /** How often this core has learned that a quorum confirms its leader. Only the host reads this. */
+  confirmations: number;
   /**
    * When to search for a leader because something is unresolved here (scheduleLeaderSearch), and
    * how often this member has done so since it last got a new entry.
@@ -374,6 +376,7 @@ export function newState(config: CoreConfig, boot: Boot, random: () => number, n
     receiving: bootState.receiving,
     lost: false,
     leftMembersBehind: false,
+    confirmations: 0,
     searchAt: null,
     searchAttempts: 0,
     clearedToSave: null,

@@ -74,6 +74,16 @@ test('alerts when a tenant becomes full, and again when it has recovered', async
   expect(deliveries[0]?.body).toMatchObject({ type: 'tenant.attention', data: { name: 'acme' } });
 });
 
+test("neither a follower's nor a removed member's report overrides the leader's", async () => {
+  await report({ index: 9, silent: [3] });
+  await fleet.runJobs();
+  await report({ index: 9, isFromFollower: true, silent: [] });
+  await fleet.runJobs();
+  await report({ index: 5, isFromFollower: true, members: [1, 2, 4], isLeaderless: true });
+  await fleet.runJobs();
+  expect(reasons()).toEqual([['silent-member']]);
+});
+
 test('each message is signed', async () => {
   await report({ alarms: ['CORRUPT'] });
   await fleet.runJobs();

@@ -1,5 +1,6 @@
 /** When a member reports changes and problems to the registry. */
 import { expect, test } from 'vitest';
+import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { AlarmScheduler } from '../../src/node-do/upkeep/alarms.ts';
@@ -16,7 +17,9 @@ function member(role: string, name: string | null = 'acme') {
     commitIndex: 7,
     isSuspecting: false,
     isConfigurationSettled: true,
-    unresponsiveFollowers: [],
+    leader: null,
+    confirmations: 0,
+    silentFollowers: () => [],
     configuration,
   };
   const settings = { current: name && { name } };
@@ -50,7 +53,7 @@ function member(role: string, name: string | null = 'acme') {
     await Promise.resolve();
     return sentReports.at(-1);
   };
-  return { after, core, counters, machine, sentReports };
+  return { after, core, counters, machine, platform, sentReports };
 }
 
 test('a member reports when it has had no leader for 10 seconds, and when it has one again', async () => {
@@ -64,9 +67,43 @@ test('a member reports when it has had no leader for 10 seconds, and when it has
   await after(60_000);
   expect(sentReports).toHaveLength(1);
   core.role = 'follower';
+  expect(await after(1)).toHaveProperty('isLeaderless');
+  core.confirmations += 1;
   expect(await after(1)).not.toHaveProperty('isLeaderless');
   await after(60_000);
   expect(sentReports).toHaveLength(2);
+});
+
+test("a member reports that one request's search has expired", async () => {
+  const { after, core } = member('follower');
+  core.isSuspecting = true;
+  await after(1);
+  core.isSuspecting = false;
+  expect(await after(10_000)).toMatchObject({ isLeaderless: true });
+});
+
+test('a leader that never becomes idle reports an alarm within 30 seconds', async () => {
+  const { after, machine } = member('leader');
+  await after(1);
+  Object.assign(machine, { recordChanges: 1, alarms: { raised: [{ alarm: AlarmType.NOSPACE }] } });
+  expect(await after(30_000)).toMatchObject({ alarms: ['NOSPACE'] });
+});
+
+test('a recovery does not overtake the report of its problem', async () => {
+  const { after, core, platform, sentReports } = member('follower');
+  const { reportUsage } = platform;
+  const delay = Promise.withResolvers<void>();
+  platform.reportUsage = (usage) =>
+    usage.isLeaderless ? delay.promise.then(() => reportUsage(usage)) : reportUsage(usage);
+  core.role = 'preCandidate';
+  await after(1);
+  await after(10_000);
+  Object.assign(core, { role: 'follower', confirmations: 1 });
+  await after(1);
+  delay.resolve();
+  await expect
+    .poll(() => sentReports.map((usage) => usage.isLeaderless))
+    .toEqual([true, undefined]);
 });
 
 test('a leader reports rate limiting at once, and its end an hour after the last refusal', async () => {

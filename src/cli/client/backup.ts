@@ -15,7 +15,7 @@ import {
 } from '../../backup/destination.ts';
 import type { File } from '../../backup/files.ts';
 import { prune } from '../../backup/prune.ts';
-import { isUpToDate } from '../../backup/rule.ts';
+import { isFromFuture, isUpToDate } from '../../backup/rule.ts';
 import { assertListed, backupsIn, chainOf, folderOf, nameOf } from '../../backup/saved.ts';
 import { type Target, targetAt } from './backup-target.ts';
 import type { Connection } from './connection.ts';
@@ -110,7 +110,7 @@ async function backUpTenant(
 }
 
 function hasCurrentBackup({ usage }: Tenant, listing: readonly File[]): boolean {
-  const all = backupsIn(listing);
+  const all = backupsIn(listing).filter((backup) => !isFromFuture(backup, dateMs()));
   const newest = all.find((backup) => chainOf(all, backup) !== 'broken');
   return isUpToDate(usage && { ...usage, atMs: Date.parse(usage.reported_at) }, newest);
 }

@@ -16,6 +16,7 @@ import type { ControlEnv } from '../env.ts';
 import type { JobOutcome, Reconciler } from '../jobs/job.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, readRow } from '../registry.ts';
+import { readRegistryHealth, registryAttention } from '../registry-attention.ts';
 import { type Alert, alertSchema, type Reason, type Subject } from '../rows/alerts.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
 import { withUsage } from '../usage/reports.ts';
@@ -46,6 +47,7 @@ const registryTexts: typeof reasonTexts = {
   ...reasonTexts,
   unfinished: 'its background jobs, including backups and alerts, cannot run',
   full: 'it is full, so new tenants and usage reports are rejected',
+  unsaved: 'it is not being backed up, and tenants may not be either',
 };
 
 export const alertReconciler: Reconciler = {
@@ -64,6 +66,11 @@ export const alertReconciler: Reconciler = {
 };
 
 async function subjectOf(context: ControlContext, id: string, name: string) {
+  // This job is running, so the jobs are not stalled even if some are late.
+  if (id === systemTenant) {
+    const health = { ...(await readRegistryHealth(context)), firstDueMs: null };
+    return { id, name, ...(await registryAttention(context, health)) };
+  }
   const record = await readAnyRecord(context, name);
   if (record === null && isBuiltIn(id)) return { id, name, ...(await builtInTokens(context, id)) };
   return record?.tenant.id === id ? ((await withUsage(context, [record]))[0] ?? null) : null;
@@ -83,21 +90,20 @@ export function bodyOf(
       after.includes(reason) || (subject.attention?.includes(reason) && !before.includes(reason)),
   );
   const timestamp = new Date(atMs).toISOString();
-  const text = `${summaryOf({ ...subject, attention }, label)} (${timestamp})`;
+  const subjectLabel = label ?? labelOf(subject, [...before, ...attention]);
+  const text = `${summaryOf({ ...subject, attention }, subjectLabel)} (${timestamp})`;
   if (configOf(env).isAlertText) return JSON.stringify({ text });
   const data = { ...subject, attention };
   return JSON.stringify({ type: 'tenant.attention', timestamp, text, data });
 }
 
-function labelOf({ name, attention = [] }: Subject): string {
+function labelOf({ name }: Subject, reasons: readonly Reason[]): string {
   if (name !== systemTenant) return `tenant ${name}`;
-  return attention.every((reason) => reason === 'token-expiring')
-    ? 'the admin API'
-    : 'the registry';
+  return reasons.every((reason) => reason === 'token-expiring') ? 'the admin API' : 'the registry';
 }
 
 /** Omits token names, because customers choose them and chat services interpret markup. */
-function summaryOf(subject: Subject, subjectLabel = labelOf(subject)): string {
+function summaryOf(subject: Subject, subjectLabel: string): string {
   const { name, attention = [], expiring_tokens: tokens = [] } = subject;
   const texts = name === systemTenant ? registryTexts : reasonTexts;
   if (attention.length === 0) return `Quorate: ${subjectLabel} no longer needs attention`;

@@ -9,13 +9,13 @@ import { perIsolate } from '../../api/isolate.ts';
 import { systemTenant } from '../../api/member.ts';
 import type { RegistryHealth } from '../../api/registry-health.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { isRegistryUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { callMs, withDeadlinePerCall } from '../jobs/budget.ts';
 import { openEnum, parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, readRow } from '../registry.ts';
-import { stalledForMs, storageReasonsOf } from '../registry-attention.ts';
+import { registryAttention, stalledForMs, storageReasonsOf } from '../registry-attention.ts';
 import type { Reason } from '../rows/alerts.ts';
-import { builtInTokens } from '../usage/tokens.ts';
 import { bodyOf, send } from './job.ts';
 import { deliver } from './webhook.ts';
 
@@ -77,7 +77,8 @@ async function alertOfChange(context: ControlContext, { usedShare }: RegistryHea
   const isSame = usedShare === null || isSameAt(usedShare) || isSameAt(usedShare + marginShare);
   if (isSame && memory().stallId === '') return;
   const after = isSame ? before : storageReasonsOf(usedShare);
-  const subject = { ...registry, ...(await builtInTokens(context, systemTenant)) };
+  const others = { usedShare: null, firstDueMs: null, isUnsaved: await isRegistryUnsaved(context) };
+  const subject = { ...registry, ...(await registryAttention(context, others)) };
   const body = bodyOf(context.env, { after }, dateMs(), subject, 'the registry');
   const outcome = await send(context, `msg_${crypto.randomUUID()}`, body, dateMs());
   if (outcome.status === 'retry') return console.error(`an alert was not sent: ${outcome.error}`);

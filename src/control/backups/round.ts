@@ -15,7 +15,7 @@ import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
 import { reasonOf } from '../../backup/files.ts';
-import { isUpToDate } from '../../backup/rule.ts';
+import { isFromFuture, isUpToDate } from '../../backup/rule.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupStatus, isInitialized } from '../../group/status.ts';
 import { compareClock, jobTimeMs } from '../agreed-time.ts';
@@ -56,12 +56,14 @@ import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
 import type { FolderPages } from './folder-pages.ts';
 import { type RegistryProgress, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
+import { checkForStall, stallKey } from './stall.ts';
 import { type BackupStatus, backupStatusesOf, clearFailure, readBackupStatus } from './status.ts';
 import { configuredDestination, type Schedule, scheduleOf } from './storage.ts';
 import { type BackupTask, reportFailure, resumeTask, runTask } from './tenant.ts';
 import { secretOf } from './tokens.ts';
 
 const roundKey = 'backups';
+const endOfPass = { put: [], drop: [stallKey] };
 /** The positions of deleted tenants are this prefix and their ID, which sorts after all other positions. */
 const deletedPrefix = '~~';
 
@@ -93,7 +95,7 @@ interface Round {
   readonly audit?: { readonly startedMs: number; readonly keep: string };
 }
 
-const cache = perIsolate(() => ({ isScheduled: false, isChecked: false }));
+const cache = perIsolate(() => ({ isScheduled: false, isChecked: false, atMs: 0 }));
 
 /** Logs once per isolate if the deployment started empty although its destination has backups. */
 export async function warnOfLostData(env: ControlEnv): Promise<void> {
@@ -112,6 +114,8 @@ export async function warnOfLostData(env: ControlEnv): Promise<void> {
 
 /** Called when a member starts (control/member-control.ts). The first round starts at once. */
 export async function scheduleBackups(env: ControlEnv): Promise<void> {
+  if (isFromFuture(cache(), dateMs())) cache().isScheduled = false;
+  cache().atMs = dateMs();
   if (cache().isScheduled || !configOf(env).backupEvery) return;
   cache().isScheduled = true;
   const schedule = scheduleOf(env);
@@ -125,7 +129,7 @@ export async function scheduleBackups(env: ControlEnv): Promise<void> {
     // A release without scheduled backups deletes the job, which it does not know.
     if (current === null || (await readRow(context, current.due)) === null)
       await replaceRound(context, row, newRound(now));
-    // BACKUP_EVERY has been shortened.
+    // BACKUP_EVERY has been shortened, or the clock has been set back.
     else if (parseJobKey(current.due).dueMs > now + schedule.everyMs)
       await replaceRound(context, row, newRound(now + schedule.everyMs));
   } catch (error) {
@@ -211,17 +215,19 @@ export const backupReconciler: Reconciler = {
   ownerKeys: () => [roundKey],
   async reconcile(context, job) {
     const schedule = scheduleOf(context.env);
-    if (schedule === 'off') return { status: 'done', writes: { put: [], drop: [roundKey] } };
+    if (schedule === 'off')
+      return { status: 'done', writes: { put: [], drop: [roundKey, stallKey] } };
     if (isRunning(await readRestore(context))) {
       const atMs = dateMs() + schedule.everyMs;
-      return { status: 'continue', atMs, state: JSON.stringify(newRound(atMs)) };
+      return { status: 'continue', atMs, state: JSON.stringify(newRound(atMs)), writes: endOfPass };
     }
+    await checkForStall(context, job, schedule.everyMs);
     return new RoundStep(context, schedule, parseRound(job.state)).run(job.failures);
   },
 };
 
 /** One bounded step of a round. */
-class RoundStep {
+export class RoundStep {
   private readonly context: ControlContext;
   private readonly schedule: Schedule;
   private readonly round: Round;
@@ -277,7 +283,7 @@ class RoundStep {
     const hasDiscovered = configOf(this.context.env).openTenants;
     if ((failures === 0 && registry === 'done') || now + backoffMs(retries + 1) >= nextMs) {
       const state = JSON.stringify({ ...newRound(nextMs), audit, hasDiscovered });
-      return { status: 'continue', atMs: nextMs, state };
+      return { status: 'continue', atMs: nextMs, state, writes: endOfPass };
     }
     // The next pass skips the tenants that this round has saved.
     const state = JSON.stringify({
@@ -292,7 +298,7 @@ class RoundStep {
     const tenants = failures === 1 ? '1 tenant' : `${failures} tenants`;
     const unsaved = [failures > 0 && tenants, registry === 'failed' && 'the registry'];
     const error = `${unsaved.filter(Boolean).join(' and ')} could not be backed up; \`quorate tenants backups\` shows why`;
-    return { status: 'retry', error, state };
+    return { status: 'retry', error, state, writes: endOfPass };
   }
 
   private async *itemsAfter(after: string): AsyncGenerator<PassItem<BackupTask>> {
@@ -388,16 +394,13 @@ class RoundStep {
   ): BackupTask | undefined {
     const { begun, startedMs } = this.round;
     const isInProgress = begun.some((backup) => backup.tenant.id === tenant.id);
-    const isSaved =
-      backupStatus?.last !== undefined &&
-      backupStatus.last.atMs >= startedMs &&
-      !backupStatus.fault;
+    const { last, fault } = backupStatus ?? {};
+    const isMisdated = last !== undefined && isFromFuture(last, dateMs());
+    const isSaved = last !== undefined && last.atMs >= startedMs && !fault && !isMisdated;
     if (isInProgress || isSaved) return undefined;
-    const lacksTokens = this.secret !== undefined && backupStatus?.last?.secret !== this.secret;
-    if (!isUnchanged || lacksTokens) return { tenant, action: 'save', backupStatus };
-    return this.isAudit || backupStatus?.fault
-      ? { tenant, action: 'verify', backupStatus }
-      : undefined;
+    const lacksTokens = this.secret !== undefined && last?.secret !== this.secret;
+    if (!isUnchanged || lacksTokens || isMisdated) return { tenant, action: 'save', backupStatus };
+    return this.isAudit || fault ? { tenant, action: 'verify', backupStatus } : undefined;
   }
 
   /**

@@ -4,7 +4,8 @@
  */
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
-import type { TenantId } from '../../api/member.ts';
+import { configOf } from '../../api/config.ts';
+import { systemTenant, type TenantId } from '../../api/member.ts';
 import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
 import type { ControlEnv } from '../env.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
@@ -107,6 +108,10 @@ const failuresToAlert = 2;
 
 export const isUnsaved = (status: BackupStatus | undefined) =>
   (status?.fault?.times ?? 0) >= failuresToAlert;
+
+export const isRegistryUnsaved = async (context: ControlContext) =>
+  !!configOf(context.env).backupEvery &&
+  isUnsaved(await readBackupStatus(context, { name: systemTenant, id: systemTenant }));
 
 export function recordBackup(
   context: ControlContext,

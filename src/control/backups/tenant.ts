@@ -10,6 +10,7 @@ import { writeMarker } from '../../backup/markers.ts';
 import { discardParts } from '../../backup/parts.ts';
 import { expiredChains, prune } from '../../backup/prune.ts';
 import { R2Files } from '../../backup/r2.ts';
+import { isFromFuture } from '../../backup/rule.ts';
 import { assertListed, backupsIn, folderOf, isRestorable } from '../../backup/saved.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { callMs, hasTime, withOwnDeadline } from '../jobs/budget.ts';
@@ -112,6 +113,11 @@ async function begin(
   const needsBase = action === 'save' && backupStatus?.last?.next !== undefined;
   // Pruning first makes room in a destination that is full.
   const listing = await directory.listAndPrune(needsBase ? null : pages);
+  const [newest] = backupsIn(listing);
+  if (newest && isFromFuture(newest, dateMs()))
+    console.warn(
+      `the backup ${newest.name} is dated in the future, so a restore may prefer it to newer data. If the clock is right, move it out of the destination`,
+    );
   const last =
     backupStatus?.last && isIntact(listing, tenant, backupStatus.last)
       ? backupStatus.last
@@ -142,7 +148,8 @@ async function begin(
  * time.
  */
 function isIntact(listing: readonly File[], tenant: TenantRef, last: LastBackup): boolean {
-  const newest = backupsIn(listing).find(({ group }) => group === last.group);
+  const past = backupsIn(listing).filter((backup) => !isFromFuture(backup, dateMs()));
+  const newest = past.find(({ group }) => group === last.group);
   const name = nameOfLast(tenant, last);
   return newest?.name === name && isRestorable(listing, name, last.bytes);
 }

@@ -12,15 +12,19 @@ import { foundingSlots } from '../../api/limits.ts';
 import { assignedRegion } from '../../api/location-hints.ts';
 import { isDefaultId } from '../../api/member.ts';
 import { attentionReasons, type RegionRisk } from '../../api/responses/tenant.ts';
-import { type TenantUsage, votersOf, wasLimited } from '../../api/usage.ts';
+import {
+  nearlyFull,
+  type TenantUsage,
+  usedShareOf,
+  votersOf,
+  wasLimited,
+} from '../../api/usage.ts';
 import { regionRisk } from '../../group/region-risk.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
 import { isPlaceholder } from './tenant-restore.ts';
 import { wantedVoters } from './wanted-voters.ts';
 
 type Reason = (typeof attentionReasons)[number];
-
-export const nearlyFull = 0.9;
 
 /** Version 0.2.0 finishes a tenant's job without turning on local reads, so only the group's report shows that. */
 export function lacksLocalReads({ tenant }: TenantRecord, usage: TenantUsage | undefined): boolean {
@@ -93,14 +97,14 @@ export function attentionReasonsOf(
   const { move } = tenant;
   const group = { voters: usage ? votersOf(usage) : [], learners: usage?.learners ?? [] };
   const size = wantedVoters(env, tenant.id, { target: tenant.size }, group);
-  const { alarms = [], quotaBytes = Number.POSITIVE_INFINITY } = usage ?? {};
-  const bytes = usage?.neededBytes ?? usage?.bytes ?? 0;
-  const isFull = alarms.includes('NOSPACE') || bytes >= quotaBytes;
+  const { alarms = [] } = usage ?? {};
+  const usedShare = usage ? usedShareOf(usage) : 0;
+  const isFull = alarms.includes('NOSPACE') || usedShare >= 1;
   const applies: Readonly<Record<Reason, boolean>> = {
     unfinished: move ? nowMs - Date.parse(move.progressed_at) > moveStalledMs : isLate,
     corrupt: alarms.includes('CORRUPT'),
     full: isFull,
-    'nearly-full': !isFull && bytes >= nearlyFull * quotaBytes,
+    'nearly-full': !isFull && usedShare >= nearlyFull,
     'silent-member': (usage?.silent ?? []).length > 0,
     'no-leader': usage?.isLeaderless === true,
     limited: usage !== undefined && wasLimited(usage, nowMs),

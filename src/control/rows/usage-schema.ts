@@ -28,5 +28,6 @@ export const usageSchema: v.GenericSchema<TenantUsage> = v.object({
   neededBytes: v.exactOptional(v.number()),
   quotaBytes: v.exactOptional(v.number()),
   alarms: v.exactOptional(v.array(v.string())),
+  alerted: v.exactOptional(v.array(v.string())),
   ...tokens,
 });

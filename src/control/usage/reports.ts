@@ -39,7 +39,7 @@ import {
   retryOnConflict,
   tenantKey,
 } from '../registry.ts';
-import { alertsOf } from '../rows/alerts.ts';
+import { alertsOf, type Reason } from '../rows/alerts.ts';
 import { attentionReasonsOf, outageReasonsOf, reportedRegionRisk } from '../rows/attention.ts';
 import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
 import { lostChangeOf } from '../rows/outdated.ts';
@@ -115,13 +115,14 @@ export async function saveReport(
   const stored = await readStored(read, report);
   if (stored === null || !isNews(report, stored.previous, mayBeStale)) return false;
   const change = await changeFor(context, stored, report);
-  if (!(await shouldStore(context, stored.previous, change))) return false;
+  const { alerts, alerted } = newAlerts(context.env, stored, change);
+  if (!(await shouldStore(context, stored.previous, change, alerts.length > 0))) return false;
 
   const { record, next, usage } = change;
   const put = [
-    [stored.key, JSON.stringify(usage)] as const,
+    [stored.key, JSON.stringify({ ...usage, alerted })] as const,
     ...writes.put,
-    ...newAlerts(context.env, stored, change),
+    ...alerts,
   ];
   const unchanged = [
     [tenantKey(report.name), record.modRevision],
@@ -185,10 +186,15 @@ async function changeFor(
   return { usage, record, next };
 }
 
-async function shouldStore(context: ControlContext, previous: TenantUsage | null, change: Change) {
+async function shouldStore(
+  context: ControlContext,
+  previous: TenantUsage | null,
+  change: Change,
+  hasAlerts: boolean,
+) {
   const { usage, record, next } = change;
   const isNeededForBackups = isAging(previous, usage) && !!configOf(context.env).backupEvery;
-  if (next === record) return isWorthStoring(previous, usage) || isNeededForBackups;
+  if (next === record) return hasAlerts || isWorthStoring(previous, usage) || isNeededForBackups;
   // A higher revision would hide a deletion that the registry has lost, and reopen the group.
   const isRaised = next.tenant.revision > record.tenant.revision;
   return !isRaised || (await lostChangeOf(context, record)) !== 'closure';
@@ -198,10 +204,15 @@ function newAlerts(env: ControlEnv, { registered, previous }: Stored, change: Ch
   const { usage, record, next } = change;
   const nowMs = dateMs();
   const former = registered ?? implicitRecordOf(previous ?? usage);
-  const before = attentionReasonsOf(env, former, previous ?? undefined, nowMs).filter(
+  // A reason may have ended without a report, because time has passed or the record has changed.
+  const known = previous?.alerted ?? attentionReasonsOf(env, former, previous ?? undefined, nowMs);
+  const isAlerted = (reason: string): reason is Reason => reason !== 'unfinished';
+  const before = known.filter(
     (reason) => reason !== 'token-expiring' || !hasNewToken(previous, usage),
   );
-  return alertsOf(env, record, before, attentionReasonsOf(env, next, usage, nowMs));
+  const after = attentionReasonsOf(env, next, usage, nowMs).filter(isAlerted);
+  const alerted = configOf(env).alertUrl && after.length > 0 ? after : undefined;
+  return { alerts: alertsOf(env, record, before.filter(isAlerted), after), alerted };
 }
 
 function mergedReport(report: TenantUsage, previous: TenantUsage | null): TenantUsage {
@@ -248,10 +259,13 @@ function isOutdated(report: TenantUsage, previous: TenantUsage): boolean {
 /** A follower may even have been removed without knowing it. */
 function withLeadersMembers(report: TenantUsage, previous: TenantUsage | null): TenantUsage {
   if (!report.isFromFollower || previous?.index === undefined) return report;
-  const { members, learners = [], index } = previous;
-  if ((report.index ?? 0) >= index) return { ...report, members, learners, index };
+  const { members, learners = [], silent = [], index } = previous;
+  if ((report.index ?? 0) >= index) return { ...report, members, learners, silent, index };
+  // A removed member finds no leader, and stops before it can take that back.
+  if (report.isLeaderless && report.members.some((slot) => !members.includes(slot)))
+    return previous;
   const { bytes, revision, alarms = [] } = previous;
-  return { ...report, members, learners, index, bytes, revision, alarms };
+  return { ...report, members, learners, silent, index, bytes, revision, alarms };
 }
 
 /** Another member, or an earlier instance of this one, may have refused the requests. */

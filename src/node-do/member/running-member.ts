@@ -165,7 +165,7 @@ export class RunningMember implements LocalMember {
     this.versions = newVersions(offered, birth);
     this.messages = new Messages(this, platform, counters, offered, this.storage, this.versions);
     this.peers = this.messages.peers;
-    this.peers.expectsSilence = identity.plan.repairAt > 0;
+    this.peers.expectsSilence = identity.plan.repairMs > 0;
     this.watches = new WatchHub(hubHost(this, platform), platform.sockets());
     this.leaderTracker = new LeaderTracker(platform, this, this.watches);
     this.hashing = new Hashing(platform);
@@ -218,7 +218,7 @@ export class RunningMember implements LocalMember {
       compactor,
       this.reclaimer,
       this.usageReports,
-      new UnresponsiveVoters(platform, this),
+      new UnresponsiveVoters(platform, this, identity.plan),
       new HomeRegion(platform, this, peers),
       this.logCompactor,
       ...(gauges ? [new Gauges(platform, this, gauges, logBytes)] : []),
@@ -246,6 +246,14 @@ export class RunningMember implements LocalMember {
 
   onEnvelope(envelope: Envelope, size: number): Uint8Array {
     return this.messages.onEnvelope(envelope, size);
+  }
+
+  onUnreachable(peer: MemberId, excusedMs: number): void {
+    this.turn(() => {
+      this.core.peerUnreachable(peer, this.platform.now(), excusedMs);
+      // This instance may stop before the follower has the entries that it missed.
+      if (this.core.role === 'leader' && this.isWritable) this.alarms.expectLongWork();
+    });
   }
 
   isForUs(envelope: Envelope): boolean {
@@ -390,7 +398,10 @@ export class RunningMember implements LocalMember {
     // A follower does not repair because of its own keep-alive alarm, or it would suspect its
     // leader forever.
     const repairs = due.repair || (due.keepAlive && isLeader) || state.kind !== 'writable';
-    this.turn(() => repairs && this.core.repair(this.platform.now(), due.repair));
+    this.turn(() => {
+      this.usageReports.onAlarm(due.repair);
+      if (repairs) this.core.repair(this.platform.now(), due.repair);
+    });
     return due.repair || this.canPromote;
   }
 

@@ -16,6 +16,7 @@ interface Member {
   readonly roster: Roster;
   readonly leases: LeaseKeeper;
   readonly peers: Peers;
+  readonly usageReports: { readonly awaitsLeader: boolean };
   readonly refusal: WriteRefusal | null;
 }
 
@@ -62,14 +63,15 @@ export class Schedule {
 
   /** Sets the timer and the alarm after each turn. Returns whether the member is idle. */
   arrange(): boolean {
-    const { core, leases } = this.member;
+    const { core, leases, usageReports } = this.member;
     const at = this.nextTurnAt();
     this.setTimer(at);
     const isIdle = at === null && !this.isBusy;
     const { clock } = leases;
     this.alarms.arrange({
       isIdle,
-      needsRepair: isIdle && (core.needsRepair || this.hasToPromote),
+      needsRepair: isIdle && (core.needsRepair || this.hasToPromote || usageReports.awaitsLeader),
+      isDormant: core.isDormantLeader,
       hasHeldBack: this.member.peers.areHeldBack || this.platform.needsAlarm(),
       leaseEndsAt: clock.isRunning ? leases.alarmAt() : undefined,
       readsLeases: clock.isLoading || (!isIdle && leases.isCatchingUp),

@@ -15,13 +15,6 @@ import { Backups } from '../upkeep/backups.ts';
 import type { MemberHost } from './host.ts';
 import type { Predecessor } from './write-guard.ts';
 
-/**
- * If an earlier instance found a member unreachable, and nothing has shown since that it is back,
- * this instance waits only this long for unresponsive members. Otherwise each short-lived instance
- * of a leader would stay awake ten seconds longer for as long as one member is down.
- */
-const unreachableAfterMs = 1_000;
-
 /** The member under construction. `peers` is read only after it is complete. */
 interface CoreOwner {
   readonly self: MemberId;
@@ -43,7 +36,6 @@ export function newCore(
   member: CoreOwner,
   { platform, storage, tuning, identity, predecessor, isAwaited }: CoreSetup,
 ): RaftCore {
-  const hasUnreachableMember = identity.plan.repairAt > 0;
   const core = new RaftCore(
     {
       self: member.self,
@@ -58,17 +50,16 @@ export function newCore(
         slackMs: () => member.slowness.slackMs,
         isSlower: (peer) => member.slowness.isSlower(peer),
       },
-      settings: {
-        ...(hasUnreachableMember && { repairAfterMs: unreachableAfterMs }),
-        ...tuning.core,
-      },
+      settings: { ...tuning.core },
     },
     member.boot,
     () => platform.random(),
     platform.now(),
   );
   core.preferLeaders(preferredMembers(platform, core));
-  if (!hasUnreachableMember && !predecessor) core.leaveAsleep(isReplica);
+  // Otherwise each short-lived instance would stay awake for ten seconds while one member is down.
+  if (identity.plan.repairMs > 0) core.expectSilence();
+  if (identity.plan.repairAt === 0 && !predecessor) core.leaveAsleep(isReplica);
   return core;
 }
 

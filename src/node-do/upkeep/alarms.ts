@@ -46,6 +46,8 @@ export interface AlarmNeeds {
   /** Whether this member is waiting for nothing. */
   readonly isIdle: boolean;
   readonly needsRepair: boolean;
+  /** Whether this leader has yet to contact its followers. */
+  readonly isDormant?: boolean;
   /**
    * Whether calls are waiting for an alarm, which begins a new invocation (peers/peers.ts,
    * invocation.ts).
@@ -136,8 +138,10 @@ export class AlarmScheduler {
    * the instance stops meanwhile, the alarm lets the next one continue.
    */
   expectLongWork(): void {
-    if (this.plan.repairAt === 0)
-      this.change({ repairAt: this.platform.wallTime() + repairFirstMs });
+    const now = this.platform.wallTime();
+    if (this.plan.repairAt === 0) this.change({ repairAt: now + repairFirstMs });
+    // The repair's alarm has fired, and the next one is set only when this member becomes idle.
+    else if (this.repairAt(now) === null) this.keepAliveAt ??= now + keepAliveMs;
   }
 
   /** Whether the watchdog is waiting for a response. */
@@ -261,14 +265,14 @@ export class AlarmScheduler {
     if (at !== null && at === this.at) this.isObsolete = true;
   }
 
-  private planRepair({ isIdle, needsRepair }: AlarmNeeds, now: number): void {
+  private planRepair({ isIdle, needsRepair, isDormant }: AlarmNeeds, now: number): void {
     if (!isIdle) {
       // A busy member tries to reach all others anyway.
-      this.repairTried = true;
+      this.repairTried ||= !isDormant;
       // The alarm has already fired. If this instance stops before the work is done, a later
       // instance with a slow clock would assume that the alarm is still set.
       if (this.plan.repairAt > 0 && this.plan.repairAt <= now) this.change({ repairAt: overdueAt });
-    } else if (needsRepair && this.repairAt(now) === null) {
+    } else if (needsRepair && (this.plan.repairMs === 0 || this.repairAt(now) === null)) {
       const repairMs = Math.min(repairMaxMs, Math.max(repairFirstMs, 2 * this.plan.repairMs));
       this.change({ repairMs, repairAt: now + repairMs });
       this.repairTried = false;

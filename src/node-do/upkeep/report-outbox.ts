@@ -18,6 +18,8 @@ const retryFirstMs = 15_000;
 const retryMaxMs = 600_000;
 /** With daily reports, every tenant that was active retries during an outage at night. */
 const dailyRetryMaxMs = 3_600_000;
+/** Enough to find a leader, and shorter than a search that fails. */
+const postponeMs = 3_000;
 
 export interface Report {
   readonly usage: TenantUsage;
@@ -50,6 +52,8 @@ export class ReportOutbox {
   private nightlyRetryAt = 0;
   /** Concurrent reports of counters would conflict at the registry. */
   private isSendingCounters = false;
+  /** The next state waits for this one, or a problem could reach the registry after its recovery. */
+  private stateInFlight: Promise<boolean> | undefined;
 
   constructor(platform: Platform, member: ReportSender) {
     this.platform = platform;
@@ -100,6 +104,12 @@ export class ReportOutbox {
     this.sent = { ...report, retry: this.retryAfter(factor * (this.sent?.retry?.waitMs ?? 0)) };
   }
 
+  postponeRetry(): void {
+    if (!this.sent?.retry || !this.isRetryDue) return;
+    const retry = { ...this.sent.retry, at: this.platform.wallTime() + postponeMs };
+    this.sent = { ...this.sent, retry };
+  }
+
   /** Sends the state, if there is one, with the counters that are due. */
   send(report: Report | null, unlessReportedBy?: number): void {
     if (report) this.sendLater(report);
@@ -109,9 +119,12 @@ export class ReportOutbox {
       ? { ...reading.use, ...report?.usage }
       : report && { ...report.usage, ...(unlessReportedBy && { unlessReportedBy }) };
     if (!message) return;
-    this.platform
-      .reportUsage?.(message)
+    const post = () => this.platform.reportUsage?.(message) ?? Promise.resolve(false);
+    const posted = (report && this.stateInFlight?.then(post, post)) ?? post();
+    if (report) this.stateInFlight = posted;
+    posted
       .then((isAccepted) => {
+        if (this.stateInFlight === posted) this.stateInFlight = undefined;
         const { checkAt } = this;
         if (isAccepted && retry && this.sent?.retry === retry)
           this.sent = { ...this.sent, retry: undefined };

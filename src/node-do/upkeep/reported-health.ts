@@ -1,9 +1,15 @@
-/** The problems that a member reports at once (usage.ts): no leader, rate-limited requests and expiring tokens. */
+/**
+ * The problems that a member reports at once (usage.ts): no leader, silent followers, rate-limited requests and
+ * expiring tokens. A new instance starts from the last report, and clears a problem only on evidence.
+ */
 
 import { type TenantUsage, usageEveryMs } from '../../api/usage.ts';
+import type { MemberId } from '../../raft/types.ts';
+import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Clock } from '../platform.ts';
 import { LeaderlessDetector } from './leaderless.ts';
+import type { Report } from './report-outbox.ts';
 import type { TokenUse } from './token-use.ts';
 
 /** While requests are being rate-limited, that is reported this often. */
@@ -19,20 +25,25 @@ export class ReportedHealth {
   private readonly platform: Clock;
   private readonly member: ObservedMember;
   private readonly leaderless = new LeaderlessDetector(searchMs);
-  /** An earlier instance had no leader at this commit index. Only a later commit shows that there is one. */
-  private readonly leaderlessIndex: number;
+  /** The core's counters when it last had no leader. Either one rises when a quorum is back. */
+  private searched: { readonly commitIndex: number; readonly confirmations: number };
+  private wasSuspecting = false;
+  private silent: readonly number[];
+  private readonly wasSilent = (id: MemberId) => this.silent.includes(slotOf(id));
   private limited = 0;
   private limitedUntil = 0;
   private isLimited = false;
   private limitedAtMs = 0;
   private tokenChanges = 0;
 
-  /** `last` is the last report of an earlier instance. */
-  constructor(platform: Clock, member: ObservedMember, last: TenantUsage | undefined) {
+  /** `report` is the last one of an earlier instance. */
+  constructor(platform: Clock, member: ObservedMember, report: Report | null) {
+    const last = report?.usage;
     this.platform = platform;
     this.member = member;
     this.isLeaderless = last?.isLeaderless === true;
-    this.leaderlessIndex = this.isLeaderless ? (last?.index ?? 0) : -1;
+    this.searched = { commitIndex: last?.index ?? 0, confirmations: 0 };
+    this.silent = report?.term === member.core.term ? (last?.silent ?? []) : [];
     if (last?.limitedAtMs === undefined) return;
     const ageMs = Math.abs(platform.wallTime() - last.limitedAtMs);
     this.isLimited = true;
@@ -50,6 +61,7 @@ export class ReportedHealth {
 
   get report(): Partial<TenantUsage> {
     return {
+      silent: this.silent,
       ...(this.isLeaderless && { isLeaderless: true }),
       ...(this.isLimited && { isLimited: true, limitedAtMs: this.limitedAtMs }),
       ...this.member.tokenUse.report,
@@ -60,7 +72,6 @@ export class ReportedHealth {
   update(): boolean {
     const { core, counters, tokenUse } = this.member;
     const now = this.platform.now();
-    this.leaderless.update(core, now);
     const { limitedAtMs } = this;
     if (this.hasNewRefusals) {
       this.limitedUntil = now + usageEveryMs;
@@ -69,8 +80,9 @@ export class ReportedHealth {
     }
     this.limited = counters.limited;
     const isLimited = now < this.limitedUntil;
-    const isLeaderless = this.leaderless.isLong || core.commitIndex <= this.leaderlessIndex;
+    const isLeaderless = this.lacksLeader(now);
     const isNew =
+      (!isLeaderless && this.updateSilent()) ||
       isLimited !== this.isLimited ||
       limitedAtMs !== this.limitedAtMs ||
       isLeaderless !== this.isLeaderless;
@@ -79,5 +91,32 @@ export class ReportedHealth {
     if (core.role !== 'leader' || tokenUse.changes === this.tokenChanges) return isNew;
     this.tokenChanges = tokenUse.changes;
     return true;
+  }
+
+  /** The end of a search proves nothing, because it also ends when the clients give up. */
+  private lacksLeader(now: number): boolean {
+    const { core } = this.member;
+    const { commitIndex, confirmations } = core;
+    this.leaderless.update(core, now);
+    // A single request's search expires just before it would count as long.
+    const hasExpired = this.wasSuspecting && !core.isSuspecting && core.leader === null;
+    this.wasSuspecting = core.isSuspecting;
+    if (this.leaderless.isLong || hasExpired) this.searched = { commitIndex, confirmations };
+    else if (!this.isLeaderless) return false;
+    const { searched } = this;
+    if (commitIndex > searched.commitIndex || confirmations > searched.confirmations) return false;
+    // A leader that has made contact may have resumed its term without a quorum, so check it.
+    if (core.leader !== null && !core.isSuspecting) core.suspectLeader(0, now);
+    return true;
+  }
+
+  /** Returns true if this member leads, and its list of silent followers has changed. */
+  private updateSilent(): boolean {
+    const { core } = this.member;
+    const before = this.silent;
+    const silent = core.silentFollowers(this.wasSilent);
+    if (core.leader === null || silent.length + before.length === 0) return false;
+    this.silent = silent.map(slotOf).sort((a, b) => a - b);
+    return core.role === 'leader' && this.silent.join() !== before.join();
   }
 }

@@ -8,6 +8,7 @@ import type { Component } from '../component.ts';
 import { isReplica } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Clock, Reports } from '../platform.ts';
+import type { AlarmPlan } from '../storage/identity.ts';
 
 /** The control plane keeps watching by itself. Repeating only covers a report or a job that was lost. */
 const repeatMs = 60_000;
@@ -17,9 +18,16 @@ export class UnresponsiveVoters implements Component {
   private readonly member: Pick<LocalMember, 'core' | 'machine'>;
   private quietUntil = Number.NEGATIVE_INFINITY;
 
-  constructor(platform: Clock & Reports, member: Pick<LocalMember, 'core' | 'machine'>) {
+  constructor(
+    platform: Clock & Reports,
+    member: Pick<LocalMember, 'core' | 'machine'>,
+    plan: AlarmPlan,
+  ) {
     this.platform = platform;
     this.member = member;
+    // An earlier instance has reported. Otherwise every request of a quiet tenant would call the registry.
+    if (plan.repairMs > 0)
+      this.quietUntil = platform.now() + Math.min(repeatMs, plan.repairAt - platform.wallTime());
   }
 
   afterTurn(): void {

@@ -4,9 +4,9 @@
  *
  * The leader reports a change in the same turn, unless its last report is less than an hour old. So no change is
  * much newer than the last report, which backups rely on (src/backup/rule.ts). Within the hour, it reports only
- * what the registry would store, when it becomes idle.
+ * what the registry would store, when it becomes idle or has been busy for a while.
  *
- * A change of members is reported at once. So are problems: the leader reports rate-limited
+ * A change of members is reported at once. So are problems: the leader reports silent followers, rate-limited
  * requests and expiring tokens, and each member reports a missing leader.
  *
  * The leader may be lost before the registry has its report, and an idle group elects no other. So if backups are
@@ -34,6 +34,9 @@ import { type Report, ReportOutbox, type ReportSender } from './report-outbox.ts
 import { ReportedHealth } from './reported-health.ts';
 import type { TokenUse } from './token-use.ts';
 
+/** A leader that never becomes idle checks its size and alarms this often. */
+const busyCheckMs = 30_000;
+
 type ObservedMember = Pick<LocalMember, 'birth' | 'core' | 'machine' | 'stateBytes' | 'counters'> &
   ReportSender & {
     readonly tokenUse: TokenUse;
@@ -50,8 +53,7 @@ export class UsageReports implements Component {
   private configuration: Configuration;
   private records: number;
   private term: number | undefined;
-  /** Whether this instance has considered a report. */
-  private hasConsidered = false;
+  private consideredAt = Number.NEGATIVE_INFINITY;
   private hasHealthChanged = false;
   private hasAnnounced = false;
 
@@ -60,7 +62,7 @@ export class UsageReports implements Component {
     this.member = member;
     this.outbox = new ReportOutbox(platform, member);
     const { last } = this.outbox;
-    this.health = new ReportedHealth(platform, member, last?.usage);
+    this.health = new ReportedHealth(platform, member, last);
     // An earlier leader may have been lost before it could report.
     this.revision = last?.usage.revision ?? 0;
     this.term = last?.term;
@@ -77,6 +79,19 @@ export class UsageReports implements Component {
   get acceptedAtMs(): number {
     const { last, retryAt } = this.outbox;
     return last && retryAt === null && !last.usage.isFromFollower ? last.usage.atMs : 0;
+  }
+
+  /** Whether this member has reported a missing leader. A healthy leader may never contact it, so it has to check. */
+  get awaitsLeader(): boolean {
+    return this.health.isLeaderless && this.outbox.last?.usage.isLeaderless === true;
+  }
+
+  onAlarm(isRepairDue: boolean): void {
+    const { core } = this.member;
+    if (!this.awaitsLeader || core.isSuspecting || !(isRepairDue || this.outbox.isRetryDue)) return;
+    core.suspectLeader(0, this.platform.now());
+    // If only this member was cut off, it finds the leader before it repeats its report.
+    if (core.isSuspecting) this.outbox.postponeRetry();
   }
 
   /** Called when a client opens a snapshot, which may become a backup. */
@@ -160,7 +175,7 @@ export class UsageReports implements Component {
       !hasHealthChanged &&
       core.role !== 'leader' &&
       this.outbox.last?.usage.isReminder;
-    this.hasConsidered = true;
+    this.consideredAt = this.platform.now();
     this.revision = machine.revision;
     this.configuration = core.configuration;
     this.records = this.recordChanges;
@@ -199,7 +214,8 @@ export class UsageReports implements Component {
     const { isCovered } = this;
     // A change of members may never settle, and writes continue meanwhile.
     if (!core.isConfigurationSettled) return !isCovered && machine.revision !== this.revision;
-    return !isCovered || isReconfigured || !this.hasConsidered || this.member.isIdle;
+    if (!isCovered || isReconfigured) return true;
+    return this.platform.now() - this.consideredAt >= busyCheckMs || this.member.isIdle;
   }
 
   /** The registry ignores a deleted tenant. Its own group reports only the operator tokens. */
@@ -237,7 +253,6 @@ export class UsageReports implements Component {
       index: core.commitIndex,
       quotaBytes: quotaBytesOf(this.member, this.platform),
       alarms: [...new Set(machine.alarms.raised.map(({ alarm }) => AlarmType[alarm]))],
-      silent: core.unresponsiveFollowers.map(slotOf).sort((a, b) => a - b),
       ...(core.role !== 'leader' && { isFromFollower: true }),
       ...(isReminder && { isReminder }),
       ...this.health.report,

@@ -9,7 +9,7 @@ import { configOf } from '../../api/config.ts';
 import { defaultTenant, systemTenant } from '../../api/member.ts';
 import { tenantStates } from '../../api/responses/tenant.ts';
 import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
-import { readRegistryHealth, registryReasonsOf } from '../../control/registry-attention.ts';
+import { registryAttention } from '../../control/registry-attention.ts';
 import { readAnyRecord } from '../../control/rows/implicit.ts';
 import type { Tenant, TenantRecord } from '../../control/rows/record.ts';
 import {
@@ -159,15 +159,6 @@ async function builtInAttention(
   );
   const built_in = both.filter(({ attention }) => attention !== undefined);
   return built_in.length > 0 ? { built_in } : {};
-}
-
-async function registryAttention(call: UsageContext) {
-  const [reasons, tokens] = await Promise.all([
-    readRegistryHealth(call).then(registryReasonsOf),
-    builtInTokens(call, systemTenant),
-  ]);
-  const attention = [...reasons, ...(tokens.attention ?? [])];
-  return attention.length > 0 ? { ...tokens, attention } : tokens;
 }
 
 /**

@@ -1,5 +1,6 @@
 // @module-tag long
 import { expect, test } from 'vitest';
+import { alertFaults } from './alerts.ts';
 import { combinations } from './episodes.ts';
 import { faults } from './faults.ts';
 import { losses } from './losses.ts';
@@ -52,6 +53,10 @@ test('a name passes from tenant to tenant', { timeout: 300_000 }, async () => {
     'connection follows its customer',
   ];
   expect(required.filter((event) => !events.has(event))).toEqual([]);
+});
+
+test.for([1, 2, 3])('seed %i: alerts agree with the faults', async (seed) => {
+  expect((await check(seed, 'alerts')).size).toBe(Object.keys(alertFaults).length);
 });
 
 test.for([110, 150])('seed %i grows and shrinks a cluster', { tags: 'nightly' }, async (seed) => {

@@ -3,8 +3,8 @@
 import { isReplicaSlot } from '../../../api/location-hints.ts';
 import type { MemberStatus } from '../../../api/member.ts';
 import { type Overview, reasons } from '../../../api/responses/overview.ts';
+import { nearlyFull } from '../../../api/usage.ts';
 import { spelled } from '../../../api/variable-names.ts';
-import { nearlyFull } from '../../../control/rows/attention.ts';
 import { regionRiskOf } from '../../../group/region-risk.ts';
 import { type GroupStatus, isInitialized } from '../../../group/status.ts';
 import type { Report } from '../cluster/report.ts';
