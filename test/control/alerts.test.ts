@@ -8,7 +8,7 @@ import { defaultTenant } from '../../src/api/member.ts';
 import type { TenantUsage } from '../../src/api/usage.ts';
 import { commit } from '../../src/control/registry.ts';
 import { alertsOf } from '../../src/control/rows/alerts.ts';
-import { reportUsage } from '../../src/control/usage/reports.ts';
+import { reportUsage, saveReport } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -82,6 +82,17 @@ test("neither a follower's nor a removed member's report overrides the leader's"
   await report({ index: 5, isFromFollower: true, members: [1, 2, 4], isLeaderless: true });
   await fleet.runJobs();
   expect(reasons()).toEqual([['silent-member']]);
+});
+
+test("a leader's recovery counts although a follower's report has overtaken it", async () => {
+  await report({ index: 9, silent: [3] });
+  await fleet.runJobs();
+  await report({ index: 9, isFromFollower: true, atMs: 2, bytes: 2 });
+  const context = { env: fleet.fake.env, deadline: startDeadline(5_000, steadyMs()) };
+  const usage = { id: 'acme', name: 'acme', members: [1, 2, 3], bytes: 1, revision: 7 };
+  await fleet.run(saveReport(context, { ...usage, index: 9, atMs: 1, silent: [] }, true));
+  await fleet.runJobs();
+  expect(reasons()).toEqual([['silent-member'], []]);
 });
 
 test('each message is signed', async () => {

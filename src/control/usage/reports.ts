@@ -107,12 +107,13 @@ async function hasJustReported(env: ControlEnv, { id, atMs }: TenantUsage, slot:
  */
 export async function saveReport(
   context: ControlContext,
-  report: TenantUsage,
+  sent: TenantUsage,
   mayBeStale: boolean,
   read: RowReader = (key) => readRow(context, key),
   writes = noWrites,
 ): Promise<boolean> {
-  const stored = await readStored(read, report);
+  const stored = await readStored(read, sent);
+  const report = mayBeStale ? afterFollower(sent, stored?.previous) : sent;
   if (stored === null || !isNews(report, stored.previous, mayBeStale)) return false;
   const change = await changeFor(context, stored, report);
   const { alerts, alerted } = newAlerts(context.env, stored, change);
@@ -159,6 +160,16 @@ async function readStored(read: RowReader, report: TenantUsage): Promise<Stored 
   const row = await read(key);
   if (!registered && (await read(retiredKey(name))) !== null) return null;
   return { key, modRevision: row?.modRevision ?? 0n, previous: lastReport(row), registered };
+}
+
+/** A follower's report that has overtaken the leader's knows nothing about silent members. */
+function afterFollower(report: TenantUsage, previous?: TenantUsage | null): TenantUsage {
+  if (report.isFromFollower || !previous?.isFromFollower || previous.isReminder) return report;
+  const { isFromFollower: _, ...later } = previous;
+  const { silent = [], atMs } = report;
+  return later.atMs > atMs && silent.join() !== later.silent?.join()
+    ? { ...later, silent }
+    : report;
 }
 
 function isNews(report: TenantUsage, previous: TenantUsage | null, mayBeStale: boolean): boolean {

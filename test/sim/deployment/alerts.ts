@@ -10,6 +10,7 @@ import { during, members, startNode, stopNode } from './faults.ts';
 import { leaderOf, membersOf, slotsOf } from './members.ts';
 import { OperatorView } from './operator-view.ts';
 import { type Run, type Setup, Violation } from './run.ts';
+import type { Block } from './sites.ts';
 import { slowDown } from './slowness.ts';
 
 const name = 'acme';
@@ -133,12 +134,18 @@ class Trial {
     const takesNode = run.hasNodes && slots.length === 1 && run.chance(0.5);
     const nodes = takesNode ? slots.map((slot) => run.fleet.siteOf(name, slot)) : [];
     const how = run.random.pick(['refuse', 'drop'] as const);
-    const block = { how, affects: members(run, group, slots, 'everyone') };
-    run.log(`they stop (${how}), with the nodes [${nodes}]`);
+    const block: Block = {
+      how,
+      affects: (id, ...ends) => id === name && ends.some(({ slot }) => stopped.has(slot)),
+    };
+    run.log(`members ${slots} stop (${how}), with the nodes [${nodes}]`);
     for (const node of nodes) stopNode(run, node);
     for (const slot of slots) stopped.add(slot);
     for (const slot of slots) restartProcess(group, slot);
     run.fleet.blocks.add(block);
+    // Calls that were in flight have started them again.
+    await run.fleet.sleep(200);
+    for (const slot of slots) restartProcess(group, slot);
     await work();
     run.fleet.blocks.delete(block);
     stopped.clear();
