@@ -2,10 +2,11 @@
  * Emulates the loss of a region under many active stores, and counts the registry's work. Each phase lasts two minutes.
  * Usage: npx node --max-semi-space-size=64 bench/region-loss.ts [--stores 300] [--every SECONDS] [--region enam] [--release 0.8.1]
  */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { parseArgs } from 'node:util';
 import { transformSync } from 'esbuild';
 import { releasedScript } from '../test/support/released-worker.ts';
-import { bundleFile, compile } from './app/bundle.ts';
+import { type Bundle, bundleFile, compile, type Globals } from './app/bundle.ts';
 import { Cloud } from './app/cloud.ts';
 import type { EmulatedObject } from './app/object.ts';
 import type { Region } from './wan/round-trips.ts';
@@ -36,7 +37,24 @@ const newCounts = () => ({
 let counts = newCounts();
 let isLost = false;
 
+const running = new AsyncLocalStorage<Globals>();
+const sharedModules = new Map<Region, ReturnType<Bundle>>();
+
 class Outage extends Cloud {
+  /** The stores of a region share an isolate, because one for each object would take gigabytes. */
+  protected override load(code: Bundle, owner: EmulatedObject | null) {
+    if (owner === null || isRegistry(owner.name)) return super.load(code, owner);
+    return super.load((own) => {
+      const setTimeout: Globals['setTimeout'] = (run, ms) =>
+        (running.getStore() ?? own).setTimeout(AsyncLocalStorage.bind(run), ms);
+      const shared = sharedModules.get(owner.region) ?? code({ ...own, setTimeout });
+      sharedModules.set(owner.region, shared);
+      const serve = owner.serve.bind(owner);
+      owner.serve = (event) => serve((instance) => running.run(own, event, instance));
+      return shared;
+    }, owner);
+  }
+
   protected override envOf(region: Region, caller: EmulatedObject | null): object {
     type Stub = Pick<typeof globalThis, 'fetch'>;
     const env = super.envOf(region, caller) as { RAFT_NODE: { get(...args: unknown[]): Stub } };
@@ -109,13 +127,11 @@ setInterval(
 setInterval(() => void probe('lookupMs', 'GET', '/admin/tenants/s0'), 5_000);
 
 const phases = { before: false, lost: true, 'still lost': true, back: false };
-const rows: Record<string, object> = {};
 for (const [phase, lost] of Object.entries(phases)) {
   [counts, isLost] = [newCounts(), lost];
   const registry = [...cloud.objects.values()].filter(({ name }) => isRegistry(name));
   for (const member of registry) member.longestWaitMs = 0;
   await world.pass(120_000);
   const queueMs = Math.round(Math.max(...registry.map(({ longestWaitMs }) => longestWaitMs)));
-  rows[phase] = { ...counts, queueMs };
+  console.log(phase, JSON.stringify({ ...counts, queueMs }));
 }
-console.table(rows);
