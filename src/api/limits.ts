@@ -144,3 +144,6 @@ export const localReadsMembersMax = 6;
 
 /** A recovery raises the revision by at least this much, which is more than any turn applies. */
 export const skippedRevisions = 1_000_000;
+
+/** The default and the maximum of KEEP_USAGE_DAYS, and the longest range of an export. */
+export const usageDaysMax = 400;

@@ -5,7 +5,7 @@
  *
  * The package ships this file's declarations, so they must not refer to another file.
  */
-import { maxQuotaBytes, maxRequestBytes } from './limits.ts';
+import { maxQuotaBytes, maxRequestBytes, usageDaysMax } from './limits.ts';
 import { isLocationHint } from './location-hints.ts';
 import { budgetBytesMin } from './memory/budget.ts';
 import { durationMs } from './util/parse-time.ts';
@@ -57,6 +57,8 @@ const isInteger =
     Number.isInteger(Number(text)) && Number(text) >= min && Number(text) <= max;
 const isSlot = (slot: number) => Number.isInteger(slot) && slot > 0;
 const isDays = (text: string) => /^\d{1,3}$/.test(text) && Number(text) <= 365;
+/** A daily report arrives on the next day. */
+const isUsageDays = (text: string) => /^\d+$/.test(text) && isInteger(2, usageDaysMax)(text);
 const isHttpUrl = (text: string) => /^https?:$/.test(urlIn(text)?.protocol ?? '');
 const isOrigin = (text: string) => /^\*?$/.test(text) || urlIn(text)?.origin === text;
 const hourMs = 3_600_000;
@@ -170,6 +172,11 @@ const plain = {
     'KEEP_DELETED_DAYS',
     (text) => (isDays(text) ? +text : 7),
     syntax('0 to 365', isDays, json),
+  ),
+  keepUsageDays: setting(
+    'KEEP_USAGE_DAYS',
+    (text) => (isUsageDays(text) ? +text : usageDaysMax),
+    syntax(`2 to ${usageDaysMax}`, isUsageDays, json),
   ),
   reportsDaily: setting('USAGE_REPORTS', (text) => text === 'daily', oneOf('continuous', 'daily')),
   /** The default is etcd's. */

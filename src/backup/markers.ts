@@ -8,6 +8,10 @@
  *
  * A `kept` marker has the time of a purge, and the origin of the successor that had the name then. It shows that
  * the purge did not erase that customer. Versions up to 0.7.0 ignore it.
+ *
+ * A restored deployment also marks the backups that it has inherited. An `inherited-{time}` marker accompanies such a
+ * purge, with the time of the deletion, because the first deployment may still be running and undelete the tenant.
+ * Versions up to 0.8.1 ignore it.
  */
 import { tenantPattern } from '../api/member.ts';
 import type { File, Files } from './files.ts';
@@ -17,13 +21,18 @@ export const markerFolder = '_deleted';
 
 type Fate = 'deleted' | 'purged' | 'kept';
 type Moment = Pick<BackupId, 'group' | 'atMs'>;
-type Marker = Moment & { readonly folder: string; readonly fate: Fate };
+export interface Marker extends Moment {
+  readonly folder: string;
+  readonly fate: Fate;
+  /** The time of the deletion, if another deployment has purged a restored copy. */
+  readonly deletedMs: number | undefined;
+}
 
 export function writeMarker(
   files: Files,
   folder: string,
   { group = '', atMs }: Moment,
-  fate: Fate,
+  fate: Fate | `inherited-${number}`,
 ) {
   const name = `${markerFolder}/${folder}.g${group}.${Math.floor(atMs)}.${fate}`;
   return files.write(name, new TextEncoder().encode(`${fate}\n`));
@@ -37,10 +46,19 @@ export class Markers {
   private readonly byName = new Map<string, Marker[]>();
 
   constructor(listing: readonly File[], untilMs: number) {
+    const inherited = new Map<string, number>();
+    for (const [purge, deletedMs] of listing.map(({ name }) => name.split('.inherited-')))
+      if (deletedMs) inherited.set(`${purge}.purged`, Number(deletedMs));
     for (const { name } of listing) {
       const [, folder, group, at, fate] = pattern.exec(name) ?? [];
       if (folder === undefined || (fate === 'deleted' && Number(at) > untilMs)) continue;
-      const marker = { folder, group, atMs: Number(at), fate: fate as Fate };
+      const marker = {
+        folder,
+        group,
+        atMs: Number(at),
+        fate: fate as Fate,
+        deletedMs: inherited.get(name),
+      };
       this.byName.set(nameIn(folder), [...(this.byName.get(nameIn(folder)) ?? []), marker]);
     }
   }
@@ -73,10 +91,10 @@ export class Markers {
     const own = this.inFolder(name.slice(0, name.indexOf('/'))).filter(
       (marker) => marker.atMs <= untilMs && (group === undefined || marker.group === group),
     );
-    if (own.some(({ fate }) => fate === 'purged')) return 'purged';
-    return own.some((marker) => marker.fate === 'deleted' && marker.atMs >= atMs)
-      ? 'deleted'
-      : 'unknown';
+    const isDeleted = own.some((marker) => marker.fate === 'deleted' && marker.atMs >= atMs);
+    const isPurged = ({ fate, deletedMs = Infinity }: Marker) =>
+      fate === 'purged' && (isDeleted || atMs <= deletedMs);
+    return own.some(isPurged) ? 'purged' : isDeleted ? 'deleted' : 'unknown';
   }
 
   private inFolder(folder: string): Marker[] {

@@ -99,13 +99,23 @@ const incomplete = new WeakSet<Connection>();
  */
 export const hasMissedTenants = (connection: Connection) => incomplete.has(connection);
 
+/** Returns a function that prints the warning of a page, unless an earlier page had the same one. */
+export function warningPrinter(): (headers: Headers) => void {
+  const printed = new Set<string | null>();
+  return (headers) => {
+    const warning = headers.get('kv-warning');
+    if (warning && !printed.has(warning)) warn(warning);
+    printed.add(warning);
+  };
+}
+
 /** Reads all pages of a list below /admin. */
 export async function listAll<T = Json>(
   connection: Connection,
   path: string,
   filter: Filter = {},
 ): Promise<T[]> {
-  const endpoint = adminEndpoint(connection);
+  const endpoint = { ...adminEndpoint(connection), onHeaders: warningPrinter() };
   const items: T[] = [];
   for (let cursor: string | null = ''; cursor !== null; ) {
     const query = new URLSearchParams(filter);

@@ -5,7 +5,7 @@ import type { Admin } from '../../api/responses/admin.ts';
 import type { Connection } from './connection.ts';
 import { warn } from './flags.ts';
 import { print, table } from './output.ts';
-import { adminEndpoint, type Json, requestJson } from './requests.ts';
+import { adminEndpoint, adminTimeoutMs, type Json, requestJson } from './requests.ts';
 import { explainError } from './run.ts';
 
 export interface RestoreFlags {
@@ -23,14 +23,18 @@ type Result = Restore['items'][number]['result'];
 type Restore = Admin['restoreAll'];
 
 const path = '/admin/restore';
-const pollMs = 1_000;
+const pollMsMin = 1_000;
+/** Each poll reads a row for every tenant, so polls become rarer to keep their share of the registry's time. */
+const pollMsPerTenant = 2;
+/** The service reads the registry's whole backup before it responds. */
+const requestMsMax = 1_800_000;
 /** The restore resumes when the service restarts, so this command waits for that. */
 const unreachableMsMax = 120_000;
 const fields = ['name', 'id', 'result', 'backup', 'detail'];
 
 /** Returns exit code 4 if anything that was backed up is not restored. */
 export async function restoreAll(connection: Connection, flags: RestoreFlags): Promise<number> {
-  const client = adminEndpoint(connection);
+  const client = { ...adminEndpoint(connection), timeoutMs: connection.timeoutMs ?? requestMsMax };
   if (flags.dismiss) {
     if (flags.dryRun || flags.replace)
       throw new Error(
@@ -110,16 +114,23 @@ const summaryOf = ({ total, restored, skipped, failed }: Restore['counts']) =>
 async function follow(connection: Connection, first: Restore): Promise<Restore> {
   let restore = first;
   let lastLine = '';
-  for (let seenMs = performance.now(); restore.state === 'running'; ) {
-    await sleep(pollMs);
+  const pauseMs = () => restore.counts.total * pollMsPerTenant;
+  for (let dueMs = performance.now(); restore.state === 'running'; ) {
+    await sleep(pollMsMin);
+    if (performance.now() < dueMs) continue;
     let line: string;
     try {
-      restore = await requestJson<Restore>(adminEndpoint(connection), 'GET', path);
-      seenMs = performance.now();
+      const timeoutMs = connection.timeoutMs ?? adminTimeoutMs + pauseMs();
+      restore = await requestJson<Restore>(
+        { ...adminEndpoint(connection), timeoutMs },
+        'GET',
+        path,
+      );
+      dueMs = performance.now() + pauseMs();
       line =
         summaryOf(restore.counts) + (restore.error ? `; retrying after: ${restore.error}` : '');
     } catch (error) {
-      if (!(error instanceof Error) || performance.now() - seenMs > unreachableMsMax) throw error;
+      if (!(error instanceof Error) || performance.now() - dueMs > unreachableMsMax) throw error;
       line = `Waiting for the service: ${explainError(error)}`;
     }
     if (line !== lastLine && restore.state === 'running') console.error(line);

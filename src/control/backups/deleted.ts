@@ -69,9 +69,12 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
   );
   const last = statuses.find((status) => status.id === id && status.last)?.last;
   const restored = await readTenantRestore(context, id);
-  const groups = new Set([...(last ? [last.group] : []), ...deletedGroups(tenant, restored)]);
+  const inherited = deletedGroups(tenant, restored);
+  const groups = new Set([...(last ? [last.group] : []), ...inherited]);
+  const lost = restored?.state.step === 'deleted' ? restored.state.entry.record?.tenant : tenant;
+  const deletedMs = Date.parse(lost?.deleted_at ?? '');
   // A successor needs a marker even without a backup, because its predecessors' backups are the same customer's.
-  if (groups.size === 0 && tenant.replaced && !isScratchId(id)) groups.add(undefined);
+  if (groups.size === 0 && tenant.replaced && !restored && !isScratchId(id)) groups.add(undefined);
   const deployment = groups.size === 0 && restored ? await readDeployment(context) : null;
   if (groups.size === 0 && !deployment) return;
   // The time is read before the holder, so that the holder's own purge gets a later one.
@@ -82,6 +85,8 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
       // Without a backup of this registry, a restore would attribute the marker to the earlier deployment.
       if (deployment && (await hasRegistryBackup(context, deployment.id))) groups.add(undefined);
       if (groups.size === 0) return;
+      for (const group of inherited)
+        await writeMarker(files, folderOf(tenant), { group, atMs }, `inherited-${deletedMs}`);
       for (const group of groups)
         await writeMarker(files, folderOf(tenant), { group, atMs }, 'purged');
       const holder = (await readRecord(context, tenantKey(name)))?.tenant;

@@ -5,9 +5,12 @@
  */
 
 import { base64Encode } from '@bufbuild/protobuf/wire';
+import { configOf } from '../../api/config.ts';
 import { isScratchId, isScratchName } from '../../api/drill.ts';
 import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
+import { usageDaysMax } from '../../api/limits.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
+import { dayMs } from '../../api/util/parse-time.ts';
 import { groupStatus, isInitialized } from '../../group/status.ts';
 import { withDeadlinePerCall } from '../jobs/budget.ts';
 import { parseEach } from '../parse-row.ts';
@@ -27,14 +30,14 @@ import {
 } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import { deletedKey, parseRecord, retiredKey, usageKey } from '../rows/record.ts';
-import { reportsOf, usageOf } from '../rows/reports.ts';
+import { lastReport, reportsOf, usageOf } from '../rows/reports.ts';
 import {
   parseOrFailed,
   type RestoreOrigin,
   scanTenantRestores,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
-import { parseUsageHistory, usedKey } from '../rows/used.ts';
+import { parseUsageHistory, usedKey, withoutOldDays } from '../rows/used.ts';
 import { type Deployment, startOf } from './deployment.ts';
 import type { RegistryBatch, Secrets } from './registry-file.ts';
 import type { TenantRef } from './save.ts';
@@ -114,7 +117,13 @@ export async function summarizeRegistry(
     await versions(usageKey('')),
     await versions(usedKey('')),
   ];
-  const everything = await digestOf([records, ...others.flatMap(({ lines }) => lines)]);
+  const { keepUsageDays } = configOf(context.env);
+  const shortened = keepUsageDays < usageDaysMax ? [String(keepUsageDays)] : [];
+  const everything = await digestOf([
+    records,
+    ...shortened,
+    ...others.flatMap(({ lines }) => lines),
+  ]);
   return { ...summary, everything };
 }
 
@@ -241,9 +250,10 @@ export class RegistryContent {
     switch (prefix) {
       case usedKey(''): {
         const own = rows.filter((row) => this.isInFile(suffix(row) as TenantId));
-        return {
-          used: parseValidRows(own, (row) => [suffix(row), parseUsageHistory(row)] as const),
-        };
+        const today = Math.floor(this.spec.atMs / dayMs);
+        // A sleeping tenant's row may be older than KEEP_USAGE_DAYS.
+        const kept = (row: Row) => withoutOldDays(this.context.env, parseUsageHistory(row), today);
+        return { used: parseValidRows(own, (row) => [suffix(row), kept(row)] as const) };
       }
       case retiredKey(''):
         return { retired: isGeneral ? rows.map(suffix) : [] };
@@ -278,6 +288,7 @@ export class RegistryContent {
     if (!isListed && (this.spec.hasDefault || backupStatus.last))
       entries.push({
         ...defaultRef,
+        usage: lastReport(await readRow(this.context, usageKey(defaultTenant))) ?? undefined,
         ...this.backupsOf(defaultRef, await this.originsOf([defaultRef]), backupStatus),
       });
     return entries.filter(({ id }) => this.isInFile(id));

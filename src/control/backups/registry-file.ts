@@ -9,6 +9,7 @@
  * destination has a file there, in `_registry.eu` for example, with all that the registry knows
  * about its tenants.
  */
+import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
@@ -53,6 +54,7 @@ export interface RegistryBatch {
   readonly entries?: readonly BackupEntry[];
   /** The names that a deleted tenant has had. They follow all entries. */
   readonly retired?: readonly string[];
+  /** Usage comes last, and is most of a large file. */
   readonly used?: readonly (readonly [id: string, used: UsageHistory])[];
 }
 
@@ -99,11 +101,31 @@ export async function verifiedHeader(files: Readable, backup: Parts): Promise<Re
   return headerOf(first);
 }
 
-export async function* readBatches(files: Readable, backup: Parts): AsyncGenerator<RegistryBatch> {
-  let isHeader = true;
-  for await (const frame of framesOf(contentOf(files, backup))) {
-    if (!isHeader) yield decodeFrame(frame) as RegistryBatch;
-    isHeader = false;
+/** The index of a part, and the checksum of the previous one in base64. */
+export type PartStart = readonly [part: number, checksum: string];
+
+/** Between two parts, this yields the place from which another reader can continue. */
+export async function* readBatches(
+  files: Readable,
+  { parts }: Parts,
+  extent: 'tenants' | 'all',
+  [first, checksum]: PartStart = [0, ''],
+): AsyncGenerator<RegistryBatch & { readonly next?: PartStart }> {
+  let isHeader = first === 0;
+  let isPastExtent = false;
+  let previous: Uint8Array = base64Decode(checksum);
+  for (let part = first; part < parts.length && !isPastExtent; part += 1) {
+    if (part > first) yield { next: [part, base64Encode(previous)] };
+    const frames = framesOf(files.read(parts[part] as string), previous, part < parts.length - 1);
+    let frame = await frames.next();
+    for (; !frame.done; frame = await frames.next(), isHeader = false) {
+      // The rest of the part is still read, for its checksum.
+      if (isHeader || isPastExtent) continue;
+      const batch = decodeFrame(frame.value) as RegistryBatch;
+      isPastExtent = extent === 'tenants' && batch.used !== undefined;
+      if (!isPastExtent) yield batch;
+    }
+    previous = frame.value;
   }
 }
 

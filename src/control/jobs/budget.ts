@@ -20,11 +20,16 @@ export const withOwnDeadline = (context: ControlContext): ControlContext => ({
   deadline: startDeadline(callMs, steadyMs()),
 });
 
+export const withMoreTime = (context: ControlContext, ms: number): ControlContext => ({
+  ...context,
+  deadline: { ...context.deadline, atMs: context.deadline.atMs + ms },
+});
+
 /** For a scan, whose duration grows with the number of tenants. */
-export const withDeadlinePerCall = (context: ControlContext): ControlContext => ({
+export const withDeadlinePerCall = (context: ControlContext, ms = callMs): ControlContext => ({
   ...context,
   get deadline() {
-    return startDeadline(callMs, steadyMs());
+    return startDeadline(ms, steadyMs());
   },
 });
 

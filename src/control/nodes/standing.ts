@@ -31,6 +31,7 @@ import {
 import { deletedKey, parseRecord, retiredKey, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
+import { readTenantRestore } from '../rows/tenant-restore.ts';
 
 /** `forgotten` is like `gone`, but the ID can never return, so its slots should have tombstones. */
 type Standing = FoundingVerdict | 'forgotten';
@@ -116,9 +117,14 @@ async function holdsAnyName(context: ControlContext, id: TenantId, revision: num
     }
     return undefined;
   };
-  const job = await find(duePrefix, ({ key }) => key.endsWith(`/${id}`));
-  const named = job && (await readPage(context, tenantKey(job.text), '', 1, { revision })).rows[0];
-  if (isRecordOf(id, named)) return true;
+  // A disaster recovery must not scan all records for each of its tenants.
+  const [job, restored] = await Promise.all([
+    find(duePrefix, ({ key }) => key.endsWith(`/${id}`)),
+    readTenantRestore(context, id),
+  ]);
+  const name = job?.text ?? restored?.name;
+  const named = name && (await readPage(context, tenantKey(name), '', 1, { revision })).rows[0];
+  if (named && isRecordOf(id, named)) return true;
   const isMatch = (row: Row) => row.text.includes(id) && isRecordOf(id, row);
   return (await find(tenantKey(''), isMatch)) !== undefined;
 }

@@ -13,6 +13,7 @@ import { applySettings } from '../members/settings.ts';
 import { wipeSlots } from '../members/slots.ts';
 import { type ControlContext, commit, implicitKey, readRow, tenantKey } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
+import { isReachedByName } from '../rows/implicit.ts';
 import { retiredKey, usageKey } from '../rows/record.ts';
 import { dropRecord, readRecord, writeRecord } from '../rows/records.ts';
 import {
@@ -28,6 +29,7 @@ import {
 import { replaceableRecord } from '../tenants/current.ts';
 import { firstIdOf } from '../tenants/names.ts';
 import { closePredecessors, takeName } from '../tenants/take-name.ts';
+import { relistImplicit } from '../usage/relist.ts';
 import {
   isDeletedHere,
   isFirstIdInUse,
@@ -88,6 +90,8 @@ export class TenantClaim {
     if (!isPlaceholderFor(holder, id)) return;
     if (!record || !this.progress.row.vacated?.hadRecord) {
       await dropRecord(this.context, holder);
+      // The placeholder has kept the implicit tenant's reports from their row.
+      if (await isReachedByName(this.context, name)) await relistImplicit(this.context, name);
       return this.unretireName(name);
     }
     const { tenant, ...flags } = restoredRecord(this.base.env, record);

@@ -6,13 +6,14 @@
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
 import { spelled } from '../../api/variable-names.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
 import { type RegistryBatch, readHeader } from '../backups/registry-file.ts';
 import { decodeTokens } from '../backups/tokens.ts';
-import { withOwnDeadline } from '../jobs/budget.ts';
+import { withDeadlinePerCall, withOwnDeadline } from '../jobs/budget.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import { submit } from '../membership.ts';
 import {
@@ -40,10 +41,9 @@ import {
 } from '../rows/tenant-restore.ts';
 import { parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 import { firstIdOf } from '../tenants/names.ts';
-import { keptDays } from '../usage/daily.ts';
 import { openFile } from './batches.ts';
 import { purgedUnrestoredNote } from './eligibility.ts';
-import { purgesSince, type WasPurged } from './purges.ts';
+import type { WasPurged } from './purges.ts';
 import { isDeletedEntry, isExpired, placeholderOf } from './records.ts';
 import { secretsIn } from './source.ts';
 
@@ -86,8 +86,8 @@ export async function importBatch(
   base: ControlContext,
   restore: Restore,
   { entries = [], retired = [], used = [] }: RegistryBatch,
+  wasPurged: WasPurged,
 ): Promise<void> {
-  const wasPurged = purgesSince(base.env, restore.source);
   const importTenants = (tenants: readonly BackupEntry[]) =>
     commitEach(base, tenants, keysOfTenant, (context, entry) =>
       writesForTenant(context, restore, entry, wasPurged),
@@ -140,7 +140,9 @@ async function commitEach<Item>(
   for (let at = 0; at < items.length; at += itemsPerCommit)
     await retryOnConflict(async () => {
       const some = items.slice(at, at + itemsPerCommit);
-      const context = await withPrefetched(withOwnDeadline(base), some.flatMap(keysOf));
+      const prefetched = await withPrefetched(withOwnDeadline(base), some.flatMap(keysOf));
+      // A purge may have to be checked against another backup of the registry first.
+      const context = withDeadlinePerCall(prefetched);
       const all = await Promise.all(some.map((item) => writesOf(context, item)));
       const put = all.flatMap((item) => item.put);
       const unchanged = all.flatMap((item) => item.unchanged);
@@ -251,10 +253,14 @@ async function writesForUsage(
   const isWiped = wipedOn !== undefined && (existing === null || existing.wipedOn !== undefined);
   const merged: UsageHistory = {
     name: lost.name,
+    deletedUntil: existing?.deletedUntil ?? lost.deletedUntil,
     days: [...days.values()].sort((a, b) => a.day - b.day),
     ...(isWiped && { wipedOn: existing?.wipedOn ?? wipedOn }),
   };
-  const expiryMs = Math.max(dateMs(), ((wipedOn ?? 0) + keptDays) * dayMs);
+  const expiryMs = Math.max(
+    dateMs(),
+    ((wipedOn ?? 0) + configOf(context.env).keepUsageDays) * dayMs,
+  );
   const expiry = isWiped && !existing ? [[dueKey(expiryMs, jobIds.expiry(key)), ''] as const] : [];
   return {
     unchanged: [[key, row?.modRevision ?? 0n]],

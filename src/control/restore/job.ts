@@ -9,11 +9,11 @@
  * Scheduled backups pause until it is done, so a second disaster finds the same backups as the first.
  */
 
-import { dateMs } from '../../api/clock.ts';
+import { dateMs, steadyMs } from '../../api/clock.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
-import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
+import { isExpired, remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { startRoundNow } from '../backups/round.ts';
-import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
+import { callMs, hasTime, withMoreTime, withOwnDeadline } from '../jobs/budget.ts';
 import { backoffMs, type JobOutcome, type Reconciler } from '../jobs/job.ts';
 import { continuePass, type PassItem, type TaskResult } from '../jobs/pass.ts';
 import {
@@ -29,7 +29,7 @@ import { parseRestore, type Restore, restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
 import { batchesOf } from './batches.ts';
 import { importBatch, importPurgedNames, importSecrets } from './import.ts';
-import { namesPurgedLater } from './purges.ts';
+import { namesPurgedLater, purgesSince } from './purges.ts';
 import { withSearchFailure } from './source.ts';
 import { type RestoreStepResult, TenantRestorer } from './tenant.ts';
 import { UnlistedTenants } from './unlisted.ts';
@@ -39,6 +39,8 @@ const pageSize = 250;
 const searchFailuresMax = 8;
 /** A download that hangs is abandoned this long after the step's deadline. */
 const graceMs = 25_000;
+/** A step of the import may also have to read the whole list of tenants. The runner allows it 200 seconds in all. */
+const readingMsMax = 140_000;
 
 export const restoreReconciler: Reconciler = {
   isExclusive: true,
@@ -66,21 +68,28 @@ async function importStep(context: ControlContext, from: Restore): Promise<JobOu
       restore = { ...restore, hasSecrets: true };
     }
     const unlisted = new UnlistedTenants(context.env, source, restore.revives);
-    let count = 0;
-    for await (const batch of batchesOf(context.env, source)) {
-      unlisted.exclude(batch);
-      count += 1;
-      if (count <= restore.imported) continue;
-      await importBatch(context, restore, batch);
-      restore = { ...restore, imported: count };
-      if (!hasTime(context)) return proceed(restore);
+    const wasPurged = purgesSince(context.env, source);
+    let before = from.reading?.before ?? 0;
+    for await (const batch of batchesOf(context.env, source, 'all', from.reading?.from)) {
+      if (!from.reading) unlisted.exclude(batch);
+      if (batch.next) restore = { ...restore, reading: { from: batch.next, before } };
+      else if (++before <= restore.imported) continue;
+      else {
+        await importBatch(context, restore, batch, wasPurged);
+        restore = { ...restore, imported: before };
+      }
+      // After a pause within a part, the next step has to read that part again.
+      if (batch.next ? !hasTime(context) : isExpired(context.deadline)) return proceed(restore);
     }
+    const readFromMs = steadyMs();
+    if (from.reading) await unlisted.excludeAll();
+    const searching = withMoreTime(context, steadyMs() - readFromMs);
     try {
       for await (const { entries, purgedNames, position } of unlisted.search(restore.searched)) {
-        await importBatch(context, restore, { entries });
+        await importBatch(context, restore, { entries }, wasPurged);
         await importPurgedNames(context, restore, purgedNames);
         restore = { ...restore, searched: position, searchFailures: undefined };
-        if (!hasTime(context)) return proceed(restore);
+        if (!hasTime(searching)) return proceed(restore);
       }
     } catch (error) {
       if (!(error instanceof StorageError) || source.deployment === undefined) throw error;
@@ -96,8 +105,10 @@ async function importStep(context: ControlContext, from: Restore): Promise<JobOu
     const warnings = [...new Set([...restore.source.warnings, ...later.warnings])];
     return proceed({ ...restore, source: { ...restore.source, warnings }, phase: 'claiming' });
   };
+  const furtherParts = source.files.flatMap(({ parts }) => parts.slice(1)).length;
+  const readingMs = Math.min(readingMsMax, furtherParts * callMs);
   try {
-    return await withTimeout(limitMs(context), work);
+    return await withTimeout(limitMs(context) + readingMs, work);
   } catch (error) {
     const state = JSON.stringify(restore);
     return { status: 'retry', error: reasonOf(error), state, pauseMs: backoffMs(1) };
@@ -147,7 +158,7 @@ async function restoreTenant(
 
 async function* itemsAfter(base: ControlContext, position: string): AsyncGenerator<PassItem<Row>> {
   const prefix = tenantRestoreKey('');
-  const context = { ...base, deadline: { ...base.deadline, atMs: base.deadline.atMs + graceMs } };
+  const context = withMoreTime(base, graceMs);
   for await (const rows of scanRows(
     context,
     keyAfter(position || prefix),

@@ -1,7 +1,9 @@
 /** The dry run of a restore of the whole deployment. It writes nothing and creates no group. */
 
-import { reasonOf, StorageError } from '../../backup/files.ts';
-import { hasTime } from '../jobs/budget.ts';
+import { jurisdictionOf } from '../../api/jurisdiction.ts';
+import type { Subrequests } from '../../api/subrequests.ts';
+import { reasonOf } from '../../backup/files.ts';
+import { destinationsToRead } from '../backups/storage.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { RestoreSource } from '../rows/restore.ts';
@@ -12,7 +14,7 @@ import {
   type TenantRestore,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
-import { batchesOf } from './batches.ts';
+import { envAtReportedHome } from '../tenants/home.ts';
 import { TenantBackups } from './choice.ts';
 import {
   changedSinceNote,
@@ -22,11 +24,11 @@ import {
   purgedUnrestoredNote,
   staleNote,
 } from './eligibility.ts';
+import { PlanPage } from './plan-pages.ts';
 import { purgesSince, type WasPurged } from './purges.ts';
-import { isDeletedEntry, isExpired } from './records.ts';
+import { isDeletedEntry } from './records.ts';
 import { infoNote, joinNotes, lossNote } from './report.ts';
-import { chooseSource, type RestoreOptions, withSearchFailure } from './source.ts';
-import { UnlistedTenants } from './unlisted.ts';
+import type { RestoreOptions } from './source.ts';
 
 /** A line of the report. */
 export interface ReportItem extends Pick<TenantRestore, 'name' | 'id' | 'note'> {
@@ -34,47 +36,41 @@ export interface ReportItem extends Pick<TenantRestore, 'name' | 'id' | 'note'> 
   readonly backup?: string | undefined;
 }
 
-/** Each tenant takes a listing, and the free plan allows 50 external calls for a request. */
-const plannedAtOnce = 32;
+/** The free plan allows 50 external and 1,000 internal calls. The rest is left for retries and long listings. */
+const callsMax = { external: 45, internal: 900 };
 
-/**
- * Returns what a restore would do with the tenants from position `from` on. Throws RestoreError or
- * StorageError.
- */
-export async function planRestore(context: ControlContext, options: RestoreOptions, from: number) {
-  let source = await chooseSource(context, options);
-  const unlisted = new UnlistedTenants(context.env, source, options.revive);
-  const end = from + plannedAtOnce;
-  const positions = new Map<string, number>();
-  const page: BackupEntry[] = [];
-  const add = (entries: readonly BackupEntry[] = []) => {
-    for (const entry of entries.filter((candidate) => !isExpired(candidate))) {
-      const at = positions.get(entry.id) ?? positions.size;
-      positions.set(entry.id, at);
-      if (at >= from && at < end) page[at - from] = entry;
-    }
+/** Returns what a restore would do with the next page of tenants. Throws RestoreError or StorageError. */
+export async function planRestore(
+  context: ControlContext,
+  options: RestoreOptions,
+  cursor: string | undefined,
+) {
+  const left = { ...callsMax };
+  const run: Subrequests['run'] = (kind, call) => {
+    left[kind] -= 1;
+    return call(1);
   };
-  for await (const batch of batchesOf(context.env, source)) {
-    unlisted.exclude(batch);
-    add(batch.entries);
-  }
-  // The search lists the whole destination, so only the last pages do it.
-  if (end >= positions.size)
-    try {
-      for await (const { entries, position } of unlisted.search()) {
-        add(entries);
-        if (position[1] !== '' && !hasTime(context))
-          throw new StorageError('the destination is too large to list in a dry run');
-      }
-    } catch (error) {
-      if (!(error instanceof StorageError) || positions.size === 0) throw error;
-      source = withSearchFailure(source, error.message);
-    }
-  const wasPurged = purgesSince(context.env, source);
+  const env = { ...context.env, subrequests: { run } };
+  const hasCalls = () =>
+    left.external > callsMax.external / 2 && left.internal > callsMax.internal / 2;
+  const page = await PlanPage.open({ ...context, env }, options, cursor);
+  await page.read({ ...context, env }, options, hasCalls);
+  const { source, total } = page;
+  const wasPurged = purgesSince(env, source);
+  await Promise.allSettled(page.entries.map(wasPurged));
+  // A request that has exceeded the limit is not on the free plan.
+  const isLimited = page.isLarge && left.external < callsMax.external && left.external > -5;
+  const entries = page.entries.filter(({ id }, at) => {
+    left.external -= destinationsToRead(env, [jurisdictionOf(id)]).length;
+    return !isLimited || at === 0 || left.external >= 0;
+  });
   const items = await Promise.all(
-    page.map((entry) => planTenant(context, source, entry, options, wasPurged)),
+    entries.map((entry) => {
+      const atHome = { ...context, env: envAtReportedHome(context.env, entry.usage) };
+      return planTenant(atHome, source, entry, options, wasPurged);
+    }),
   );
-  return { source, total: positions.size, items, next: end < positions.size ? end : null };
+  return { source, total, items, next: page.cursorAfter(entries.length) };
 }
 
 async function planTenant(

@@ -5,7 +5,7 @@
 import { type Jurisdiction, jurisdictionOf } from '../../api/jurisdiction.ts';
 import type { TenantId } from '../../api/member.ts';
 import { type Files, reasonOf } from '../../backup/files.ts';
-import { Markers, markerFolder } from '../../backup/markers.ts';
+import { type Marker, Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { isUnreadable } from '../backups/deployment.ts';
@@ -35,15 +35,18 @@ export function purgesSince(env: ControlEnv, source: RestoreSource): WasPurged {
     if (backupMs === Infinity || destination === 'none') return false;
     const purges = listed.get(jurisdiction) ?? readPurges(destination.open(), jurisdiction, source);
     listed.set(jurisdiction, purges);
-    const { markers, hasLivingSuccessor } = await purges;
-    const isMarked = markers.purgesOf(entry.name).some(
+    const { markers, hasLivingSuccessor, hasOutlived } = await purges;
+    const marked = markers.purgesOf(entry.name).filter(
       ({ folder, group, atMs }) =>
         folder === folderOf(entry) &&
         // A tenant that is listed in spite of an older marker has been revived.
         atMs >= backupMs &&
         (atMs < sharedFromMs || entry.selectors.some((selector) => selector.group === group)),
     );
-    return isMarked && (isDeletedEntry(entry) || !(await hasLivingSuccessor(entry)));
+    for (const marker of marked)
+      if (!(await hasOutlived(entry, marker)))
+        return isDeletedEntry(entry) || !(await hasLivingSuccessor(entry));
+    return false;
   };
 }
 
@@ -51,6 +54,8 @@ export interface Purges {
   readonly markers: Markers;
   /** Whether the destination shows that a purged tenant's last successor was not purged. Throws StorageError. */
   hasLivingSuccessor(entry: BackupEntry): Promise<boolean>;
+  /** Whether the lost deployment still served a tenant whose copy a rehearsal has purged. Throws StorageError. */
+  hasOutlived(entry: BackupEntry, purge: Marker): Promise<boolean>;
 }
 
 /** Throws StorageError. */
@@ -71,7 +76,7 @@ export async function readPurges(
       if (backup.group !== source.deployment) continue;
       try {
         const relevant: BackupEntry[] = [];
-        for await (const { entries = [] } of readBatches(files, backup))
+        for await (const { entries = [] } of readBatches(files, backup, 'tenants'))
           relevant.push(...entries.filter(({ name }) => markers.purgesOf(name).length > 0));
         return { savedMs: backup.atMs, byName: Map.groupBy(relevant, ({ name }) => name) };
       } catch (error) {
@@ -103,7 +108,16 @@ export async function readPurges(
     return purges.every(({ folder, atMs }) => atMs < savedMs || others.includes(folder));
   }
 
-  return { markers, hasLivingSuccessor };
+  async function hasOutlived({ name, id }: BackupEntry, { atMs, deletedMs }: Marker) {
+    if (deletedMs === undefined && atMs < source.sharedFromMs) return false;
+    registry ??= readLastRegistry();
+    const { savedMs = 0, byName } = (await registry) ?? {};
+    const tenant = byName?.get(name)?.find((entry) => entry.id === id)?.record?.tenant;
+    const servedMs = tenant?.state === 'deleted' ? Date.parse(tenant.deleted_at ?? '') : savedMs;
+    return tenant !== undefined && servedMs > (deletedMs ?? atMs);
+  }
+
+  return { markers, hasLivingSuccessor, hasOutlived };
 }
 
 /** Omits the names whose first customer was restored after its purge. In doubt, a name counts as purged. */
@@ -144,7 +158,7 @@ export async function namesPurgedLater(env: ControlEnv, source: RestoreSource) {
 async function purgedNamesIn(files: Files, backup: Backup): Promise<string[]> {
   const living = new Set<string>();
   const names: string[] = [];
-  for await (const { entries = [], retired = [] } of readBatches(files, backup)) {
+  for await (const { entries = [], retired = [] } of readBatches(files, backup, 'tenants')) {
     for (const entry of entries)
       if (!entry.record?.tenant.replaced_by && !isExpired(entry))
         living.add(originOf(entry.record?.tenant ?? entry).id);

@@ -51,6 +51,7 @@ import {
 import { wantedVoters } from '../rows/wanted-voters.ts';
 import { countVoters } from '../tenants/create.ts';
 import { TenantError } from '../tenants/errors.ts';
+import { envAtReportedHome } from '../tenants/home.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
 import { TenantBackups, type UsableBackup } from './choice.ts';
@@ -118,10 +119,12 @@ export class TenantRestorer {
   private readonly claim: TenantClaim;
 
   constructor(context: ControlContext, restore: Restore, stored: Row) {
-    this.base = context;
     this.restore = restore;
     this.progress = new RestoreProgress(context, stored);
-    this.claim = new TenantClaim(context, this.progress);
+    const { state } = this.progress.row;
+    const usage = 'entry' in state ? state.entry.usage : undefined;
+    this.base = { ...context, env: envAtReportedHome(context.env, usage) };
+    this.claim = new TenantClaim(this.base, this.progress);
   }
 
   private get context(): ControlContext {

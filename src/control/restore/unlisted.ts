@@ -69,6 +69,11 @@ export class UnlistedTenants {
     for (const firstId of retired) this.ids.add(firstId);
   }
 
+  /** For a caller that has not read the registry's backup from its start. */
+  async excludeAll(): Promise<void> {
+    for await (const batch of batchesOf(this.env, this.source, 'tenants')) this.exclude(batch);
+  }
+
   /** The names whose first ID this restore has not met. */
   unknownAmong(names: readonly string[]): string[] {
     return names.filter((name) => name !== defaultTenant && !this.ids.has(name));
@@ -147,7 +152,7 @@ export class UnlistedTenants {
       if (!this.ids.has(id) && this.namesWithHolder.has(name) && !this.holders.has(name))
         names.add(name);
     if (names.size === 0) return;
-    for await (const { entries = [] } of batchesOf(this.env, this.source))
+    for await (const { entries = [] } of batchesOf(this.env, this.source, 'tenants'))
       for (const entry of entries)
         if (names.has(entry.name) && !isDeletedEntry(entry)) this.holders.set(entry.name, entry);
   }

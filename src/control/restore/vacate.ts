@@ -108,17 +108,20 @@ async function inspectAwake(
 
 /**
  * Inspects the founding slots, and all slots that they point to. The first call also creates each
- * object in its region.
+ * object in its region. One member with data decides the matter, so an unreachable slot cannot hide it.
  */
 async function inspect(context: ControlContext, id: TenantId, extraSlots: Iterable<number>) {
   const occupants = new Map<number, Occupant>();
+  const foundData = Promise.withResolvers<void>();
   const inspectAt = async (slot: number) => {
     const step = { case: 'inspect', value: true } as const;
     const { occupant } = await sendStep(context.env, id, '', step, { place: slot });
     if (!occupant) throw new Unfinished(`member ${slot} of ${id} runs an older version`);
     occupants.set(slot, occupant);
+    if (isUsed(occupants)) foundData.resolve();
     return occupant.places;
   };
-  await walkSlots(context, id, extraSlots, (slots) => Promise.all(slots.map(inspectAt)));
+  const walk = walkSlots(context, id, extraSlots, (slots) => Promise.all(slots.map(inspectAt)));
+  await Promise.race([walk, foundData.promise]);
   return occupants as Occupants;
 }

@@ -41,6 +41,9 @@ export interface Search {
 /** The index of a search, and the file name after which it continues. */
 export type SearchPosition = readonly [search: number, after: string];
 
+/** The start of a part of one of the registry's files. `checksum` is that of the previous part. */
+export type ReadPosition = readonly [file: number, part: number, checksum: string];
+
 export interface Restore {
   /** Distinguishes the tenants of this restore from those of an earlier one. */
   readonly run: string;
@@ -56,6 +59,8 @@ export interface Restore {
   readonly phase: 'importing' | 'claiming' | 'loading' | 'done';
   /** The number of the registry's batches that have been imported. */
   readonly imported: number;
+  /** Where reading continues, and how many batches come before. Version 0.8.1 leaves it behind `imported`. */
+  readonly reading?: { readonly from: ReadPosition; readonly before: number } | undefined;
   /** Where the search for unlisted tenants continues, and how often it has failed there. */
   readonly searched?: SearchPosition | undefined;
   readonly searchFailures?: number | undefined;
@@ -69,15 +74,17 @@ export interface Restore {
   readonly finishedMs?: number;
 }
 
+export const sourceSchema = v.object({
+  files: v.array(v.object({ parts: v.array(v.string()) })),
+  untilMs: v.number(),
+  sharedFromMs: v.number(),
+  warnings: v.array(v.string()),
+});
+
 const restoreSchema = v.object({
   run: v.string(),
   due: v.nullable(v.string()),
-  source: v.object({
-    files: v.array(v.object({ parts: v.array(v.string()) })),
-    untilMs: v.number(),
-    sharedFromMs: v.number(),
-    warnings: v.array(v.string()),
-  }),
+  source: sourceSchema,
   phase: v.picklist(['importing', 'claiming', 'loading', 'done']),
   imported: v.number(),
   after: v.string(),

@@ -1,5 +1,8 @@
 /** The row that holds a tenant's daily usage (usage/daily.ts). */
 import * as v from 'valibot';
+import { configOf } from '../../api/config.ts';
+import { usageDaysMax } from '../../api/limits.ts';
+import type { ControlEnv } from '../env.ts';
 import { parseRow } from '../parse-row.ts';
 import type { Row } from '../registry.ts';
 
@@ -18,6 +21,8 @@ export interface UsageHistory {
   readonly name: string;
   /** The day on which the tenant's data was wiped. Absent while it still has data. */
   readonly wipedOn?: number;
+  /** The last day that a KEEP_USAGE_DAYS below the default has deleted. */
+  readonly deletedUntil?: number | undefined;
   /** The days that have a report, in ascending order. */
   readonly days: readonly DailyUsage[];
 }
@@ -33,3 +38,20 @@ const usedSchema: v.GenericSchema<UsageHistory> = v.object({
 
 /** Throws InvalidRow. */
 export const parseUsageHistory = (row: Row) => parseRow(usedSchema, row);
+
+export function withoutOldDays(
+  env: ControlEnv,
+  history: UsageHistory,
+  today: number,
+): UsageHistory {
+  const { keepUsageDays } = configOf(env);
+  // One older day is kept, because it gives the size of the data until the next report.
+  const oldest = history.days.findLast(({ day }) => day <= today - keepUsageDays);
+  if (oldest === undefined || oldest === history.days[0]) return history;
+  const days = history.days.filter(({ day }) => day >= oldest.day);
+  return {
+    ...history,
+    days,
+    ...(keepUsageDays < usageDaysMax && { deletedUntil: oldest.day - 1 }),
+  };
+}

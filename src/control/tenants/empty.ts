@@ -10,6 +10,7 @@ import type { Precondition } from './change.ts';
 import { replaceableRecord } from './current.ts';
 import { noSuchTenant, TenantError } from './errors.ts';
 import { chooseFounders, findOutage, haveJoined } from './founders.ts';
+import { envAtHome } from './home.ts';
 import { checkReplaceable, replaceTenant } from './replace.ts';
 import type { OperationResult } from './steps.ts';
 import { discardSuccessor, reservedMs, reserveSuccessor, successorOf } from './successor.ts';
@@ -51,8 +52,10 @@ export async function emptyTenant(
   const same = { ...successorOf(tenant), default_history };
   const { origin: _, ...unrelated } = same;
   const successor: Tenant = reason === 'replace' ? same : { ...unrelated, state: 'active' };
+  const staysHome = reason === 'replace' && !spec.migration;
+  const env = staysHome ? await envAtHome(context, holder) : context.env;
   try {
-    await createSuccessorGroup(context, successor, spec);
+    await createSuccessorGroup({ ...context, env }, successor, spec);
     return await replace(tenant.id, successor.id);
   } catch (error) {
     if (!(error instanceof TenantError || error instanceof Unfinished)) throw error;

@@ -1,11 +1,12 @@
 /**
  * Each tenant's daily usage, as its members have counted it (src/node-do/upkeep/meter.ts).
  *
- * `used/{id}` holds all days of one tenant. It outlives the tenant's record, until `keptDays` after
+ * `used/{id}` holds all days of one tenant. It outlives the tenant's record, until KEEP_USAGE_DAYS after
  * the purge. A day keeps the highest figures of each member instance that counted on it, so a
  * repeated report counts once.
  */
 
+import { configOf } from '../../api/config.ts';
 import { isScratchId } from '../../api/drill.ts';
 import type { CountedDay, CountedUse } from '../../api/usage.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
@@ -20,9 +21,14 @@ import {
 } from '../registry.ts';
 import { mayBeImplicit } from '../rows/implicit.ts';
 import { deletedKey, parseRecord, retiredKey } from '../rows/record.ts';
-import { type DailyUsage, parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
+import {
+  type DailyUsage,
+  parseUsageHistory,
+  type UsageHistory,
+  usedKey,
+  withoutOldDays,
+} from '../rows/used.ts';
 
-export const keptDays = 400;
 /**
  * Each member instance picks a counter ID for each day, and few members start and stop on one day.
  */
@@ -46,7 +52,8 @@ export async function counterWrites(
   const key = usedKey(use.id);
   const row = await read(key);
   const today = dayOf(await agreedTime(context));
-  const text = JSON.stringify(withReport(row && parseUsageHistory(row), use, today));
+  const history = withReport(row && parseUsageHistory(row), use, today);
+  const text = JSON.stringify(withoutOldDays(context.env, history, today));
   if (text === row?.text) return noWrites;
   return { unchanged: [guard, [key, row?.modRevision ?? 0n]], put: [[key, text]] };
 }
@@ -82,11 +89,8 @@ function withReport(
       lives: withInstanceCounters(before?.lives ?? {}, counted),
     });
   }
-  const sorted = [...all.values()].sort((a, b) => a.day - b.day);
-  // One older day is kept, because it gives the size of the data until the next report.
-  const first = sorted.findLastIndex(({ day }) => day <= today - keptDays);
   const { wipedOn: _, ...rest } = stored ?? {};
-  return { ...rest, name, days: sorted.slice(Math.max(0, first)) };
+  return { ...rest, name, days: [...all.values()].sort((a, b) => a.day - b.day) };
 }
 
 function withInstanceCounters(
@@ -109,7 +113,8 @@ export async function closeUsageWrites(context: ControlContext, id: string): Pro
   if (row === null) return { unchanged: [[key, 0n]], put: [] };
   const now = await agreedTime(context);
   const ended: UsageHistory = { ...parseUsageHistory(row), wipedOn: dayOf(now) };
-  const expiryJob = [dueKey(now + keptDays * dayMs, jobIds.expiry(key)), ''] as const;
+  const keptMs = configOf(context.env).keepUsageDays * dayMs;
+  const expiryJob = [dueKey(now + keptMs, jobIds.expiry(key)), ''] as const;
   return {
     unchanged: [[key, row.modRevision]],
     put: [[key, JSON.stringify(ended)], expiryJob],

@@ -52,4 +52,4 @@ function sumOf(used: DailyUsage | undefined): readonly [number, number, number] 
   );
 }
 
-const formatDay = (day: number) => new Date(day * dayMs).toISOString().slice(0, 10);
+export const formatDay = (day: number) => new Date(day * dayMs).toISOString().slice(0, 10);

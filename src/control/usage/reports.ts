@@ -55,6 +55,7 @@ import { writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
 import { usedKey } from '../rows/used.ts';
 import { counterWrites, noWrites } from './daily.ts';
+import { relistImplicit } from './relist.ts';
 import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
 
 const workMs = 10_000;
@@ -79,7 +80,10 @@ export async function reportUsage(env: ControlEnv, report: MemberReport): Promis
   // A change of the tenant causes a report, so the two often conflict.
   let attempts = 0;
   await retryOnConflict(async () => {
-    const read = await readAhead(context, keys);
+    let read = await readAhead(context, keys);
+    const isHidden =
+      mayBeImplicit(rest) && !(await read(tenantKey(name))) && (await read(retiredKey(name)));
+    if (isHidden && (await relistImplicit(context, name))) read = await readAhead(context, keys);
     const counting = counterWrites(context, read, { id, name, bytes, days });
     // An invalid usage row must not hold back the state, which backups need.
     const writes = await counting.catch(() => noWrites);

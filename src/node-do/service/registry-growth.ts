@@ -28,6 +28,9 @@ export function growsRegistry(machine: StateMachine, command: Command): boolean 
   return requests.some((request) => {
     if (request.case !== 'requestPut') return false;
     const key = decoder.decode(request.value.key);
-    return key.startsWith('used/') || (recordKeys.test(key) && !exists(request.value.key));
+    if (!key.startsWith('used/')) return recordKeys.test(key) && !exists(request.value.key);
+    // A lower KEEP_USAGE_DAYS frees space through these writes.
+    const [stored] = machine.newest([request.value.key]);
+    return request.value.value.length >= (stored?.value.length ?? 0);
   });
 }

@@ -31,6 +31,7 @@ import { readRecord } from '../../control/rows/records.ts';
 import { countVoters, tenantForFreeName, UnreachableSlots } from '../../control/tenants/create.ts';
 import { replaceableRecord } from '../../control/tenants/current.ts';
 import { findOutage, type Outage } from '../../control/tenants/founders.ts';
+import { envAtHome } from '../../control/tenants/home.ts';
 import { firstIdOf } from '../../control/tenants/names.ts';
 import { checkReplaceable } from '../../control/tenants/replace.ts';
 import { RestoredName } from '../../control/tenants/restored-name.ts';
@@ -258,7 +259,8 @@ async function restoreNamed(
     ? successorOf(record.tenant)
     : await tenantToCreate(call(), name, inherited, outage);
   await closePredecessors(call(), tenant);
-  const restored = { ...original, env: envFor(original.env, tenant), tenant: tenant.id };
+  const env = record ? await envAtHome(call(), record) : original.env;
+  const restored = { ...original, env: envFor(env, tenant), tenant: tenant.id };
   const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace, outage });
   await hooks.beforeUpload();
   const warning = originWarning(tenant, savedId, query.replace ? record : null);

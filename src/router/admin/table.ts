@@ -190,7 +190,7 @@ export const adminRoutes: readonly Route[] = [
     timeoutMs: creationMs,
     body: restoreAllBody,
     responses: { 200: restoreAll, 202: restoreAll },
-    serve: ({ call, body }) => serveRestoreAll(call, body),
+    serve: ({ call, body, query }) => serveRestoreAll(call, body, query.timeout !== null),
   }),
   route('GET', '/admin/restore', 'tenants:read', {
     query: restoreAllQuery,

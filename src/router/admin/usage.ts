@@ -4,13 +4,16 @@
  */
 
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
+import { usageDaysMax } from '../../api/limits.ts';
 import { type Admin, dailyUsage } from '../../api/responses/admin.ts';
 import { dayMs, parsePointInTime } from '../../api/util/parse-time.ts';
+import { spelled } from '../../api/variable-names.ts';
 import { type InvalidRow, parseEach } from '../../control/parse-row.ts';
 import { keyAfter, prefixEnd, type Row, readRows } from '../../control/registry.ts';
 import { parseUsageHistory, usedKey } from '../../control/rows/used.ts';
-import { dayOf, keptDays } from '../../control/usage/daily.ts';
-import { itemsOf, usageOf } from '../../control/usage/days.ts';
+import { dayOf } from '../../control/usage/daily.ts';
+import { formatDay, itemsOf } from '../../control/usage/days.ts';
 import { prefers } from '../http/accept.ts';
 import { type Call, json } from '../routing/call.ts';
 import { nextLink } from '../routing/next-link.ts';
@@ -48,6 +51,8 @@ export const usageQuery = {
 
 type Item = Admin['usage']['items'][number];
 
+const idOf = ({ key }: Row) => key.slice(usedKey('').length);
+
 /**
  * Returns usage sorted by tenant, then by day. `from` and `to` are inclusive UTC days, and default
  * to today.
@@ -57,11 +62,27 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
   const to = query.to ?? Math.max(today, query.from ?? today);
   const from = query.from ?? to;
   if (from > to) throw new Refusal('bad-request', 'from must not be after to');
-  if (to - from >= keptDays)
-    throw new Refusal('bad-request', `from and to must be at most ${keptDays} days apart`);
+  if (to - from >= usageDaysMax)
+    throw new Refusal('bad-request', `from and to must be at most ${usageDaysMax} days apart`);
   const last = Math.min(to, today);
-  if (query.id !== null)
-    return usageResponse(call, query.as, await usageOf(call, query.id, from, last), null);
+  const { keepUsageDays } = configOf(call.env);
+  let deletedUntil = keepUsageDays < usageDaysMax ? today - keepUsageDays : -Infinity;
+  const itemsIn = (row: Row) => {
+    const history = parseUsageHistory(row);
+    // The setting may have been raised since.
+    deletedUntil = Math.max(deletedUntil, history.deletedUntil ?? -Infinity);
+    return itemsOf(idOf(row), history, from, last);
+  };
+  const withWarning = (response: Response) => {
+    if (from > deletedUntil) return response;
+    const warning = `usage before ${formatDay(deletedUntil + 1)} may be incomplete, because ${spelled('KEEP_USAGE_DAYS')} has shortened the history`;
+    response.headers.set('kv-warning', warning);
+    return response;
+  };
+  if (query.id !== null) {
+    const rows = await readRows(call, usedKey(query.id), '', 1);
+    return withWarning(usageResponse(call, query.as, rows.flatMap(itemsIn), null));
+  }
   const tenantLimit = Math.min(tenantsMax, Math.floor(rowsMax / (to - from + 1)));
   const items: Item[] = [];
   const invalid: InvalidRow[] = [];
@@ -70,8 +91,7 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
     const limit = Math.min(left, tenantsPerRead);
     const after = cursor === null ? usedKey('') : keyAfter(usedKey(cursor));
     const rows = await readRows(call, after, prefixEnd(usedKey('')), limit);
-    const idOf = ({ key }: Row) => key.slice(usedKey('').length);
-    const parsed = parseEach(rows, (row) => itemsOf(idOf(row), parseUsageHistory(row), from, last));
+    const parsed = parseEach(rows, itemsIn);
     items.push(...parsed.valid.flat());
     invalid.push(...parsed.invalid);
     cursor = rows.map(idOf).at(-1) ?? cursor;
@@ -79,7 +99,7 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
     if (rows.length < limit) cursor = null;
     if (cursor === null) break;
   }
-  return usageResponse(call, query.as, items, cursor, invalid);
+  return withWarning(usageResponse(call, query.as, items, cursor, invalid));
 }
 
 function usageResponse(

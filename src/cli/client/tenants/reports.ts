@@ -11,6 +11,7 @@ import {
   listTenants,
   requestJson,
   tenantPath,
+  warningPrinter,
   warnOfImplicitTenants,
 } from '../requests.ts';
 import { defineAction } from '../run.ts';
@@ -37,9 +38,11 @@ async function printCsv(connection: Connection, filter: Readonly<Record<string, 
   if (connection.isJson) warn('--json is ignored, because --csv was given');
   const { calls, timeoutMs = adminTimeoutMs } = adminEndpoint(connection);
   const first = `/admin/usage?${new URLSearchParams({ ...filter, as: 'csv' })}`;
+  const printWarning = warningPrinter();
   for (let path: string | undefined = first; path !== undefined; ) {
     const request = { method: 'GET', path, kind: 'read' } as const;
     const page = await calls.open(request, AbortSignal.timeout(timeoutMs), /csv/);
+    printWarning(page.headers);
     const text = await page.text();
     await writeOutput(path === first ? text : text.slice(text.indexOf('\n') + 1));
     path = /<([^>]+)>/.exec(page.headers.get('link') ?? '')?.[1];

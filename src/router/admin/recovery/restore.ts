@@ -5,7 +5,7 @@ import { endOfRange, parsePointInTime } from '../../../api/util/parse-time.ts';
 import { readDeployment, updateDeployment } from '../../../control/backups/deployment.ts';
 import { withDeadlinePerCall } from '../../../control/jobs/budget.ts';
 import { failureKey, parseFailure } from '../../../control/jobs/job.ts';
-import { readRow } from '../../../control/registry.ts';
+import { type ControlContext, readRow } from '../../../control/registry.ts';
 import { planRestore, type ReportItem } from '../../../control/restore/plan.ts';
 import { RestoreError, type RestoreOptions } from '../../../control/restore/source.ts';
 import { dismissRestore, startRestore } from '../../../control/restore/start.ts';
@@ -16,6 +16,7 @@ import {
   readRestore,
 } from '../../../control/rows/restore.ts';
 import { resultOf, scanTenantRestores } from '../../../control/rows/tenant-restore.ts';
+import { remainingMs } from '../../../group/deadline.ts';
 import { type Call, json } from '../../routing/call.ts';
 import { param, type QueryOf, timeout } from '../../routing/params.ts';
 import { type ProblemCode, Refusal } from '../../routing/problems.ts';
@@ -32,9 +33,7 @@ export const restoreAllBody = v.strictObject({
   revive: v.optional(
     v.pipe(v.array(v.pipe(v.string(), v.regex(tenantPattern, tenantRule))), v.maxLength(100)),
   ),
-  cursor: v.optional(
-    v.pipe(v.string(), v.regex(/^\d{1,9}$/, 'must be the next_cursor of a dry run')),
-  ),
+  cursor: v.optional(v.string()),
 });
 
 export const restoreAllQuery = {
@@ -64,7 +63,11 @@ function refuse(error: unknown): never {
   );
 }
 
-export async function serveRestoreAll(call: Call, body: v.InferOutput<typeof restoreAllBody>) {
+export async function serveRestoreAll(
+  call: Call,
+  body: v.InferOutput<typeof restoreAllBody>,
+  hasTimeout: boolean,
+) {
   const { deployment, at, dry_run: isDryRun, without_registry: withoutRegistry, cursor } = body;
   if (cursor !== undefined && !isDryRun)
     throw new Refusal('bad-request', 'cursor: requires dry_run');
@@ -75,22 +78,20 @@ export async function serveRestoreAll(call: Call, body: v.InferOutput<typeof res
     revive: body.revive,
     atMs: at === undefined ? at : timeOf(at),
   };
+  // By default, verifying the registry's backup may take as long as its size requires.
+  const context = hasTimeout ? call : withDeadlinePerCall(call, remainingMs(call.deadline));
   if (!isDryRun) {
-    const restore = await startRestore(call, options).catch(refuse);
-    return json(await progressOf(call, restore, ''), {}, 202);
+    const restore = await startRestore(context, options).catch(refuse);
+    return json(await progressOf(context, restore, ''), {}, 202);
   }
-  const { source, total, items, next } = await planRestore(
-    call,
-    options,
-    Number(cursor ?? 0),
-  ).catch(refuse);
+  const { source, total, items, next } = await planRestore(context, options, cursor).catch(refuse);
   const counts = { ...countsOf(items), total };
   return json({
     state: 'planned',
     ...sourceFields(source, items),
     counts,
     items: items.map(itemOf),
-    next_cursor: next?.toString() ?? null,
+    next_cursor: next,
   });
 }
 
@@ -120,7 +121,7 @@ export async function serveRestoreDismissal(call: Call): Promise<Response> {
   return new Response(null, { status: 204 });
 }
 
-async function progressOf(call: Call, restore: Restore, after: string) {
+async function progressOf(call: ControlContext, restore: Restore, after: string) {
   const { run, due, source, startedMs, finishedMs } = restore;
   const counts = countsOf([]);
   const noted: ReportItem[] = [];

@@ -153,7 +153,7 @@ export const adminOperations: Operations = {
     },
   },
   'GET /admin/usage': {
-    text: 'Get daily usage. Returns the billable usage of each tenant for each day in UTC.',
+    text: 'Get daily usage. Returns the billable usage of each tenant for each day in UTC. The header `KV-Warning` is set if `KEEP_USAGE_DAYS` may have deleted some of these days.',
     path: '/admin/usage?from=2026-12-21&to=2026-12-21',
     response: {
       items: [

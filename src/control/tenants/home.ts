@@ -1,0 +1,55 @@
+/**
+ * Keeps a restored or emptied tenant where its voters were. A tenant without `regions` was created near its
+ * first request, so only its members and their reports know that place.
+ */
+import { configOf, withConfig } from '../../api/config.ts';
+import { regionOfSlot } from '../../api/location-hints.ts';
+import { type TenantUsage, votersOf } from '../../api/usage.ts';
+import { groupStatus, newestOf } from '../../group/status.ts';
+import type { ControlEnv } from '../env.ts';
+import { slotRegions } from '../placement.ts';
+import { type ControlContext, implicitKey, readFirstOf } from '../registry.ts';
+import { placementOf, type TenantRecord, usageKey } from '../rows/record.ts';
+import { lastReport } from '../rows/reports.ts';
+
+function mayChooseRegions(env: ControlEnv): boolean {
+  const { isSelfHosted, locationHints, hasDefaultHints } = configOf(env);
+  return !isSelfHosted && (hasDefaultHints || !locationHints);
+}
+
+/** A tenant's own regions (`envFor`) and its jurisdiction (`hintsOfSlot`) override these hints. */
+function envWithVoters(
+  env: ControlEnv,
+  voters: readonly number[],
+  regionOf: (slot: number) => string | null | undefined,
+): ControlEnv {
+  const regions = voters.toSorted((a, b) => a - b).flatMap((slot) => regionOf(slot) ?? []);
+  if (regions.length === 0) return env;
+  // Slot 1 was nearest to the customer. If it has been replaced, its successor's region still comes first.
+  const first = regions.splice(Math.max(0, regions.indexOf(regionOf(1) ?? '')), 1);
+  const locationHints = [...first, ...regions].map((region, at) => `${at + 1}=${region}`).join();
+  return withConfig(env, { locationHints, hasDefaultHints: true });
+}
+
+/** The variables that create objects in the regions of a report's voters. */
+export function envAtReportedHome(env: ControlEnv, usage: TenantUsage | undefined): ControlEnv {
+  if (!usage || !mayChooseRegions(env)) return env;
+  return envWithVoters(env, votersOf(usage), (slot) => regionOfSlot(slot) ?? usage.regions?.[slot]);
+}
+
+/** The variables that create objects in the regions of a running tenant. Throws RegistryError. */
+export async function envAtHome(context: ControlContext, record: TenantRecord) {
+  const { env } = context;
+  const { id, name, regions } = record.tenant;
+  if (regions.length > 0 || !mayChooseRegions(env)) return env;
+  const [status, report] = await Promise.all([
+    groupStatus(env, id),
+    readFirstOf(context, [usageKey(name), implicitKey(name)]).then(lastReport),
+  ]);
+  const { voters = [], revision = 0, authEnabled } = newestOf(status) ?? {};
+  // Any read may have created such a group, so its place means nothing.
+  if (record.modRevision === 0n && revision <= 1 && !authEnabled) return env;
+  const regionOf = slotRegions(placementOf(record).foundingRegions, status);
+  const reported = report?.id === id ? report.regions : undefined;
+  return envWithVoters(env, voters, (slot) => regionOf(slot) ?? reported?.[slot]);
+}
