@@ -2,33 +2,9 @@
  * Emulates an operator's work on deployments with many tenants (docs/reference/benchmarks.md).
  * Usage: npm run bench:registry -- [TENANTS...]
  */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
-import type { Cloud } from './app/cloud.ts';
-import { ManyTenants, nameOf } from './app/registry.ts';
-
-/** Returns the emulated time, this process's CPU time, and the growth of its live heap, sampled at growing intervals. */
-async function measure({ world }: Cloud, work: () => Promise<unknown>): Promise<string[]> {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const cpuMs = () => process.cpuUsage().user / 1_000;
-  const heaps: number[] = [];
-  let startCpuMs = cpuMs();
-  const sample = (nextMs: number) => {
-    const before = cpuMs();
-    collect();
-    heaps.push(process.memoryUsage().heapUsed);
-    startCpuMs += cpuMs() - before;
-    timer = world.schedule(nextMs, () => sample(2 * nextMs));
-  };
-  let timer = world.schedule(0, () => sample(500));
-  const startMs = world.now;
-  await work();
-  timer.cancelled = true;
-  const seconds = (ms: number) => `${(ms / 1_000).toFixed(1)} s`;
-  const megabytes = Math.round((Math.max(...heaps) - (heaps[0] ?? 0)) / 1e6);
-  return [seconds(world.now - startMs), seconds(cpuMs() - startCpuMs), `${megabytes} MB`];
-}
+import { nameOf } from './app/large-backup.ts';
+import { measure } from './app/measure.ts';
+import { ManyTenants } from './app/registry.ts';
 
 /** Yields a table row for each operation. Throws if a result is wrong. */
 async function* measureRegistry(count: number): AsyncGenerator<string[]> {

@@ -1,7 +1,7 @@
 /** The Durable Object of one member, as it is deployed. It joins the host and the control plane. */
 
 import * as runtime from 'cloudflare:workers';
-import type { FoundingVerdict, TenantId } from './api/member.ts';
+import { type FoundingVerdict, parseMemberName, type TenantId } from './api/member.ts';
 import type { RegistryHealth } from './api/registry-health.ts';
 import { platform } from './api/tracing/spans.ts';
 import type { MemberReport } from './api/usage.ts';
@@ -19,6 +19,7 @@ export class RaftNode extends RaftNodeBase {
   private memberControl(): MemberControl {
     this.createdControl ??= new MemberControl({
       env: () => this.currentEnv() as ControlEnv,
+      name: parseMemberName(this.ctx.id.name ?? ''),
       region: () => this.ownRegion(),
     });
     return this.createdControl;
@@ -40,8 +41,8 @@ export class RaftNode extends RaftNodeBase {
     return this.memberControl().runJobs(health);
   }
 
-  protected override surveyTenants(request: Request): Promise<Response> {
-    return this.memberControl().surveyTenants(request);
+  protected override serveControlPlane(request: Request): Promise<Response> {
+    return this.memberControl().serve(request);
   }
 
   protected override reportUsage(report: MemberReport): Promise<boolean> {

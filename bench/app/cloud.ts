@@ -54,6 +54,7 @@ export class Cloud {
   onCall: (from: string, to: string) => void = () => {};
   /** Selects objects that never respond, and are not created. */
   protected isSilent: (name: string) => boolean = () => false;
+  protected aliasOf = (name: string) => name;
   private readonly deployment: Deployment;
 
   constructor(deployment: Deployment) {
@@ -113,7 +114,7 @@ export class Cloud {
 
   protected envOf(region: Region, caller: EmulatedObject | null): object {
     const namespaceOf = (binding: string) => ({
-      idFromName: (name: string) => name,
+      idFromName: (name: string) => this.aliasOf(name),
       get: (name: string, { locationHint = region }: { locationHint?: Region } = {}) => ({
         fetch: (url: string, init?: RequestInit) =>
           this.isSilent(name)

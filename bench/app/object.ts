@@ -19,6 +19,8 @@ export class EmulatedObject {
   readonly sql: EmulatedSql;
   /** The longest that a request has waited in the queue. */
   longestWaitMs = 0;
+  /** Called when a request or an alarm begins. */
+  onEvent = () => {};
   private readonly world: World;
   private readonly usage: Usage;
   private readonly create: (state: object) => Instance;
@@ -103,6 +105,7 @@ export class EmulatedObject {
       if (waitedMs > overloadedMs)
         throw Object.assign(new Error('Durable Object is overloaded'), { overloaded: true });
       this.busyUntil = this.world.now + threadMs.request;
+      this.onEvent();
       this.instance ??= this.create(this.state);
       return event(this.instance);
     };

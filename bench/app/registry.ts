@@ -5,16 +5,15 @@
 import type { Admin } from '../../src/api/responses/admin.ts';
 import { Bucket } from '../../test/sim/disaster.ts';
 import { type Bundle, bundleFile } from './bundle.ts';
-import { Cloud, type Isolate, type Origin } from './cloud.ts';
+import { Cloud, type Origin } from './cloud.ts';
+import { nameOf } from './large-backup.ts';
+import { send } from './send.ts';
 
 const quorate = await bundleFile('src/index.ts');
 const direct = await bundleFile('bench/app/registry.worker.ts');
 const copiesPerCommit = 32;
 /** A round pauses this long between its steps. */
 const stepPauseMs = 5_000;
-
-/** As long as a UUID. */
-export const nameOf = (index: number) => String(index).padStart(36, '0');
 
 export class ManyTenants extends Cloud {
   readonly bucket: Bucket;
@@ -92,28 +91,37 @@ export class ManyTenants extends Cloud {
     return next;
   }
 
+  /** Returns the pages of a dry run. The copies share their empty objects, to save memory. */
+  async plan(from: Origin, options = {}, onPage = () => {}): Promise<Admin['restoreAll'][]> {
+    this.aliasOf = (name) => name.replace(/^\d+/, nameOf(0));
+    const pages: Admin['restoreAll'][] = [];
+    const isolate = this.newIsolate(from, quorate);
+    while (pages.at(-1)?.next_cursor !== null) {
+      const body = { ...options, dry_run: true, cursor: pages.at(-1)?.next_cursor };
+      pages.push(await this.world.settle(send(isolate, 'POST', '/admin/restore', body)));
+      onPage();
+    }
+    return pages;
+  }
+
+  readRow(key: string): Promise<string> {
+    return this.direct('/read', key);
+  }
+
   /** Returns when the registry is restored. The tenants' data is not, because the copies have none. */
   async restoreRegistry(): Promise<void> {
     this.isSilent = (name) => /^\d/.test(name);
     await this.admin('weur', 'POST', 'restore', {});
     for (;;) {
-      await this.world.pass(100);
-      const restore = JSON.parse(await this.direct('/read', 'restore'));
+      const restore = JSON.parse(await this.readRow('restore'));
       if (restore.phase !== 'importing') return;
+      await this.world.pass(100 + (this.world.now - restore.startedMs) / 100);
     }
   }
 
   private direct<Result = string>(path: string, body: unknown): Promise<Result> {
     return this.world.settle(send<Result>(this.registry, 'POST', path, body));
   }
-}
-
-async function send<Result>(isolate: Isolate, method: string, path: string, body: unknown) {
-  const headers = { authorization: 'Bearer secret' };
-  const response = await isolate(path, { method, headers, body: JSON.stringify(body) ?? null });
-  const text = await response.text();
-  if (!response.ok) throw new Error(`${method} ${path} returned ${response.status}: ${text}`);
-  return JSON.parse(text || 'null') as Result;
 }
 
 function usageRow(index: number): [string, string] {

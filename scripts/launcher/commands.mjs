@@ -57,6 +57,12 @@ const tasks = {
   'bench:registry': {
     steps: [['--single-threaded-gc', '--max-semi-space-size=64', 'bench/registry.ts']],
   },
+  'bench:import': {
+    steps: [['--single-threaded-gc', '--max-semi-space-size=64', 'bench/import.ts']],
+  },
+  'bench:fleet': {
+    steps: [['--max-old-space-size=8192', '--max-semi-space-size=64', 'bench/fleet.ts']],
+  },
   'bench:control-planes': { steps: [['scripts/build.ts'], ['bench/control-planes.ts']] },
 };
 

@@ -13,9 +13,21 @@ export const depthHeader = 'quorate-depth';
  */
 export type SubrequestKind = 'internal' | 'external';
 
+export type Subrequest<T> = (depth: number, signal?: AbortSignal) => Promise<T>;
+
+/** A tenant's ID and a slot, or the name of a service such as a bucket. */
+export interface Target {
+  readonly name: string;
+  readonly slot?: number;
+  /** The caller would rather count a slow object as unreachable than wait for it. */
+  readonly isBrief?: true;
+}
+
 export interface Subrequests {
+  /** Calls may also wait for each other (control/jobs/connections.ts). */
+  readonly hasQueue?: true;
   /** Runs `call` as soon as the limits allow it. Throws NotSent if that takes too long. */
-  run<T>(kind: SubrequestKind, call: (depth: number) => Promise<T>): Promise<T>;
+  run<T>(kind: SubrequestKind, call: Subrequest<T>, target?: Target): Promise<T>;
 }
 
 export interface SubrequestEnv {
@@ -27,14 +39,34 @@ export interface SubrequestEnv {
  * Makes the calls of a binding's methods, or of `globalThis.fetch`, count against the invocation.
  * All methods that are used must be asynchronous.
  */
-export function limited<T extends object>(env: SubrequestEnv, kind: SubrequestKind, target: T): T {
+export function limited<T extends object>(
+  env: SubrequestEnv,
+  kind: SubrequestKind,
+  target: T,
+  service: string = kind,
+): T {
   const { subrequests } = env;
   if (subrequests === undefined) return target;
   return new Proxy({} as T, {
     get(_, name) {
       const method: unknown = Reflect.get(target, name);
       if (typeof method !== 'function') return method;
-      return (...values: unknown[]) => subrequests.run(kind, () => method.apply(target, values));
+      return (...values: unknown[]) =>
+        subrequests.run(kind, () => method.apply(target, values), { name: `service ${service}` });
     },
   });
+}
+
+/** Runs `work`, which makes one call, when it is that call's turn. So its timeout excludes the time in the queue. */
+export function inTurn<Env extends SubrequestEnv, T>(
+  env: Env,
+  target: Target,
+  work: (env: Env) => Promise<T>,
+): Promise<T> {
+  if (!env.subrequests?.hasQueue) return work(env);
+  const start: Subrequest<T> = (depth, signal) => {
+    const subrequests: Subrequests = { run: (_, call) => call(depth, signal) };
+    return work({ ...env, subrequests });
+  };
+  return env.subrequests.run('internal', start, target);
 }

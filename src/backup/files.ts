@@ -36,9 +36,12 @@ export class StorageError extends Error {
   override readonly name = 'StorageError';
   /** Whether the same request may succeed if it is retried. */
   readonly isTransient: boolean;
+  /** False if the request has queued for too long. A retry could then write a backup after its erasure. */
+  readonly wasSent: boolean;
 
-  constructor(message: string, isTransient = false) {
+  constructor(message: string, isTransient = false, wasSent = true) {
     super(message);
+    this.wasSent = wasSent;
     this.isTransient = isTransient;
   }
 }

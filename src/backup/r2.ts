@@ -1,4 +1,5 @@
 /** Files in an R2 bucket that is bound to the Worker. */
+import { NotSent } from '../api/cluster/nodes.ts';
 import { type File, type Files, type ListLimit, reasonOf, StorageError } from './files.ts';
 import { readWithRetries, withRetries } from './retry.ts';
 
@@ -67,5 +68,6 @@ function storageError(action: string, error: unknown): StorageError {
   const reason = reasonOf(error);
   const [, code] = /\((\d+)\)\s*$/.exec(reason) ?? [];
   const isTransient = code === undefined || transientCodes.has(code);
-  return new StorageError(`could not ${action} in the R2 bucket: ${reason}`, isTransient);
+  const message = `could not ${action} in the R2 bucket: ${reason}`;
+  return new StorageError(message, isTransient, !(error instanceof NotSent));
 }

@@ -40,6 +40,7 @@ export async function* readWithRetries(
 }
 
 async function pauseOrThrow(error: unknown, attempt: number): Promise<void> {
-  if (!(error instanceof StorageError && error.isTransient) || attempt === attemptsMax) throw error;
+  const mayRetry = error instanceof StorageError && error.isTransient && error.wasSent;
+  if (!mayRetry || attempt === attemptsMax) throw error;
   await sleep(jitteredBackoffMs(attempt - 1, firstPauseMs));
 }

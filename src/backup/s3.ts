@@ -3,6 +3,7 @@
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { md5 } from '@noble/hashes/legacy.js';
 import { AwsClient } from 'aws4fetch';
+import { NotSent } from '../api/cluster/nodes.ts';
 import { spelled } from '../api/variable-names.ts';
 import { type File, type Files, type ListLimit, reasonOf, StorageError } from './files.ts';
 import { readWithRetries, withRetries } from './retry.ts';
@@ -213,7 +214,8 @@ function networkError(method: string, url: string, error: unknown): StorageError
   // workerd writes a TLS failure to its log, and gives the Worker only "internal error".
   const mayBeTls = url.startsWith('https:') && /certificate|internal error/i.test(reason);
   const advice = mayBeTls ? '; if the endpoint uses a private CA, set AWS_CA_BUNDLE' : '';
-  return new StorageError(`${method} ${url}: ${reason}${advice}`, !/certificate/i.test(reason));
+  const message = `${method} ${url}: ${reason}${advice}`;
+  return new StorageError(message, !/certificate/i.test(reason), !(error instanceof NotSent));
 }
 
 const entities: Readonly<Record<string, string>> = {

@@ -6,13 +6,22 @@
 import { recordLocalTenant } from '../api/cluster/local-tenants.ts';
 import { configOf, withConfig } from '../api/config.ts';
 import { hintsAround } from '../api/location-hints.ts';
-import { type FoundingVerdict, isDefaultId, systemTenant, type TenantId } from '../api/member.ts';
+import {
+  type FoundingVerdict,
+  isDefaultId,
+  type MemberName,
+  memberPaths,
+  systemTenant,
+  type TenantId,
+} from '../api/member.ts';
 import type { RegistryHealth } from '../api/registry-health.ts';
 import type { MemberReport } from '../api/usage.ts';
+import { memberStub } from '../group/post.ts';
 import { isSoleVotersClockWrong } from './agreed-time.ts';
 import { alertOnRegistry } from './alerts/registry.ts';
 import { scheduleBackups, warnOfLostData } from './backups/round.ts';
 import type { ControlEnv } from './env.ts';
+import { JobConnections } from './jobs/connections.ts';
 import { followRegistryReplicas } from './members/registry-move.ts';
 import { watchVoters } from './members/replacement.ts';
 import { growBuiltInGroups } from './nodes/balance.ts';
@@ -26,12 +35,14 @@ import { reportUsage } from './usage/reports.ts';
 interface MemberHost {
   /** Called at each use, because an application's subclass may change its variables. */
   env(): ControlEnv;
+  readonly name: MemberName | null;
   region(): string | null;
 }
 
 export class MemberControl {
   private readonly runningJobs: RunningJobs = new Map();
   private readonly surveys = new SurveyServer();
+  private connections: JobConnections | undefined;
   private readonly host: MemberHost;
   private readonly runner: typeof runDueJobs;
 
@@ -40,8 +51,18 @@ export class MemberControl {
     this.runner = runner;
   }
 
-  /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
   private controlEnv(): ControlEnv {
+    const env = this.hintedEnv();
+    const { tenant, place = 0 } = this.host.name ?? {};
+    if (tenant !== systemTenant || configOf(env).isSelfHosted || !env.subrequests) return env;
+    this.connections ??= new JobConnections(env.subrequests, () =>
+      memberStub(env, tenant, place).fetch(memberPaths.probe),
+    );
+    return { ...env, subrequests: this.connections };
+  }
+
+  /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
+  private hintedEnv(): ControlEnv {
     const env = this.host.env();
     if (configOf(env).isSelfHosted || configOf(env).locationHints) return env;
     const ownHints = () => hintsAround(this.host.region());
@@ -85,8 +106,10 @@ export class MemberControl {
     return alertOnRegistry(env, health, this.runner(env, this.runningJobs));
   }
 
-  surveyTenants(request: Request): Promise<Response> {
-    return this.surveys.serve(this.controlEnv(), request);
+  async serve(request: Request): Promise<Response> {
+    if (request.url !== memberPaths.probe) return this.surveys.serve(this.controlEnv(), request);
+    await this.connections?.probe.hold();
+    return new Response(null, { status: 204 });
   }
 
   reportUsage(report: MemberReport): Promise<boolean> {

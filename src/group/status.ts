@@ -7,6 +7,7 @@ import { furtherSlots, isOnRemovedNode, nodeList, nodeNameOf } from '../api/clus
 import { foundingSlots } from '../api/limits.ts';
 import { locationHints, slotsInRegion } from '../api/location-hints.ts';
 import { type Damage, type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
+import { inTurn } from '../api/subrequests.ts';
 import { statusError } from '../api/wire/short-messages.ts';
 import { withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
@@ -175,9 +176,9 @@ export async function memberStatus(
     const region = nodeNameOf(env, tenant, slot);
     return { place: slot, error, ...(region && { region }) };
   };
-  try {
-    return await withTimeout(statusTimeoutMs, async () => {
-      const reply = await memberStub(env, tenant, slot).fetch(memberPaths.status, { headers });
+  const query = (admitted: GroupEnv) =>
+    withTimeout(statusTimeoutMs, async () => {
+      const reply = await memberStub(admitted, tenant, slot).fetch(memberPaths.status, { headers });
       if (reply.status !== 200) throw await statusError(reply);
       const status = (await reply.json()) as MemberStatus;
       if (!status.damage) return status;
@@ -186,6 +187,8 @@ export async function memberStatus(
       const known = { damage, groupId, places: [...voters, ...learners] };
       return { ...unavailable(`the member is damaged: ${damage.reason}`), ...known };
     });
+  try {
+    return await inTurn(env, { name: tenant, slot, isBrief: true }, query);
   } catch (error) {
     return unavailable(platformFault(error).reason);
   }

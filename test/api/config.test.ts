@@ -86,6 +86,14 @@ const table: readonly (readonly [name: string, key: keyof Config, rows: Row[]])[
     ],
   ],
   [
+    'KEEP_USAGE_DAYS',
+    'keepUsageDays',
+    [
+      [35, ['35', 35]],
+      [400, [...unset, '400'], ['0', '1', '401', '1e2', '-1', '35d', true]],
+    ],
+  ],
+  [
     'USAGE_REPORTS',
     'reportsDaily',
     [

@@ -61,6 +61,10 @@ const derived: Files = {
     export const ofKeys: Compare[] = comparisons.flatMap((each) => ('key' in each ? [each] : []));
     export const ofRange = (prefix: Key) => txn({ compare: [{ prefix, target: 'version', value: 0 }] });
     export const options: RememberOptions = { ttl: (result) => (result ? '1h' : '1m') };`,
+  '0.8.1': `
+    import { openStore } from 'quorate/worker';
+    interface Env { RAFT_NODE: DurableObjectNamespace; KEEP_USAGE_DAYS: number }
+    export const storeOf = (env: Env) => openStore(env);`,
   '0.8.0': `
     import { type Admin, connectAdmin, type ErasableTenants, type Tenants } from 'quorate/client/admin';
     const tenantsOf = <T extends Tenants>(admin: Admin<T>): T => admin.tenants;

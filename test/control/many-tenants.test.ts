@@ -3,7 +3,8 @@
 import { transformSync } from 'esbuild';
 import { afterEach, expect, test, vi } from 'vitest';
 import { compile } from '../../bench/app/bundle.ts';
-import { ManyTenants, nameOf } from '../../bench/app/registry.ts';
+import { nameOf } from '../../bench/app/large-backup.ts';
+import { ManyTenants } from '../../bench/app/registry.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { releasedScript } from '../support/released-worker.ts';
 

@@ -44,7 +44,7 @@ import { Slot } from '../../src/node-do/slot/slot.ts';
 import { lastReportMs } from '../../src/node-do/upkeep/meter.ts';
 import { writeRefusal } from '../../src/node-do/write-refusals.ts';
 import { NodeSql } from '../support/node-sql.ts';
-import { InvocationMeter } from '../support/platform-limits.ts';
+import { ConnectionPool, InvocationMeter } from '../support/platform-limits.ts';
 import type { NarrowLink } from './bandwidth.ts';
 import { exactClock, freeFounding, noReports } from './platform.ts';
 import type { SlowKind } from './slowdowns.ts';
@@ -149,6 +149,7 @@ export class Instance {
 
   constructor(cluster: Cluster, slot: number, sql: NodeSql) {
     this.slot = slot;
+    if (cluster.countsCalls) this.meter.connections = new ConnectionPool();
     this.clock = new SteadyClock(() => cluster.now(slot));
     const { counters } = this;
     const code = cluster.codeOf(slot);
@@ -164,7 +165,8 @@ export class Instance {
 
   /** An event arrives at `depth`. `claimed` is the depth that its header states. */
   begin(depth: number, claimed = depth): void {
-    this.meter = new InvocationMeter(depth);
+    const { connections } = this.meter;
+    this.meter = Object.assign(new InvocationMeter(depth), { connections });
     this.invocation.begin(claimed);
   }
 
@@ -177,6 +179,8 @@ export class Instance {
 }
 
 export class Cluster {
+  /** Whether each member has only six connections for all its calls. */
+  countsCalls = false;
   readonly world: World;
   readonly failedConversions = new Map<string, ConversionError>();
   readonly tenant: string;
@@ -692,7 +696,12 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
         if (instance.isStopped) return;
         const depth = instance.invocation.countPeerCall();
         cluster.countCall(instance.meter, 'internal');
-        const timeout = world.schedule(timeoutMs, () => reject(new Error('timeout')));
+        const { connections } = instance.meter;
+        const controller = connections && new AbortController();
+        const timeout = world.schedule(timeoutMs, () => {
+          reject(new Error('timeout'));
+          controller?.abort();
+        });
         const done =
           <T>(settle: (value: T) => void) =>
           (value: T) => {
@@ -700,7 +709,8 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
             if (!instance.isStopped) settle(value);
           };
         cluster.throughGate(instance, () => {
-          cluster.deliver(slot, to, path, body, hint, depth).then(done(resolve), done(reject));
+          const send = () => cluster.deliver(slot, to, path, body, hint, depth);
+          (connections?.run(send, controller?.signal) ?? send()).then(done(resolve), done(reject));
         });
       }),
     sockets: () => cluster.socketsAt(slot, instance),

@@ -87,7 +87,8 @@ export class Deployment extends Fleet {
     const BACKUPS = this.bucket.binding(async () => {
       if (!instance.isStopped) this.group(tenant).onStep(instance.slot);
       if (!instance.isStopped) this.group(tenant).countCall(instance.meter, 'external');
-      await (instance.isStopped ? new Promise(() => {}) : this.sleep(this.bucketMs));
+      const wait = () => (instance.isStopped ? new Promise(() => {}) : this.sleep(this.bucketMs));
+      await (instance.meter.connections?.run(wait) ?? wait());
     });
     return { ...super.envOf(instance, tenant), BACKUPS };
   }

@@ -86,6 +86,8 @@ export class Fleet {
   protected jobRunner = runDueJobs;
   readonly vars: Partial<RouterEnv>;
   private readonly groupOptions: ClusterOptions;
+  /** The jobs stop with the instance that runs them. */
+  private readonly controls = new WeakMap<Instance, MemberControl>();
   private isolate: Isolate = { isOver: true, callsLeft: 0 };
 
   constructor(seed: number, vars: Partial<RouterEnv> = {}, options: FleetOptions = {}) {
@@ -169,13 +171,8 @@ export class Fleet {
   group(tenant: string): Cluster {
     const known = this.groups.get(tenant);
     if (known !== undefined) return known;
-    // The jobs stop with the instance that runs them.
-    const controls = new WeakMap<Instance, MemberControl>();
-    const controlOf = (instance: Instance) => {
-      const control = controls.get(instance) ?? this.newControl(tenant, instance);
-      controls.set(instance, control);
-      return control;
-    };
+    const controlOf = (instance: Instance) =>
+      this.controls.get(instance) ?? this.newControl(tenant, instance);
     const doChores = (instance: Instance, health: RegistryHealth) => {
       controlOf(instance)
         .runJobs(health)
@@ -225,7 +222,10 @@ export class Fleet {
     env = () => this.envOf(instance, tenant),
   ): MemberControl {
     const region = () => this.group(tenant).createdIn.get(instance.slot) ?? null;
-    return new MemberControl({ env, region }, (...args) => this.jobRunner(...args));
+    const name = { tenant: tenant as TenantId, place: instance.slot };
+    const control = new MemberControl({ env, name, region }, (...args) => this.jobRunner(...args));
+    this.controls.set(instance, control);
+    return control;
   }
 
   protected optionsOf(_tenant: string): ClusterOptions {
@@ -293,6 +293,8 @@ export class Fleet {
     const request = new Request(url, { ...init, signal: null });
     const serve = (instance: Instance) => {
       this.group(tenant).noteHint(instance, hint ?? null);
+      const control = url === memberPaths.probe && this.controls.get(instance);
+      if (control) return control.serve(request);
       return instance.dispatcher.respond(memberPathOf(request), request);
     };
     return this.group(tenant).carry(call, serve);

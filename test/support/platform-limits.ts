@@ -25,6 +25,8 @@ export class InvocationMeter {
   /** 0 for an alarm or a client's request to the router. */
   readonly depth: number;
   readonly calls = { internal: 0, external: 0 };
+  /** The object's connections, if all its calls count among them. */
+  connections: ConnectionPool | undefined;
   private readonly plan: PlanName;
 
   constructor(depth: number, plan: PlanName = 'free') {
@@ -77,4 +79,28 @@ function rowsOf(query: string, sizes: readonly number[]): readonly number[] {
 function bytesOf(value: unknown): number {
   if (typeof value === 'string') return encoder.encode(value).length;
   return value instanceof ArrayBuffer || ArrayBuffer.isView(value) ? value.byteLength : 8;
+}
+
+/** The six connections of an object or a request. Further calls wait, and an aborted call frees its place. */
+export class ConnectionPool {
+  /** The first six are open. */
+  private readonly calls: (() => void)[] = [];
+
+  run<T>(send: () => Promise<T>, signal?: AbortSignal | null): Promise<T> {
+    const { calls } = this;
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const start = () => void send().then(resolve, reject).then(leave);
+      const leave = () => {
+        const at = calls.indexOf(start);
+        if (at >= 0) calls.splice(at, 1);
+        if (at >= 0 && at < 6) calls[5]?.();
+      };
+      signal?.addEventListener('abort', () => {
+        reject(signal.reason);
+        leave();
+      });
+      if (calls.push(start) <= 6) start();
+    });
+  }
 }

@@ -67,8 +67,10 @@ const endOfPass = { put: [], drop: [stallKey] };
 /** The positions of deleted tenants are this prefix and their ID, which sorts after all other positions. */
 const deletedPrefix = '~~';
 
-/** The number of tenants saved at once. Each may use 6 MB of the isolate's 128 MB. */
+/** The number of large tenants saved at once. Each may use 6 MB of the isolate's 128 MB. */
 const concurrency = 4;
+/** About twice what a small tenant on the farthest continent takes. */
+const quickMs = 4_000;
 const pageMax = 250;
 const commitMs = 10_000;
 
@@ -79,6 +81,7 @@ interface Round {
   readonly startedMs: number;
   /** The name of the last tenant that this pass has reached, or '' at its start. See also `positionPrefixes`. */
   readonly after: string;
+  readonly width?: number | undefined;
   /** Unfinished backups. */
   readonly begun: readonly BackupProgress[];
   /** The number of tenants that have failed in this pass. */
@@ -250,7 +253,8 @@ export class RoundStep {
     const { everyMs, keep } = this.schedule;
     const resumeWith = (progress: Partial<Round>): JobOutcome => {
       const state = JSON.stringify({ ...round, registry: undefined, ...progress });
-      return { status: 'continue', atMs: dateMs() + reserveMs, state, keepsError: true };
+      const atMs = dateMs() + (progress.width ? 0 : reserveMs);
+      return { status: 'continue', atMs, state, keepsError: true };
     };
     if (!round.isOpened) {
       const task = { ifChanged: 'records', isAudit: false, keep } as const;
@@ -261,17 +265,18 @@ export class RoundStep {
     const pages = new Map<string, FolderPages>();
     const pass = await continuePass(
       this.context,
-      { after: round.after, paused: round.begun.map(resumeTask) },
+      { after: round.after, width: round.width, paused: round.begun.map(resumeTask) },
       {
         concurrency,
+        quickMs,
         itemsAfter: (position) => this.itemsAfter(position),
-        run: (task) => runTask(this.context, keep, task, pages),
+        run: (task, seat) => runTask(seat, keep, task, pages),
       },
     );
-    const { after } = pass;
+    const { after, width } = pass;
     const failures = this.failures + pass.errors.length;
     const begun = pass.paused.flatMap((task) => (task.action === 'resume' ? [task.backup] : []));
-    const progress = { after, begun, failures, isOpened: true };
+    const progress = { after, width, begun, failures, isOpened: true };
     const unfinished = round.isOpened ? round.registry : undefined;
     if (!pass.isFinished) return resumeWith({ ...progress, registry: unfinished });
     const task = { ifChanged: 'everything', isAudit: this.isAudit, keep } as const;
@@ -318,7 +323,7 @@ export class RoundStep {
         const task = missing
           ? this.taskFor(missing.tenant, missing.backupStatus, false)
           : undefined;
-        yield { position: deletedPrefix + record.tenant.id, task };
+        yield { position: deletedPrefix + record.tenant.id, task, bytes: record.usage?.bytes };
       }
   }
 
@@ -352,7 +357,7 @@ export class RoundStep {
           state === 'creating' || isScratchId(id)
             ? undefined
             : this.taskFor({ name, id }, backupStatus, isUnchanged);
-        yield { position: name, task };
+        yield { position: name, task, bytes: reports.get(id)?.bytes };
       }
     }
   }
@@ -374,7 +379,7 @@ export class RoundStep {
           backupStatus,
           isUpToDate(report, backupStatus?.last),
         );
-        yield { position: positionPrefixes.implicit + name, task };
+        yield { position: positionPrefixes.implicit + name, task, bytes: report.bytes };
       }
     }
   }

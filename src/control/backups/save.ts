@@ -86,6 +86,7 @@ export async function beginBackup(
   context: ControlContext,
   tenant: TenantRef,
   base?: BackupBase,
+  reserve?: (bytes: number) => Promise<void>,
 ): Promise<BackupProgress> {
   const atMs = dateMs();
   const source = sourceOf(context, tenant);
@@ -111,6 +112,7 @@ export async function beginBackup(
       ...opened,
       ...fromStart,
     });
+    await reserve?.(Number(response.aboutBytes));
     if (response.aboutBytes < largeBytes) return full;
     const mark = await markOf(source, opened, revision);
     if (base?.group !== group) return { ...full, mark };

@@ -94,9 +94,9 @@ export function configuredDestination(
   const open = (): Files => {
     const network = env.BACKUP_NETWORK ?? globalThis;
     if (kindOf(address) === 's3')
-      return new S3Files(address, variables, limited(env, 'external', network));
+      return new S3Files(address, variables, limited(env, 'external', network, address));
     if (directory) return new DiskFiles(directory);
-    if (bucket) return new R2Files(limited(env, 'internal', bucket));
+    if (bucket) return new R2Files(limited(env, 'internal', bucket, `BACKUPS${suffix}`));
     throw new Error(`a Worker cannot write to the directory ${address}; use s3://bucket/prefix`);
   };
   return {

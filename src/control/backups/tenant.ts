@@ -15,6 +15,7 @@ import { assertListed, backupsIn, folderOf, isRestorable } from '../../backup/sa
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { callMs, hasTime, withOwnDeadline } from '../jobs/budget.ts';
 import type { TaskResult } from '../jobs/pass.ts';
+import { listedFileBytes, type Seat } from '../jobs/width.ts';
 import { type ControlContext, RegistryError } from '../registry.ts';
 import { FolderPages } from './folder-pages.ts';
 import {
@@ -27,6 +28,7 @@ import {
 import {
   type BackupStatus,
   clearFailure,
+  isUnsaved,
   type LastBackup,
   nameOfLast,
   recordBackup,
@@ -55,14 +57,15 @@ const fullEveryMs = dayMs;
 
 /**
  * A tenant without a destination counts as done, because no retry can save it. The tasks of one step share
- * `pagesByDestination`. Throws only RegistryError.
+ * `pagesByDestination`. Throws only RegistryError, unless the seat is crowded.
  */
 export async function runTask(
-  context: ControlContext,
+  seat: Seat,
   keep: Rule | null,
   task: BackupTask,
   pagesByDestination: Map<string, FolderPages>,
 ): Promise<TaskResult<BackupTask>> {
+  const { context } = seat;
   const { tenant } = task;
   const destination = destinationFor(context.env, tenant.id);
   if (destination === 'none') {
@@ -76,7 +79,7 @@ export async function runTask(
   try {
     const directory = new TenantFolder(context, destination.open(), tenant, keep);
     const started =
-      task.action === 'resume' ? task.backup : await begin(context, directory, pages, task);
+      task.action === 'resume' ? task.backup : await begin(seat, directory, pages, task);
     if (started === 'unchanged') return 'done';
     const backup = await saveParts(context, directory.files, started);
     if (backup.cursor !== null) return { paused: resumeTask(backup) };
@@ -86,7 +89,9 @@ export async function runTask(
     await directory.prune(listing);
     return 'done';
   } catch (error) {
-    if (error instanceof RegistryError) throw error;
+    // A tenant that keeps failing must not narrow every round.
+    const isKnown = task.action !== 'resume' && isUnsaved(task.backupStatus);
+    if (error instanceof RegistryError || (seat.isCrowded && !isKnown)) throw error;
     await reportFailure(context, tenant, reasonOf(error), 'retried');
     return { error: reasonOf(error) };
   }
@@ -104,7 +109,7 @@ export function reportFailure(
 
 /** The listing comes first, so that no tenant is woken while the destination is unreachable. */
 async function begin(
-  context: ControlContext,
+  { context, reserve }: Seat,
   directory: TenantFolder,
   pages: FolderPages,
   { tenant, action, backupStatus }: Exclude<BackupTask, { action: 'resume' }>,
@@ -129,7 +134,9 @@ async function begin(
   const next = last?.next;
   const isBase = next && next.leftBytes > 0 && dateMs() - next.sinceMs <= fullEveryMs;
   const base = isBase ? { ...next, group: last.group } : undefined;
-  const backup = await beginBackup(withOwnDeadline(context), tenant, base);
+  const backup = await beginBackup(withOwnDeadline(context), tenant, base, (bytes) =>
+    reserve(bytes + listing.length * listedFileBytes),
+  );
   if (tenant.deletedAt === undefined) return backup;
   // The marker comes first, because a backup that is newer than all markers counts as an active tenant's.
   try {

@@ -5,6 +5,7 @@ import { type Backup, backupsIn, brokenChain, chainOf, folderOf } from '../../ba
 import { isSelected } from '../backups/registry-file.ts';
 import { destinationsToRead, listWithin } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
+import { listedFileBytes } from '../jobs/width.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import type { RestoreSource } from '../rows/restore.ts';
 import type { RestoreNote, RestoreOrigin } from '../rows/tenant-restore.ts';
@@ -57,6 +58,11 @@ export class TenantBackups {
   /** The newest backup that has all its files and is not known to be corrupt. */
   newest(rejected: Rejected = {}): UsableBackup | undefined {
     return this.usable().find(({ backup }) => rejected[backup.name] === undefined);
+  }
+
+  /** The size of a backup with those that it builds on, and of this listing. */
+  bytesToLoad({ chain }: UsableBackup): number {
+    return chain.reduce((sum, { bytes }) => sum + bytes, this.stored.length * listedFileBytes);
   }
 
   named(name: string | undefined): UsableBackup | undefined {

@@ -16,6 +16,7 @@ import { startRoundNow } from '../backups/round.ts';
 import { callMs, hasTime, withMoreTime, withOwnDeadline } from '../jobs/budget.ts';
 import { backoffMs, type JobOutcome, type Reconciler } from '../jobs/job.ts';
 import { continuePass, type PassItem, type TaskResult } from '../jobs/pass.ts';
+import type { Seat } from '../jobs/width.ts';
 import {
   type ControlContext,
   keyAfter,
@@ -35,6 +36,8 @@ import { type RestoreStepResult, TenantRestorer } from './tenant.ts';
 import { UnlistedTenants } from './unlisted.ts';
 
 const concurrency = 8;
+/** About twice what a small tenant on the farthest continent takes. */
+const quickMs = 15_000;
 const pageSize = 250;
 const searchFailuresMax = 8;
 /** A download that hangs is abandoned this long after the step's deadline. */
@@ -120,18 +123,26 @@ async function passStep(context: ControlContext, restore: Restore): Promise<JobO
   const paused = await Promise.all((restore.unfinished ?? []).map((key) => readRow(context, key)));
   const pass = await continuePass<Row>(
     context,
-    { after: restore.after, paused: paused.filter((row) => row !== null).filter(isWaiting) },
+    { ...restore, paused: paused.filter((row) => row !== null).filter(isWaiting) },
     {
       concurrency,
-      itemsAfter: (position) => itemsAfter(context, position),
-      run: (row) => restoreTenant(context, restore, row),
+      quickMs,
+      itemsAfter: (position) => itemsAfter(context, position, restore.unfinished),
+      run: (row, seat) => restoreTenant(seat, restore, row),
     },
   );
-  const { after, isFinished } = pass;
+  const { after, width, isFinished } = pass;
   const unfinished = pass.paused.map(({ key }) => key);
   const error = pass.errors.at(-1) ?? restore.error;
-  if (!isFinished) return proceed({ ...restore, after, error, unfinished }, true);
-  const next: Restore = { ...restore, phase: 'loading', after: '', error: undefined, unfinished };
+  if (!isFinished) return proceed({ ...restore, after, width, error, unfinished }, true);
+  const next: Restore = {
+    ...restore,
+    phase: 'loading',
+    after: '',
+    width,
+    error: undefined,
+    unfinished,
+  };
   if (restore.phase === 'claiming') return proceed(next);
   if (error !== undefined) return { status: 'retry', error, state: JSON.stringify(next) };
   // A tenant may have added a row behind this pass's cursor, or may never have been resumed.
@@ -141,13 +152,9 @@ async function passStep(context: ControlContext, restore: Restore): Promise<JobO
   return { status: 'done', writes: { put: [[restoreKey, JSON.stringify(done)]], drop: [] } };
 }
 
-async function restoreTenant(
-  context: ControlContext,
-  restore: Restore,
-  row: Row,
-): Promise<TaskResult<Row>> {
-  const restorer = new TenantRestorer(context, restore, row);
-  const result: RestoreStepResult = await withTimeout(limitMs(context), () => restorer.run())
+async function restoreTenant(seat: Seat, restore: Restore, row: Row): Promise<TaskResult<Row>> {
+  const restorer = new TenantRestorer(seat, restore, row);
+  const result: RestoreStepResult = await withTimeout(limitMs(seat.context), () => restorer.run())
     .catch((error) =>
       error instanceof TimeIsUp ? restorer.countFailure(error) : Promise.reject(error),
     )
@@ -156,7 +163,11 @@ async function restoreTenant(
   return result === 'paused' ? { paused: row } : result;
 }
 
-async function* itemsAfter(base: ControlContext, position: string): AsyncGenerator<PassItem<Row>> {
+async function* itemsAfter(
+  base: ControlContext,
+  position: string,
+  paused: readonly string[] = [],
+): AsyncGenerator<PassItem<Row>> {
   const prefix = tenantRestoreKey('');
   const context = withMoreTime(base, graceMs);
   for await (const rows of scanRows(
@@ -165,7 +176,13 @@ async function* itemsAfter(base: ControlContext, position: string): AsyncGenerat
     prefixEnd(prefix),
     pageSize,
   ))
-    for (const row of rows) yield { position: row.key, task: isWaiting(row) ? row : undefined };
+    for (const row of rows) {
+      const { state } = parseOrFailed(row);
+      const isDue = resultOf(state) === 'waiting' && !paused.includes(row.key);
+      // A tenant without a report counts as small until the listing shows its backup's size.
+      const { bytes = 0 } = ('entry' in state && state.entry.usage) || {};
+      yield { position: row.key, task: isDue ? row : undefined, bytes };
+    }
 }
 
 const isWaiting = (row: Row) => resultOf(parseOrFailed(row).state) === 'waiting';

@@ -6,6 +6,7 @@
  * A tenant that cannot be loaded is `held`. Every step may be repeated.
  */
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { defaultTenant } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
@@ -13,9 +14,11 @@ import type { Backup } from '../../backup/saved.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupOf } from '../../group/group.ts';
 import { abandonTransfer, randomId } from '../../group/snapshot/write.ts';
+import { isInitialized, memberStatus } from '../../group/status.ts';
 import { backupStatusKey } from '../backups/status.ts';
-import { hasTime, withOwnDeadline } from '../jobs/budget.ts';
+import { hasTime, withMoreTime, withOwnDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
+import type { Seat } from '../jobs/width.ts';
 import { moveGroup } from '../members/group-move.ts';
 import { applySettings, settingsOf } from '../members/settings.ts';
 import { InvalidRow, ignoreInvalidRow } from '../parse-row.ts';
@@ -82,6 +85,8 @@ import { isFoundedBy } from './vacate.ts';
 
 /** With the runner's backoff, a tenant is tried for about seven minutes. */
 const failuresMax = 4;
+/** Without this extra time, a distant tenant would leave its members to its own job, and few of those run at once. */
+const distantGrowthMs = 8_000;
 const stillCopying = 'its other members have not copied its data yet';
 
 /**
@@ -113,12 +118,15 @@ const growing = (
 });
 
 export class TenantRestorer {
+  private readonly seat: Seat;
   private readonly base: ControlContext;
   private readonly restore: Restore;
   private readonly progress: RestoreProgress;
   private readonly claim: TenantClaim;
 
-  constructor(context: ControlContext, restore: Restore, stored: Row) {
+  constructor(seat: Seat, restore: Restore, stored: Row) {
+    const { context } = seat;
+    this.seat = seat;
     this.restore = restore;
     this.progress = new RestoreProgress(context, stored);
     const { state } = this.progress.row;
@@ -131,7 +139,7 @@ export class TenantRestorer {
     return withOwnDeadline(this.base);
   }
 
-  /** While the restore is in its phase `claiming`, nothing is loaded. Throws RegistryError. */
+  /** While the restore is in its phase `claiming`, nothing is loaded. Throws only RegistryError, unless the seat is crowded. */
   async run(): Promise<RestoreStepResult> {
     const mayLoad = this.restore.phase === 'loading';
     try {
@@ -159,10 +167,13 @@ export class TenantRestorer {
       error instanceof InvalidRow ||
       (error instanceof TenantError && error.problem !== 'not-ready') ||
       (error instanceof StorageError && !error.isTransient);
+    // A large tenant's members are normally still copying at the first look.
+    const isExpected = reason === stillCopying && count === 1;
+    if (this.seat.isCrowded && !isPermanent && !isExpected) throw error;
     if (count >= failuresMax || isPermanent) {
       // After a timeout, `run` is still running. Another instance writes the result, so that `run`
       // gets a conflict.
-      const other = new TenantRestorer(this.base, this.restore, this.progress.stored);
+      const other = new TenantRestorer(this.seat, this.restore, this.progress.stored);
       return other.fail(lossNote(reason)).then(() => 'done');
     }
     await this.progress.save({ failures: { count, error: reason } });
@@ -262,6 +273,7 @@ export class TenantRestorer {
       const chosen = backups.named(transfer?.backup) ?? backups.newest(rejected);
       if (chosen === undefined)
         return this.fail(backups.noteForNone(rejected)).then(() => undefined);
+      await this.seat.reserve(backups.bytesToLoad(chosen));
       const loaded = await this.send(chosen);
       switch (loaded.kind) {
         case 'done': {
@@ -370,7 +382,20 @@ export class TenantRestorer {
     }
     const { bytes = backup.bytes } = entry.usage ?? {};
     const { revision } = loaded;
-    const usage: TenantUsage = { id, name, atMs: dateMs(), members: [1], bytes, revision };
+    // A tenant that stays asleep sends no report, and the next recovery needs its place too.
+    const first = entry.usage?.regions && (await memberStatus(env, id, 1, {}));
+    const place = first &&
+      isInitialized(first) &&
+      first.hasRegions && { regions: { 1: first.region ?? null } };
+    const usage: TenantUsage = {
+      id,
+      name,
+      atMs: dateMs(),
+      members: [1],
+      bytes,
+      revision,
+      ...place,
+    };
     // The stored backup status describes an empty group that was backed up here.
     const drop = [backupStatusKey(name)];
     groupOf(id).isDeleted = isDeletedEntry(entry);
@@ -405,7 +430,8 @@ export class TenantRestorer {
       { ...after, due },
       more,
     );
-    if (due !== null) await tryStep(this.context, written, finishChange);
+    const extraMs = configOf(env).isSelfHosted ? 0 : distantGrowthMs;
+    if (due !== null) await tryStep(withMoreTime(this.context, extraMs), written, finishChange);
   }
 
   private async addMembers(entry: BackupEntry): Promise<void> {

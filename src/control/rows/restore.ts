@@ -66,6 +66,7 @@ export interface Restore {
   readonly searchFailures?: number | undefined;
   /** The key of the last tenant's row that this pass has reached, or '' at its start. */
   readonly after: string;
+  readonly width?: number | undefined;
   /** The keys of the rows whose work was cut short by the end of a step. */
   readonly unfinished?: readonly string[];
   /** The last error of this pass, if it has left a tenant to retry. */

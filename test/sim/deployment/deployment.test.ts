@@ -73,6 +73,17 @@ test.for([
 });
 
 test.for([
+  [105, 'narrow round'],
+  [125, 'wide round'],
+] as const)(
+  'seed %i recovers many tenants, and has a %s',
+  { timeout: 300_000 },
+  async ([seed, event]) => {
+    expect(await check(seed)).toContain(event);
+  },
+);
+
+test.for([
   'repair while two nodes are down',
   'resize while a node is down',
   'recovery of a tenant',

@@ -11,6 +11,7 @@ import type { RouterEnv } from '../../../src/router/env.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
 import { recoverLaggingRegistry, restoreWithoutNode } from './bad-days.ts';
 import { withTraffic } from './clients.ts';
+import { checkBackedUpAgain } from './crowds.ts';
 import { during, groupOf, members } from './faults.ts';
 import { disturb, endOutage, growTo, prepare, stop, write } from './loss-steps.ts';
 import { membersOf } from './members.ts';
@@ -323,9 +324,11 @@ async function restoreAll(run: Run): Promise<void> {
   run.lostBackups = null;
   await addNode(run).then(() => fleet.sleep(minute));
   await retireNode(run, random.pick(fleet.sites));
-  const restore = async (options = {}) => {
+  const restore = async (options: { revive?: string[] } = {}) => {
     await run.insist('POST', '/admin/restore', options);
     await fleet.sleep(30 * minute);
+    // Any write would keep a later run from restoring the other names.
+    await checkBackedUpAgain(run, ['large', 'former', ...(options.revive ?? [])]);
     return (await run.insist('GET', '/admin/restore')).json;
   };
   await run.insist('PUT', pathOf('former'), {});

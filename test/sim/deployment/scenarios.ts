@@ -3,8 +3,9 @@
  * seed, the ordinary episodes follow.
  */
 import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
-import { hour, minute } from '../disaster.ts';
+import { type Deployment, hour, minute } from '../disaster.ts';
 import { access, ensureToken, keys } from './clients.ts';
+import { loseCrowd, recoverCrowd } from './crowds.ts';
 import { during, groupOf, stopNode, wholeGroup } from './faults.ts';
 import { leaderOf } from './members.ts';
 import { addNode, requestRemoval, retireNode } from './nodes.ts';
@@ -13,6 +14,8 @@ import { checkBackups } from './recovery.ts';
 import type { Run, Setup } from './run.ts';
 
 interface Scenario extends Setup {
+  /** Creates the deployment whose backups the run finds. */
+  lose?(): Promise<Deployment>;
   run(run: Run): Promise<void>;
 }
 
@@ -33,9 +36,15 @@ export const scenarios = {
     vars: { ...unregistered.vars, MEMBERS: '1' },
     run: removeOnlyNode,
   },
+  'recovery of many tenants': {
+    nodes: 0,
+    vars: { OPEN_TENANTS: 'true', MEMBERS: '3' },
+    lose: loseCrowd,
+    run: recoverCrowd,
+  },
 } satisfies Record<string, Scenario>;
 
-/** From seed 100 on, the seeds 20n + 1 to 20n + 4 begin with the scenarios in turn. */
+/** From seed 100 on, the seeds 20n + 1 to 20n + 5 begin with the scenarios in turn. */
 export function scenarioOf(seed: number): [string, Scenario] | undefined {
   return seed >= 100 ? Object.entries(scenarios)[(seed % 20) - 1] : undefined;
 }

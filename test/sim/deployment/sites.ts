@@ -64,6 +64,8 @@ type ControlPlane = Founding &
 export interface Layout {
   /** The number of nodes, or 0 on Cloudflare. */
   readonly nodes: number;
+  /** Whether a registry member's calls to objects count among its six connections. */
+  readonly countsCalls?: boolean;
   /** The one-way latency between two sites. */
   readonly distanceMs: number;
   /** Whether the disks can take a second copy of a member. */
@@ -337,6 +339,7 @@ export class Sites extends Deployment {
     for (const how of ['refuse', 'drop', 'dropResponse'] as const)
       group[how] = ({ from, to }: Traffic) => this.isBlocked(how, id, end(from), end(to));
     group.hasRegions = this.layout.nodes === 0;
+    group.countsCalls = id === systemTenant && this.layout.countsCalls === true;
     group.decodesMessages = false;
     group.hasRoom = this.layout.hasRoom;
     group.overrides = (instance) => this.controlPlaneOf(group, instance);
@@ -359,7 +362,9 @@ export class Sites extends Deployment {
     hint?: string,
   ): Promise<Response> {
     this.routes.get(meter)?.add(parseMemberName(name)?.tenant ?? '', url);
-    return this.overConnection(super.callMember(meter, from, name, url, init, hint), init);
+    const send = () =>
+      this.overConnection(super.callMember(meter, from, name, url, init, hint), init);
+    return meter.connections?.run(send, init?.signal) ?? send();
   }
 
   /** Runs the member's calls to the control plane in its isolate. */
