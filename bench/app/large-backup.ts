@@ -8,6 +8,7 @@ import {
   readBatches,
   readHeader,
 } from '../../src/control/backups/registry-file.ts';
+import type { BackupEntry } from '../../src/control/rows/backup-entry.ts';
 import type { UsageHistory } from '../../src/control/rows/used.ts';
 import type { Bucket } from '../../test/sim/disaster.ts';
 
@@ -24,8 +25,9 @@ export async function inflateBackup(
   const files = new R2Files(bucket.binding());
   const [backup] = (await listRegistryBackups(files)) as [Backup];
   const header = await readHeader(files, backup);
-  const batches = await Array.fromAsync(readBatches(files, backup, 'tenants'));
-  const model = batches.flatMap(({ entries = [] }) => entries).find(({ id }) => id === nameOf(0));
+  let model: BackupEntry | undefined;
+  for await (const { entries } of readBatches(files, backup, 'tenants'))
+    model ??= entries?.find(({ id }) => id === nameOf(0));
   const file = model?.newest ?? '';
   const entryOf = (name: string) => {
     bucket.objects.set(file.replace(nameOf(0), name), bucket.objects.get(file) as Uint8Array);

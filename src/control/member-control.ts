@@ -35,7 +35,7 @@ import { reportUsage } from './usage/reports.ts';
 interface MemberHost {
   /** Called at each use, because an application's subclass may change its variables. */
   env(): ControlEnv;
-  readonly name: MemberName | null;
+  readonly name: Pick<MemberName, 'tenant' | 'place'> | null;
   region(): string | null;
 }
 

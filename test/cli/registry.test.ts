@@ -75,3 +75,16 @@ test('a list that leaves out an invalid record names it, and exits with 4', asyn
     err: expect.stringContaining('tenants/broken is invalid'),
   });
 });
+
+test.for([[], ['--csv']])(
+  '`tenants usage %s` warns of a shortened history, and succeeds',
+  async (flags) => {
+    fleet = new ManualFleet({ MEMBERS: '1', KEEP_USAGE_DAYS: '7' }, { isRealTime: true });
+    const from = new Date(Date.now() - 30 * 86_400_000).toISOString().slice(0, 10);
+    expect(await quorate('tenants', 'usage', '--from', from, ...flags)).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('KEEP_USAGE_DAYS'),
+    });
+    expect((await quorate('tenants', 'usage', ...flags)).err).not.toContain('KEEP_USAGE_DAYS');
+  },
+);

@@ -4,7 +4,7 @@ import { sleep, steadyMs } from '../../src/api/clock.ts';
 import { limited, type Target } from '../../src/api/subrequests.ts';
 import { R2Files } from '../../src/backup/r2.ts';
 import { JobConnections } from '../../src/control/jobs/connections.ts';
-import { type Cursor, continuePass } from '../../src/control/jobs/pass.ts';
+import { type Cursor, continuePass, type PassProgress } from '../../src/control/jobs/pass.ts';
 import type { Seat } from '../../src/control/jobs/width.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { Bucket } from '../sim/disaster.ts';
@@ -94,7 +94,7 @@ describe('a pass over 300 tenants', () => {
     for (let cursor: Cursor<number> | null = { after: '', paused: [] }; cursor; ) {
       let widest = 0;
       const env = { subrequests: connections } as never;
-      const step = continuePass<number>(
+      const step: Promise<PassProgress<number>> = continuePass<number>(
         { env, deadline: startDeadline(25_000, steadyMs()) },
         cursor,
         {
@@ -109,7 +109,7 @@ describe('a pass over 300 tenants', () => {
           },
         },
       );
-      const progress: Awaited<typeof step> = await world.settle(step);
+      const progress = await world.settle(step);
       widths.push(widest);
       cursor = progress.isFinished ? null : progress;
     }

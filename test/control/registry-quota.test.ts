@@ -198,3 +198,28 @@ test('jobs that cannot run show in attention and metrics, and alert hourly witho
   await site.world.pass(5 * minute);
   expect(alerted()).toEqual([['unfinished'], ['unfinished'], []]);
 });
+
+test('a full registry accepts usage that has become shorter', async () => {
+  const site = new SmallRegistry();
+  await site.must('PUT', '/admin/tenants/acme', {});
+  for (const id of 'abc') await site.writeUsage(id, 400_000);
+  await site.fillTo(1.5);
+  await expect(site.writeUsage('a', 400_001)).rejects.toMatchObject({
+    refused: { error: 'NoSpace' },
+  });
+  await expect(site.writeUsage('a', 40_000)).resolves.toBeGreaterThan(0n);
+});
+
+test('the status of the backups warns from half of what a recovery can read', async () => {
+  const site = new SmallRegistry();
+  await site.backUp();
+  const warningsAt = async (bytes: number, tenants: number) => {
+    const last = { place: '', name: 'file', atMs: 0, bytes, tenants };
+    const put = [['last-backup/_registry', JSON.stringify(last)]] as const;
+    await site.world.settle(commit(site.context, { unchanged: [], put, drop: [] }));
+    return (await site.must('GET', '/admin/backups/status')).warnings;
+  };
+  expect(await warningsAt(749e6, 149_999)).toEqual([]);
+  expect(await warningsAt(750e6, 1)).toEqual([expect.stringContaining('KEEP_USAGE_DAYS')]);
+  expect(await warningsAt(1, 150_000)).toEqual([expect.stringContaining('another deployment')]);
+});

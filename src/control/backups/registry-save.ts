@@ -53,6 +53,8 @@ export interface LastRegistryBackup extends Pick<RegistrySummary, 'records' | 'e
   readonly name: string;
   readonly atMs: number;
   readonly bytes: number;
+  /** The number in all files. Versions up to 0.8.1 do not record it. */
+  readonly tenants?: number | undefined;
   readonly hasSecrets: boolean;
 }
 
@@ -71,6 +73,7 @@ export async function lastRegistryBackup(
 /** A file that takes several steps. */
 interface OpenFile extends ExportSpec, Pick<RegistrySummary, 'records' | 'everything'> {
   readonly hasSecrets: boolean;
+  readonly tenants?: number;
   readonly cursor: string | null;
   readonly saved: SavedParts;
 }
@@ -155,6 +158,7 @@ class RegistrySaver {
       name,
       atMs,
       bytes: saved.bytes,
+      tenants: file.tenants,
       records,
       everything,
       hasSecrets,
@@ -192,6 +196,7 @@ class RegistrySaver {
       atMs: dateMs(),
       revision,
       hasDefault,
+      tenants,
       records,
       everything,
       hasSecrets: secrets !== undefined,

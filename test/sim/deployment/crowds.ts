@@ -39,8 +39,9 @@ export async function recoverCrowd(run: Run): Promise<void> {
   await fleet.sleep(hour);
   fleet.blocks.delete(block);
   for (const name of crowd) {
-    const { json, text } = await run.insist('GET', `/t/${name}/v1/kv/k`);
-    if (json !== name) throw new Violation(`a recovery has dropped a tenant: ${text}`);
+    const { text } = await run.insist('GET', `/t/${name}/v1/kv/k`);
+    if (!text.includes(`200 "${name}"`))
+      throw new Violation(`a recovery has dropped a tenant: ${text}`);
   }
 
   // A tenant is in progress from the writing of its backup until the listing that confirms it.

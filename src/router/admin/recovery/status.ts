@@ -1,11 +1,16 @@
 /** GET /admin/backups/status: whether the deployment as a whole could be restored from its backups. */
 
 import { configOf } from '../../../api/config.ts';
+import { jurisdictionNames } from '../../../api/jurisdiction.ts';
 import type { Admin } from '../../../api/responses/admin.ts';
 import { spelled } from '../../../api/variable-names.ts';
 import { StorageError } from '../../../backup/files.ts';
 import { checkForLostData, readDeployment } from '../../../control/backups/deployment.ts';
-import { lastRegistryBackup, registryRef } from '../../../control/backups/registry-save.ts';
+import {
+  type LastRegistryBackup,
+  lastRegistryBackup,
+  registryRef,
+} from '../../../control/backups/registry-save.ts';
 import { nextRoundMs } from '../../../control/backups/round.ts';
 import { readBackupStatus } from '../../../control/backups/status.ts';
 import {
@@ -33,6 +38,24 @@ async function describeSchedule(call: Call) {
   };
 }
 
+/** What a recovery can read within Cloudflare's default CPU time and its memory (docs/reference/limits.md). */
+const recoverable = { bytes: 1.5e9, tenants: 300_000 };
+
+async function sizeWarnings(call: Call, general: LastRegistryBackup): Promise<string[]> {
+  const own = jurisdictionNames.filter((name) => configuredDestination(call.env, name) !== 'none');
+  const others = await Promise.all(
+    own.map((name) => lastRegistryBackup(call, name).catch(ignoreInvalidRow)),
+  );
+  const bytes = others.reduce((sum, file) => sum + (file?.bytes ?? 0), general.bytes);
+  const { tenants = 0 } = general;
+  return [
+    bytes >= recoverable.bytes / 2 &&
+      `The registry's backup has ${Math.round(bytes / 1e6)} MB, and a recovery on Cloudflare can verify about ${recoverable.bytes / 1e6} MB. Export the usage and lower ${spelled('KEEP_USAGE_DAYS')}, or raise limits.cpu_ms in the Wrangler configuration.`,
+    tenants >= recoverable.tenants / 2 &&
+      `The registry's backup has ${tenants} tenants, and a recovery on Cloudflare has memory for about ${recoverable.tenants}. Create new tenants in another deployment.`,
+  ].filter((warning) => warning !== false);
+}
+
 export async function serveBackupStatus(call: Call): Promise<Response> {
   const { env } = call;
   const warnings: string[] = [];
@@ -58,6 +81,7 @@ export async function serveBackupStatus(call: Call): Promise<Response> {
     );
   if (scheduled && isRunning(await readRestore(call)))
     warnings.push('Scheduled backups are paused until the restore has finished.');
+  if (last && !configOf(env).isSelfHosted) warnings.push(...(await sizeWarnings(call, last)));
   const status: Admin['backupStatus'] = {
     scheduled,
     schedule: await describeSchedule(call),
