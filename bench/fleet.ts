@@ -45,9 +45,9 @@ async function measure(count: number, calls: Counting, release?: string): Promis
 console.log(
   '| Version | Calls to objects | Stores | Backups a second | Recoveries a second | On another continent |\n|---|---|---|---|---|---|',
 );
-for (const count of counts.length > 0 ? counts : [500, 2_000])
+for (const count of counts.length > 0 ? counts : [200, 2_000])
   await measure(count, counting, values.release);
 if (process.argv.length === 2) {
-  await measure(150, 'per-object');
-  for (const release of [undefined, '0.8.1']) await measure(150, 'per-request', release);
+  await measure(60, 'per-object');
+  for (const release of [undefined, '0.8.1']) await measure(60, 'per-request', release);
 }

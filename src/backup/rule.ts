@@ -12,6 +12,9 @@ interface Dated {
 /** Such a backup was taken while a clock was fast. The minute allows for ordinary skew. */
 export const isFromFuture = ({ atMs }: Dated, nowMs: number) => atMs > nowMs + 60_000;
 
+export const futureWarning = (name: string) =>
+  `the backup ${name} is dated in the future, so a restore may prefer it to newer data. If the clock is right, move it out of the destination`;
+
 /** Each function gives the same result for all times in one period. */
 const periods = {
   hourly: (atMs: number) => Math.floor(atMs / 3_600_000),

@@ -73,3 +73,15 @@ test.for([
     expect(site.bucket.names('acme/').at(-1)).toContain(`.r${revision}.`);
   },
 );
+
+test('a recovery warns of backups that are dated in the future', async () => {
+  const lost = await deployed(['acme']);
+  await lost.world.pass(9 * hour);
+  await lost.backUp();
+  lost.world.now -= 8 * hour;
+  const warning = expect.stringContaining('is dated in the future');
+  expect(await after(lost).restore()).toMatchObject({
+    warnings: [warning],
+    items: [{ detail: warning }],
+  });
+});

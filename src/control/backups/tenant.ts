@@ -10,7 +10,7 @@ import { writeMarker } from '../../backup/markers.ts';
 import { discardParts } from '../../backup/parts.ts';
 import { expiredChains, prune } from '../../backup/prune.ts';
 import { R2Files } from '../../backup/r2.ts';
-import { isFromFuture } from '../../backup/rule.ts';
+import { futureWarning, isFromFuture } from '../../backup/rule.ts';
 import { assertListed, backupsIn, folderOf, isRestorable } from '../../backup/saved.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { callMs, hasTime, withOwnDeadline } from '../jobs/budget.ts';
@@ -119,10 +119,7 @@ async function begin(
   // Pruning first makes room in a destination that is full.
   const listing = await directory.listAndPrune(needsBase ? null : pages);
   const [newest] = backupsIn(listing);
-  if (newest && isFromFuture(newest, dateMs()))
-    console.warn(
-      `the backup ${newest.name} is dated in the future, so a restore may prefer it to newer data. If the clock is right, move it out of the destination`,
-    );
+  if (newest && isFromFuture(newest, dateMs())) console.warn(futureWarning(newest.name));
   const last =
     backupStatus?.last && isIntact(listing, tenant, backupStatus.last)
       ? backupStatus.last

@@ -1,6 +1,8 @@
 /** Chooses the backup that a tenant is restored from, and explains any fallback. Nothing here writes. */
+import { dateMs } from '../../api/clock.ts';
 import { jurisdictionOf } from '../../api/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
+import { futureWarning, isFromFuture } from '../../backup/rule.ts';
 import { type Backup, backupsIn, brokenChain, chainOf, folderOf } from '../../backup/saved.ts';
 import { isSelected } from '../backups/registry-file.ts';
 import { destinationsToRead, listWithin } from '../backups/storage.ts';
@@ -80,6 +82,7 @@ export class TenantBackups {
     const fault = this.faultAfter(parseBackupName(name), rejected);
     return joinNotes(
       fault !== undefined && lossNote(`an older backup was used, because ${fault}`),
+      isFromFuture(parseBackupName(name), dateMs()) && infoNote(futureWarning(name)),
       this.entry.isUnlisted &&
         lossNote(
           `the registry's backup does not list it, so it has default settings${isDeletedEntry(this.entry) ? '' : ', and is active even if it had been deleted or suspended'}`,

@@ -7,6 +7,7 @@ import type { Candidate } from '../../api/responses/admin.ts';
 import { spelled } from '../../api/variable-names.ts';
 import { suffixOf } from '../../backup/destination.ts';
 import { type Files, StorageError } from '../../backup/files.ts';
+import { futureWarning, isFromFuture } from '../../backup/rule.ts';
 import type { Backup } from '../../backup/saved.ts';
 import {
   deploymentsIn,
@@ -130,7 +131,10 @@ export async function chooseSource(
     sharedFromMs,
     hasTokens,
     isIncomplete: losses.length > 0,
-    warnings: header.secrets === undefined ? [...losses, noSecret] : losses,
+    warnings: losses.concat(
+      header.secrets === undefined ? noSecret : [],
+      isFromFuture(backup, dateMs()) ? futureWarning(backup.name) : [],
+    ),
   };
 }
 

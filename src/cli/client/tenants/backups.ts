@@ -1,6 +1,9 @@
 /** The commands of `quorate tenants` for backups and restores. */
+
 import type { Command } from 'commander';
+import { dateMs } from '../../../api/clock.ts';
 import type { Rule } from '../../../api/settings.ts';
+import { futureWarning, isFromFuture } from '../../../backup/rule.ts';
 import { ownerOf } from '../../../backup/saved.ts';
 import { backUp, keepRule } from '../backup.ts';
 import { warn } from '../flags.ts';
@@ -77,6 +80,9 @@ export function defineBackups(tenants: Command): void {
       ];
       print(connection.isJson, { items }, table(items, fields));
       if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
+      for (const { backup, taken_at } of items)
+        if (isFromFuture({ atMs: Date.parse(String(taken_at)) }, dateMs()))
+          warn(futureWarning(String(backup)));
       await warnOfBackups(connection);
       return check ? reportChecked(items) : 0;
     },
