@@ -21,6 +21,9 @@ export interface Target {
   readonly slot?: number;
   /** The caller would rather count a slow object as unreachable than wait for it. */
   readonly isBrief?: true;
+  readonly isBucket?: true;
+  /** The call is not repeated, so it goes first and may wait longer. */
+  readonly isUrgent?: boolean;
 }
 
 export interface Subrequests {
@@ -43,7 +46,7 @@ export function limited<T extends object>(
   env: SubrequestEnv,
   kind: SubrequestKind,
   target: T,
-  service: string = kind,
+  service: Target = { name: 'the webhook' },
 ): T {
   const { subrequests } = env;
   if (subrequests === undefined) return target;
@@ -52,7 +55,7 @@ export function limited<T extends object>(
       const method: unknown = Reflect.get(target, name);
       if (typeof method !== 'function') return method;
       return (...values: unknown[]) =>
-        subrequests.run(kind, () => method.apply(target, values), { name: `service ${service}` });
+        subrequests.run(kind, () => method.apply(target, values), service);
     },
   });
 }

@@ -16,6 +16,7 @@ import { captureLog } from './recovery.ts';
 captureLog();
 const times = <T>(length: number, create: (index: number) => T) =>
   Array.from({ length }, (_, index) => create(index));
+const slowBucket: Target = { name: 'bucket', isBucket: true };
 const registry = { name: '_system', slot: 1 };
 
 async function member(countsObjects: boolean) {
@@ -48,7 +49,8 @@ describe.each([true, false])('if calls to objects count: %s', (countsObjects) =>
   });
 
   test.each([
-    ['a bucket', () => ({ name: 'bucket' })],
+    ['a bucket', () => slowBucket],
+    ['every bucket', (at: number) => ({ ...slowBucket, name: `bucket ${at % 2}` })],
     ['a region', (at: number) => ({ name: `t${at}`, slot: 1 })],
   ])('%s that hangs does not stop other calls, also after a retreat', async (_, targetOf) => {
     const { connections, call, timed, world } = await member(countsObjects);
@@ -63,11 +65,21 @@ describe.each([true, false])('if calls to objects count: %s', (countsObjects) =>
     }
   });
 
+  test("a purge's marker overtakes a slow bucket's queue, and passes stop adding to it", async () => {
+    const { connections, call, timed } = await member(countsObjects);
+    void Promise.allSettled(times(50, () => call(slowBucket, 11_000)));
+    expect(await timed(() => call({ ...slowBucket, isUrgent: true }, 10))).toBe(11_010);
+    await timed(() => call(slowBucket, 11_000));
+    expect(connections.tasksMax).toBe(countsObjects ? 3 : 5);
+  });
+
   test('a write that has queued for ten seconds stays unsent', async () => {
     const { connections, world } = await member(countsObjects);
     const bucket = new Bucket();
     const binding = bucket.binding(() => sleep(11_000));
-    const files = new R2Files(limited({ subrequests: connections }, 'internal', binding));
+    const files = new R2Files(
+      limited({ subrequests: connections }, 'internal', binding, slowBucket),
+    );
     void Promise.allSettled(times(6, (at) => files.write(String(at), new Uint8Array(1))));
     await world.pass(120_000);
     expect(bucket.names('')).toEqual(times(countsObjects ? 3 : 5, String));

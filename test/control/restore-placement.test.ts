@@ -65,5 +65,10 @@ test('a restore in place and an emptying keep the place, unless a read chose it'
   await site.must('GET', '/t/unused/v1/kv?prefix=a', undefined, 'apac');
   await site.must('POST', '/admin/tenants/unused/restore', { backup });
   expect(await placeOf(site, 'unused')).toBe('weur eeur enam');
-  site.close();
+
+  await site.backUp();
+  const next = site.lose();
+  await next.recover();
+  expect(await placeOf(next, 'acme')).toBe(asia);
+  next.close();
 });

@@ -81,7 +81,7 @@ export async function markPurged(context: ControlContext, tenant: Tenant): Promi
   const atMs = dateMs();
   try {
     await withTimeout(markerMs, async () => {
-      const files = destination.open();
+      const files = destination.open({ isUrgent: true });
       // Without a backup of this registry, a restore would attribute the marker to the earlier deployment.
       if (deployment && (await hasRegistryBackup(context, deployment.id))) groups.add(undefined);
       if (groups.size === 0) return;
@@ -113,6 +113,7 @@ function deletedGroups({ deleted_at = '' }: Tenant, restored: TenantRestore | nu
 
 async function hasRegistryBackup({ env }: ControlContext, deployment: string): Promise<boolean> {
   const general = configuredDestination(env, null);
-  const backups = general === 'none' ? [] : await listRegistryBackups(general.open());
+  const backups =
+    general === 'none' ? [] : await listRegistryBackups(general.open({ isUrgent: true }));
   return backups.some(({ group }) => group === deployment);
 }

@@ -4,7 +4,7 @@ import { configOf } from '../../api/config.ts';
 import { type Jurisdiction, jurisdictionNames, jurisdictionOf } from '../../api/jurisdiction.ts';
 import type { TenantId } from '../../api/member.ts';
 import { parseRule, type Rule } from '../../api/settings.ts';
-import { limited } from '../../api/subrequests.ts';
+import { limited, type Target } from '../../api/subrequests.ts';
 import { spelled } from '../../api/variable-names.ts';
 import {
   kindOf,
@@ -32,7 +32,7 @@ export interface Destination {
   /** The name to use in messages, such as `BACKUP_TO=/var/backups`. */
   readonly label: string;
   /** Throws StorageError if the destination's settings are invalid. */
-  open(): Files;
+  open(options?: Pick<Target, 'isUrgent'>): Files;
 }
 
 export function scheduleOf(env: ControlEnv): Schedule | 'off' {
@@ -91,12 +91,13 @@ export function configuredDestination(
   const directory = jurisdiction === null ? env.BACKUP_DIRECTORY : undefined;
   if (!address && !bucket && !directory) return 'none';
   const variables = s3VariablesFor(jurisdiction, destinations);
-  const open = (): Files => {
+  const open: Destination['open'] = (options) => {
+    const target: Target = { name: `BACKUPS${suffix}`, isBucket: true, ...options };
     const network = env.BACKUP_NETWORK ?? globalThis;
     if (kindOf(address) === 's3')
-      return new S3Files(address, variables, limited(env, 'external', network, address));
+      return new S3Files(address, variables, limited(env, 'external', network, target));
     if (directory) return new DiskFiles(directory);
-    if (bucket) return new R2Files(limited(env, 'internal', bucket, `BACKUPS${suffix}`));
+    if (bucket) return new R2Files(limited(env, 'internal', bucket, target));
     throw new Error(`a Worker cannot write to the directory ${address}; use s3://bucket/prefix`);
   };
   return {
@@ -106,9 +107,9 @@ export function configuredDestination(
       : directory
         ? 'BACKUP_TO'
         : `the bucket ${spelled(`BACKUPS${suffix}`)}`,
-    open() {
+    open(options) {
       try {
-        return open();
+        return open(options);
       } catch (error) {
         throw new StorageError(`${spelled(`BACKUP_TO${suffix}`)}: ${reasonOf(error)}`);
       }

@@ -15,6 +15,7 @@ import { ConnectionProbe } from './probe.ts';
 const connections = { narrow: 4, wide: 6 };
 /** The caller has given up by then, and a late write could undo an erasure. */
 const waitMsMax = 10_000;
+const urgentWaitMsMax = 60_000;
 const slowMs = 2_000;
 /** A region may hang for many tenants at once, so all slow objects share this many connections. */
 const slowCallsMax = 2;
@@ -36,6 +37,7 @@ interface Call extends Target {
 const ageOf = ({ sinceMs }: Call) => steadyMs() - sinceMs;
 const objectOf = ({ name, slot }: Call) => `${name}/${slot}`;
 const isToRegistry = ({ name }: Call) => name === systemTenant;
+const patienceOf = ({ isUrgent }: Call) => (isUrgent ? urgentWaitMsMax : waitMsMax);
 const notSent = () => new NotSent("the registry's jobs had no free connection");
 
 export class JobConnections implements Subrequests {
@@ -45,6 +47,8 @@ export class JobConnections implements Subrequests {
   private readonly open = new Set<Call>();
   private readonly waiting = new Set<Call>();
   private readonly slowObjects = new RecentMap<string, boolean>(1_000);
+  private readonly buckets = new Set<string>();
+  private lastBucketCallMs = 0;
   private hasPassedProbe = false;
   private narrow = { untilMs: -Infinity, forMs: 0 };
   private timer: ReturnType<typeof setTimeout> | undefined;
@@ -61,6 +65,20 @@ export class JobConnections implements Subrequests {
     return this.hasPassedProbe && steadyMs() >= this.narrow.untilMs;
   }
 
+  /** With a slow bucket, further tasks would only use up their timeouts in its queue. */
+  get tasksMax(): number {
+    return this.lastBucketCallMs < 2 * slowMs ? Infinity : this.callsPerBucket;
+  }
+
+  /** All buckets may hang together, so they leave a connection for the other targets. */
+  private get bucketCalls(): number {
+    return connections[this.hasPassedProbe ? 'wide' : 'narrow'] - 1;
+  }
+
+  private get callsPerBucket(): number {
+    return this.bucketCalls - Number(this.buckets.size > 1);
+  }
+
   /** Returns to the narrow budget for a while, and for longer if the last return did not help. */
   retreat(): void {
     if (!this.isWide) return;
@@ -73,12 +91,13 @@ export class JobConnections implements Subrequests {
     if (!target) return this.invocation.run(kind, send);
     const queuedMs = steadyMs();
     const call: Call = { ...target, sinceMs: queuedMs, turn: Promise.withResolvers() };
+    if (call.isBucket) this.buckets.add(call.name);
     this.waiting.add(call);
     this.admit();
     await call.turn.promise;
     try {
       return await this.invocation.run(kind, (depth) => {
-        if (steadyMs() - queuedMs >= waitMsMax) throw notSent();
+        if (steadyMs() - queuedMs >= patienceOf(call)) throw notSent();
         call.sinceMs = steadyMs();
         return send(depth, call.controller?.signal);
       });
@@ -90,6 +109,7 @@ export class JobConnections implements Subrequests {
       const isCrowded = this.open.size > connections.wide;
       if (isCrowded && isToRegistry(call) && ageOf(call) > registryMsMax) this.retreat();
       if (call.controller) this.slowObjects.set(objectOf(call), ageOf(call) >= slowMs);
+      if (call.isBucket) this.lastBucketCallMs = ageOf(call);
       this.open.delete(call);
       this.admit();
     }
@@ -99,8 +119,9 @@ export class JobConnections implements Subrequests {
   private admit(): void {
     const queue = [...this.waiting];
     const counted = [...this.open].filter((call) => this.counts(call));
-    for (const call of new Set([...queue.filter(isToRegistry), ...queue])) {
-      const limitMs = call.isBrief && this.isToSlowObject(call) ? slowMs : waitMsMax;
+    const first = queue.filter((call) => call.isUrgent || isToRegistry(call));
+    for (const call of new Set([...first, ...queue])) {
+      const limitMs = call.isBrief && this.isToSlowObject(call) ? slowMs : patienceOf(call);
       if (ageOf(call) >= limitMs) call.turn.reject(notSent());
       else if (!this.fits(call, counted)) continue;
       else {
@@ -127,6 +148,9 @@ export class JobConnections implements Subrequests {
   private fits(call: Call, counted: readonly Call[]): boolean {
     const count = (matches: (other: Call) => unknown) => counted.filter(matches).length;
     const ownCalls = count(({ name }) => name === call.name);
+    const isFull = () =>
+      ownCalls >= this.callsPerBucket || count(({ isBucket }) => isBucket) >= this.bucketCalls;
+    if (call.isBucket && isFull()) return false;
     const fitsWide =
       !!call.slot ||
       (count(({ slot }) => !slot) < connections.wide && ownCalls < connections.wide - 1);

@@ -33,7 +33,7 @@ export class Width {
   private readonly context: ControlContext;
   private readonly concurrency: number;
   private readonly quickMs: number;
-  /** Null if this step keeps to `concurrency`. */
+  /** Null on a self-hosted node. */
   private readonly connections: JobConnections | null;
   private readonly running = new Set<Running>();
   private ended = Promise.withResolvers<void>();
@@ -48,8 +48,9 @@ export class Width {
     const { subrequests } = context.env;
     this.context = context;
     this.concurrency = concurrency;
-    this.quickMs = quickMs;
-    this.connections = width > 0 && subrequests instanceof JobConnections ? subrequests : null;
+    // No task counts as quick in a step that has to keep to `concurrency`.
+    this.quickMs = width > 0 ? quickMs : 0;
+    this.connections = subrequests instanceof JobConnections ? subrequests : null;
     this.width = Math.max(concurrency, width);
   }
 
@@ -65,8 +66,8 @@ export class Width {
         this.exceptions === 0 &&
         this.fits('expectedBytes', taskBytes) &&
         [...this.running].every(({ isRepeatable }) => isRepeatable);
-      if (this.running.size < (mayWiden ? this.width : this.concurrency - this.exceptions))
-        return true;
+      const limit = mayWiden ? this.width : this.concurrency - this.exceptions;
+      if (this.running.size < Math.min(limit, this.connections?.tasksMax ?? limit)) return true;
     }
     return false;
   }

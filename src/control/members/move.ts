@@ -141,8 +141,17 @@ function finish(
   const members = [...slots].map((slot) => ({ slot, region: regionOf(slot) }));
   const due = settled.tenant.local_reads ? firstDue(settled.tenant) : null;
   const moved = { ...settled, placement: { ...placement, members }, due };
+  // A successor reports only when it is next written to, but a recovery needs its place.
+  const known = members.filter(({ region }) => region).map(({ slot, region }) => [slot, region]);
+  const regions =
+    leader.hasRegions && moved.tenant.replaced ? Object.fromEntries(known) : undefined;
   // The leader reports its new members at about the same time.
   return retryOnConflict(async () =>
-    writeRecord(context, record, moved, await reportOfLeader(context, moved.tenant, leader)),
+    writeRecord(
+      context,
+      record,
+      moved,
+      await reportOfLeader(context, moved.tenant, leader, regions),
+    ),
   );
 }

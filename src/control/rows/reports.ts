@@ -34,6 +34,7 @@ export async function reportOfLeader(
   context: ControlContext,
   { id, name }: Tenant,
   { voters, learners, revision, commitIndex, databaseBytes }: MemberStatus,
+  regions?: TenantUsage['regions'],
 ): Promise<Pick<RegistryChange, 'put' | 'unchanged'>> {
   const key = usageKey(name);
   const row = await readRow(context, key);
@@ -49,6 +50,7 @@ export async function reportOfLeader(
     revision,
     members,
     learners,
+    ...(regions && { regions: { ...regions, ...previous?.regions } }),
   };
   return { put: [[key, JSON.stringify(usage)]], unchanged: [[key, row?.modRevision ?? 0n]] };
 }
