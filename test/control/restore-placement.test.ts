@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { bundleFile } from '../../bench/app/bundle.ts';
 import { Stores } from '../../bench/app/stores.ts';
 import { configOf } from '../../src/api/config.ts';
+import { regionOfSlot } from '../../src/api/location-hints.ts';
 import type { Tenant } from '../../src/api/responses/tenant.ts';
 import { envAtReportedHome } from '../../src/control/tenants/home.ts';
 import { captureLog } from './recovery.ts';
@@ -71,4 +72,15 @@ test('a restore in place and an emptying keep the place, unless a read chose it'
   await next.recover();
   expect(await placeOf(next, 'acme')).toBe(asia);
   next.close();
+});
+
+test('a store whose region is down returns near the registry', async () => {
+  const lost = new Stores(bundle, 'uncounted', { MEMBERS: '1' });
+  await lost.populate(3);
+  await lost.backUp();
+  const site = lost.lose();
+  site.hangs = (name) => regionOfSlot(Number(name.split('/')[1])) === 'apac';
+  await site.recover();
+  expect(['c1', 'c2'].map((name) => site.regionOf(name, 1))).toEqual(['enam', 'weur']);
+  site.close();
 });

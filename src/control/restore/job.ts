@@ -28,6 +28,7 @@ import {
 } from '../registry.ts';
 import { parseRestore, type Restore, restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import { envAtReportedHome, unlessDown } from '../tenants/home.ts';
 import { batchesOf } from './batches.ts';
 import { importBatch, importPurgedNames, importSecrets } from './import.ts';
 import { namesPurgedLater, purgesSince } from './purges.ts';
@@ -121,6 +122,7 @@ async function importStep(context: ControlContext, from: Restore): Promise<JobOu
 /** One step of a pass over the waiting tenants. */
 async function passStep(context: ControlContext, restore: Restore): Promise<JobOutcome> {
   const paused = await Promise.all((restore.unfinished ?? []).map((key) => readRow(context, key)));
+  const ifUp = unlessDown(context.env);
   const pass = await continuePass<Row>(
     context,
     { ...restore, paused: paused.filter((row) => row !== null).filter(isWaiting) },
@@ -128,7 +130,7 @@ async function passStep(context: ControlContext, restore: Restore): Promise<JobO
       concurrency,
       quickMs,
       itemsAfter: (position) => itemsAfter(context, position, restore.unfinished),
-      run: (row, seat) => restoreTenant(seat, restore, row),
+      run: (row, seat) => restoreTenant(seat, restore, row, ifUp),
     },
   );
   const { after, width, isFinished } = pass;
@@ -152,8 +154,16 @@ async function passStep(context: ControlContext, restore: Restore): Promise<JobO
   return { status: 'done', writes: { put: [[restoreKey, JSON.stringify(done)]], drop: [] } };
 }
 
-async function restoreTenant(seat: Seat, restore: Restore, row: Row): Promise<TaskResult<Row>> {
-  const restorer = new TenantRestorer(seat, restore, row);
+async function restoreTenant(
+  seat: Seat,
+  restore: Restore,
+  row: Row,
+  ifUp: ReturnType<typeof unlessDown>,
+): Promise<TaskResult<Row>> {
+  const { id, state } = parseOrFailed(row);
+  const usage = 'entry' in state ? state.entry.usage : undefined;
+  const env = await ifUp(envAtReportedHome(seat.context.env, usage), id);
+  const restorer = new TenantRestorer({ ...seat.context, env }, seat, restore, row);
   const result: RestoreStepResult = await withTimeout(limitMs(seat.context), () => restorer.run())
     .catch((error) =>
       error instanceof TimeIsUp ? restorer.countFailure(error) : Promise.reject(error),

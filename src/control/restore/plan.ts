@@ -14,7 +14,7 @@ import {
   type TenantRestore,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
-import { envAtReportedHome } from '../tenants/home.ts';
+import { envAtReportedHome, unlessDown } from '../tenants/home.ts';
 import { TenantBackups } from './choice.ts';
 import {
   changedSinceNote,
@@ -64,10 +64,11 @@ export async function planRestore(
     left.external -= destinationsToRead(env, [jurisdictionOf(id)]).length;
     return !isLimited || at === 0 || left.external >= 0;
   });
+  const ifUp = unlessDown(context.env);
   const items = await Promise.all(
-    entries.map((entry) => {
-      const atHome = { ...context, env: envAtReportedHome(context.env, entry.usage) };
-      return planTenant(atHome, source, entry, options, wasPurged);
+    entries.map(async (entry) => {
+      const home = await ifUp(envAtReportedHome(context.env, entry.usage), entry.id);
+      return planTenant({ ...context, env: home }, source, entry, options, wasPurged);
     }),
   );
   return { source, total, items, next: page.cursorAfter(entries.length) };

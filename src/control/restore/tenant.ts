@@ -54,7 +54,6 @@ import {
 import { wantedVoters } from '../rows/wanted-voters.ts';
 import { countVoters } from '../tenants/create.ts';
 import { TenantError } from '../tenants/errors.ts';
-import { envAtReportedHome } from '../tenants/home.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
 import { TenantBackups, type UsableBackup } from './choice.ts';
@@ -124,15 +123,12 @@ export class TenantRestorer {
   private readonly progress: RestoreProgress;
   private readonly claim: TenantClaim;
 
-  constructor(seat: Seat, restore: Restore, stored: Row) {
-    const { context } = seat;
+  constructor(context: ControlContext, seat: Seat, restore: Restore, stored: Row) {
+    this.base = context;
     this.seat = seat;
     this.restore = restore;
     this.progress = new RestoreProgress(context, stored);
-    const { state } = this.progress.row;
-    const usage = 'entry' in state ? state.entry.usage : undefined;
-    this.base = { ...context, env: envAtReportedHome(context.env, usage) };
-    this.claim = new TenantClaim(this.base, this.progress);
+    this.claim = new TenantClaim(context, this.progress);
   }
 
   private get context(): ControlContext {
@@ -173,7 +169,7 @@ export class TenantRestorer {
     if (count >= failuresMax || isPermanent) {
       // After a timeout, `run` is still running. Another instance writes the result, so that `run`
       // gets a conflict.
-      const other = new TenantRestorer(this.seat, this.restore, this.progress.stored);
+      const other = new TenantRestorer(this.base, this.seat, this.restore, this.progress.stored);
       return other.fail(lossNote(reason)).then(() => 'done');
     }
     await this.progress.save({ failures: { count, error: reason } });

@@ -3,9 +3,12 @@
  * first request, so only its members and their reports know that place.
  */
 import { configOf, withConfig } from '../../api/config.ts';
-import { regionOfSlot } from '../../api/location-hints.ts';
+import { foundingSlots } from '../../api/limits.ts';
+import { regionOfSlot, slotsInRegion } from '../../api/location-hints.ts';
+import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { hintsOfSlot } from '../../api/spread.ts';
 import { type TenantUsage, votersOf } from '../../api/usage.ts';
-import { groupStatus, newestOf } from '../../group/status.ts';
+import { groupStatus, memberStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { slotRegions } from '../placement.ts';
 import { type ControlContext, implicitKey, readFirstOf } from '../registry.ts';
@@ -37,6 +40,31 @@ export function envAtReportedHome(env: ControlEnv, usage: TenantUsage | undefine
   return envWithVoters(env, votersOf(usage), (slot) => regionOfSlot(slot) ?? usage.regions?.[slot]);
 }
 
+/**
+ * A new group needs all of its founding slots, and an object never moves. So the returned function first tries a spare
+ * slot in each region of `home`, and returns `env` if one is down. It checks each region once.
+ */
+export function unlessDown(
+  env: ControlEnv,
+): (home: ControlEnv, id: TenantId) => Promise<ControlEnv> {
+  const checks = new Map<string, Promise<boolean>>();
+  const check = async (region: string) => {
+    const [slot = 0] = slotsInRegion(region);
+    for (let attempt = 0; attempt < 3; attempt += 1)
+      if (!('error' in (await memberStatus(env, defaultTenant, slot, {})))) return true;
+    console.error(`the region ${region} is unreachable, so its tenants are placed like new ones`);
+    return false;
+  };
+  return async (home, id) => {
+    if (home === env) return env;
+    const list = configOf(home).locationHints;
+    const regions = foundingSlots.flatMap((slot) => hintsOfSlot(list, id, slot).hint ?? []);
+    for (const region of regions) if (!checks.has(region)) checks.set(region, check(region));
+    const areUp = await Promise.all(regions.map((region) => checks.get(region)));
+    return areUp.every(Boolean) ? home : env;
+  };
+}
+
 /** The variables that create objects in the regions of a running tenant. Throws RegistryError. */
 export async function envAtHome(context: ControlContext, record: TenantRecord) {
   const { env } = context;
@@ -51,5 +79,6 @@ export async function envAtHome(context: ControlContext, record: TenantRecord) {
   if (record.modRevision === 0n && revision <= 1 && !authEnabled) return env;
   const regionOf = slotRegions(placementOf(record).foundingRegions, status);
   const reported = report?.id === id ? report.regions : undefined;
-  return envWithVoters(env, voters, (slot) => regionOf(slot) ?? reported?.[slot]);
+  const home = envWithVoters(env, voters, (slot) => regionOf(slot) ?? reported?.[slot]);
+  return unlessDown(env)(home, id);
 }
