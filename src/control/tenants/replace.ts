@@ -14,11 +14,22 @@ import { dateMs } from '../../api/clock.ts';
 import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { attentionReasons } from '../../api/responses/tenant.ts';
+import type { TenantUsage } from '../../api/usage.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { refused } from '../../group/result.ts';
+import { isUnsaved, readBackupStatus } from '../backups/status.ts';
 import { failureKey, Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
-import { type ControlContext, RegistryError, retryOnConflict, tenantKey } from '../registry.ts';
+import {
+  type ControlContext,
+  implicitKey,
+  RegistryError,
+  readFirstOf,
+  retryOnConflict,
+  tenantKey,
+} from '../registry.ts';
+import { alertsOf } from '../rows/alerts.ts';
 import { requireStillDeleted } from '../rows/outdated.ts';
 import {
   deletedKey,
@@ -30,6 +41,7 @@ import {
   usageKey,
 } from '../rows/record.ts';
 import { firstDue, readRecord, writeRecord } from '../rows/records.ts';
+import { lastReport } from '../rows/reports.ts';
 import { isHeld, unrestoredReason } from '../rows/tenant-restore.ts';
 import { countVoters } from './create.ts';
 import { replaceableRecord } from './current.ts';
@@ -205,6 +217,7 @@ export async function swap(
       [deletedKey(replaced.id), serializeRecord(predecessor)],
       [predecessor.due as string, name],
       [retiredKey(name), ''],
+      ...(await alertsOfSwap(context, record, successor)),
       ...(usage ? [[usageKey(name), JSON.stringify(usage)] as const] : []),
     ],
     drop: [
@@ -220,6 +233,24 @@ export async function swap(
     tryStep(context, { ...predecessor, modRevision: named.modRevision }, finishPredecessor),
   ]);
   return { tenant: opened.tenant, isFinished: opened.isFinished && closed.isFinished };
+}
+
+/** The old group's reasons for attention end with the swap, and no report of the successor would show that. */
+async function alertsOfSwap(
+  context: ControlContext,
+  { tenant }: TenantRecord,
+  successor: TenantRecord,
+) {
+  const { alertUrl, backupEvery } = configOf(context.env);
+  if (!alertUrl) return [];
+  const { name, id } = tenant;
+  const report = lastReport(await readFirstOf(context, [usageKey(name), implicitKey(name)]));
+  const alertedIn = (usage?: TenantUsage | null) =>
+    attentionReasons.filter((reason) => usage?.alerted?.includes(reason));
+  const before = alertedIn(report);
+  if (backupEvery && isUnsaved(await readBackupStatus(context, { name, id })))
+    before.push('unsaved');
+  return alertsOf(context.env, successor, before, alertedIn(successor.usage));
 }
 
 /** The successor's record once it has the name. */
