@@ -126,3 +126,19 @@ scenario(
     );
   },
 );
+
+withBackups('turning backups off ends `unsaved`', async (run, view) => {
+  const overview = async () => JSON.stringify(await run.ok('GET', '/t/acme/v1/overview'));
+  run.fleet.bucket.before = (operation) => {
+    if (operation === 'put') throw new Error('access denied');
+  };
+  await run.ok('POST', '/admin/backups');
+  await run.fleet.sleep(5 * minute);
+  await view.require('acme', 'unsaved');
+  expect(await overview()).toContain('unsaved');
+  await run.restartWith({ BACKUP_EVERY: '' });
+  await run.fleet.sleep(10 * minute);
+  expect(await view.listed('acme')).toEqual([]);
+  expect(await overview()).not.toContain('unsaved');
+  expect(view.alertsOf('_system')).toEqual([['unsaved'], []]);
+});

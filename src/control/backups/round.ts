@@ -54,7 +54,7 @@ import { isRunning, readRestore } from '../rows/restore.ts';
 import { missingFinalBackups } from './deleted.ts';
 import { checkForLostData, logLostData, readDeployment } from './deployment.ts';
 import type { FolderPages } from './folder-pages.ts';
-import { type RegistryProgress, saveRegistry } from './registry-save.ts';
+import { type RegistryProgress, registryRef, saveRegistry } from './registry-save.ts';
 import type { BackupProgress, TenantRef } from './save.ts';
 import { checkForStall, stallKey } from './stall.ts';
 import { type BackupStatus, backupStatusesOf, clearFailure, readBackupStatus } from './status.ts';
@@ -218,8 +218,10 @@ export const backupReconciler: Reconciler = {
   ownerKeys: () => [roundKey],
   async reconcile(context, job) {
     const schedule = scheduleOf(context.env);
-    if (schedule === 'off')
+    if (schedule === 'off') {
+      await clearFailure(context, registryRef);
       return { status: 'done', writes: { put: [], drop: [roundKey, stallKey] } };
+    }
     if (isRunning(await readRestore(context))) {
       const atMs = dateMs() + schedule.everyMs;
       return { status: 'continue', atMs, state: JSON.stringify(newRound(atMs)), writes: endOfPass };

@@ -85,7 +85,7 @@ async function readRecords({ env, tenant: id }: Call, name: string) {
     const last = note?.last;
     return {
       production: isRegistered && hasProductionLabel(record.labels),
-      isUnsaved: isUnsaved(note),
+      isUnsaved: scheduleOf(env) !== 'off' && isUnsaved(note),
       backups: {
         scheduled:
           (isRegistered || id === name) &&
