@@ -30,7 +30,8 @@ import { discoverLocalTenants } from './nodes/discovery.ts';
 import { checkFounding } from './restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './runner.ts';
 import { SurveyServer } from './survey/remote.ts';
-import { reportUsage } from './usage/reports.ts';
+import { LeaderChecks } from './usage/leader-check.ts';
+import { isOnlyCutOff, reportUsage } from './usage/reports.ts';
 
 interface MemberHost {
   /** Called at each use, because an application's subclass may change its variables. */
@@ -42,6 +43,7 @@ interface MemberHost {
 export class MemberControl {
   private readonly runningJobs: RunningJobs = new Map();
   private readonly surveys = new SurveyServer();
+  private readonly leaderChecks = new LeaderChecks();
   private connections: JobConnections | undefined;
   private readonly host: MemberHost;
   private readonly runner: typeof runDueJobs;
@@ -107,13 +109,19 @@ export class MemberControl {
   }
 
   async serve(request: Request): Promise<Response> {
+    if (request.url === memberPaths.leaderCheck)
+      return this.leaderChecks.serve(this.controlEnv(), request);
     if (request.url !== memberPaths.probe) return this.surveys.serve(this.controlEnv(), request);
     await this.connections?.probe.hold();
     return new Response(null, { status: 204 });
   }
 
-  reportUsage(report: MemberReport): Promise<boolean> {
-    return reportUsage(this.controlEnv(), report).then(() => true);
+  async reportUsage(report: MemberReport): Promise<boolean> {
+    const env = this.controlEnv();
+    // The member repeats a refused report, which then counts if the other members have failed too.
+    if ('atMs' in report && report.isLeaderless && (await isOnlyCutOff(env, report))) return false;
+    await reportUsage(env, report);
+    return true;
   }
 
   reportUnresponsiveVoter(tenant: TenantId, name: string, isDamaged: boolean): Promise<void> {

@@ -200,3 +200,57 @@ withAcme(
     expect(view.alertsOf('acme')).toEqual([]);
   },
 );
+
+for (const [role, slot] of [
+  ['leader', 1],
+  ['follower', 3],
+] as const)
+  withAcme(`a cut-off ${role} causes no-leader only once the others fail`, async (run, view) => {
+    const group = run.fleet.group('acme');
+    block(
+      run,
+      (id, from, to) => id === 'acme' && from.slot > 0 && [from.slot, to.slot].includes(slot),
+    );
+    for (const _ of [1, 2]) {
+      await write(run);
+      void runningMemberOf(group.instance(slot))?.findLeader(0, 0);
+      await run.fleet.sleep(minute);
+    }
+    expect(String(group.sql(slot).first('SELECT report FROM last_report'))).toContain(
+      'isLeaderless',
+    );
+    expect(view.alertsOf('acme')).toEqual([['silent-member']]);
+    block(run, (id, _, to) => id === 'acme' && to.slot !== slot);
+    await run.fleet.sleep(5 * minute);
+    await view.require('acme', 'no-leader');
+  });
+
+withAcme(
+  'a quorum returns in a new term, whose leader reports the missing member',
+  async (run, view) => {
+    const group = run.fleet.group('acme');
+    const { term } = group.status(1);
+    const down = [3, 2];
+    block(
+      run,
+      (id, from, to) => id === 'acme' && (down.includes(from.slot) || down.includes(to.slot)),
+    );
+    await write(run).then(() => run.fleet.sleep(minute));
+    await view.require('acme', 'no-leader');
+    down.pop();
+    await write(run).then(() => run.fleet.sleep(minute));
+    expect(group.status(1).term).toBeGreaterThan(term);
+    expect(view.alertsOf('acme').at(-1)).toEqual(['silent-member']);
+  },
+);
+
+withAcme('a restore in place sends the recovery', async (run, view) => {
+  await run.ok('POST', '/admin/backups');
+  await run.fleet.sleep(minute);
+  const [backup] = run.fleet.bucket.names('acme/');
+  await setAlarm(run, 'ACTIVATE', 'NOSPACE');
+  await run.fleet.sleep(minute);
+  await run.ok('POST', '/admin/tenants/acme/restore', { backup, replace: true });
+  await write(run).then(() => run.fleet.sleep(minute));
+  expect(view.alertsOf('acme')).toEqual([['full'], []]);
+});

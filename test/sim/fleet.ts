@@ -293,7 +293,8 @@ export class Fleet {
     const request = new Request(url, { ...init, signal: null });
     const serve = (instance: Instance) => {
       this.group(tenant).noteHint(instance, hint ?? null);
-      const control = url === memberPaths.probe && this.controls.get(instance);
+      const isForControl = url === memberPaths.probe || url === memberPaths.leaderCheck;
+      const control = isForControl && this.controls.get(instance);
       if (control) return control.serve(request);
       return instance.dispatcher.respond(memberPathOf(request), request);
     };

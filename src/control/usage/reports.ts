@@ -55,6 +55,7 @@ import { writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
 import { usedKey } from '../rows/used.ts';
 import { counterWrites, noWrites } from './daily.ts';
+import { registryFindsLeader } from './leader-check.ts';
 import { relistImplicit } from './relist.ts';
 import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
 
@@ -95,6 +96,16 @@ export async function reportUsage(env: ControlEnv, report: MemberReport): Promis
     if (isFull && usage && days.length > 0) await saveReport(context, usage, true);
     throw error;
   });
+}
+
+/** Whether this report of a missing leader would cause a false alert. Throws RegistryError. */
+export async function isOnlyCutOff(env: ControlEnv, usage: TenantUsage): Promise<boolean> {
+  const { id, name } = usage;
+  if (id === systemTenant) return false;
+  const context = { env, deadline: startDeadline(workMs, steadyMs()) };
+  const keys = [tenantKey(name), retiredKey(name), usageKey(name), implicitReportKey(name)];
+  const stored = await readStored(await readAhead(context, keys), usage);
+  return stored !== null && !stored.previous?.isLeaderless && registryFindsLeader(env, id);
 }
 
 async function hasJustReported(env: ControlEnv, { id, atMs }: TenantUsage, slot: number) {
