@@ -27,14 +27,14 @@ const first = program.split('\n').slice(2).join('\n');
 const guideExamples = ['client', 'transactions']
   .flatMap((name) => readFileSync(`docs/develop/${name}.md`, 'utf8').split(/^#+ /m))
   .flatMap((section) =>
-    [...section.matchAll(/^```js\n(?!import)(.*?)^```/gms)].map(
-      ([, code = '']) => [section.slice(0, section.indexOf('\n')), code] as const,
-    ),
+    [
+      ...section.matchAll(/^```js\n(?:import \* as v from 'valibot';\n)?(?!import)(.*?)^```/gms),
+    ].map(([, code = '']) => [section.slice(0, section.indexOf('\n')), code] as const),
   );
 
 test('the guide has examples of the ordinary calls', () => {
   expect(guideExamples.map(([title]) => title)).toEqual(
-    expect.arrayContaining(['Lists', 'Updates', 'Watches', 'Run work once']),
+    expect.arrayContaining(['Lists', 'Updates', 'Schemas', 'Watches', 'Run work once']),
   );
 });
 
