@@ -139,9 +139,9 @@ export class AlarmScheduler {
    */
   expectLongWork(): void {
     const now = this.platform.wallTime();
-    if (this.plan.repairAt === 0) this.change({ repairAt: now + repairFirstMs });
-    // The repair's alarm has fired, and the next one is set only when this member becomes idle.
-    else if (this.repairAt(now) === null) this.keepAliveAt ??= now + keepAliveMs;
+    if (this.repairAt(now) !== null) return;
+    const repairMs = Math.min(repairMaxMs, 2 * this.plan.repairMs);
+    this.change({ repairMs, repairAt: now + Math.max(repairFirstMs, repairMs) });
   }
 
   /** Whether the watchdog is waiting for a response. */
@@ -274,7 +274,7 @@ export class AlarmScheduler {
       if (this.plan.repairAt > 0 && this.plan.repairAt <= now) this.change({ repairAt: overdueAt });
     } else if (needsRepair && (this.plan.repairMs === 0 || this.repairAt(now) === null)) {
       const repairMs = Math.min(repairMaxMs, Math.max(repairFirstMs, 2 * this.plan.repairMs));
-      this.change({ repairMs, repairAt: now + repairMs });
+      this.change({ repairMs, repairAt: this.repairAt(now) ?? now + repairMs });
       this.repairTried = false;
     } else if (needsRepair) {
       // The work did not help. A read, for example, ends as soon as one follower has confirmed it.
