@@ -130,7 +130,7 @@ async function passStep(context: ControlContext, restore: Restore): Promise<JobO
       concurrency,
       quickMs,
       itemsAfter: (position) => itemsAfter(context, position, restore.unfinished),
-      run: (row, seat) => restoreTenant(seat, restore, row, ifUp),
+      run: (row, seat) => restoreTenant(context, seat, restore, row, ifUp),
     },
   );
   const { after, width, isFinished } = pass;
@@ -155,6 +155,7 @@ async function passStep(context: ControlContext, restore: Restore): Promise<JobO
 }
 
 async function restoreTenant(
+  context: ControlContext,
   seat: Seat,
   restore: Restore,
   row: Row,
@@ -164,7 +165,7 @@ async function restoreTenant(
   const usage = 'entry' in state ? state.entry.usage : undefined;
   const env = await ifUp(envAtReportedHome(seat.context.env, usage), id);
   const restorer = new TenantRestorer({ ...seat.context, env }, seat, restore, row);
-  const result: RestoreStepResult = await withTimeout(limitMs(seat.context), () => restorer.run())
+  const result: RestoreStepResult = await withTimeout(limitMs(context), () => restorer.run())
     .catch((error) =>
       error instanceof TimeIsUp ? restorer.countFailure(error) : Promise.reject(error),
     )
