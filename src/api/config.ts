@@ -170,6 +170,8 @@ function adopt(env: Env): Env {
   const server = env[ownBindingsName] === 'true' ? env : {};
   const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
+  if (usageDaysName in env && env[prefix + usageDaysName] === '')
+    warnOnce(`Quorate ignores ${usageDaysName} in a Worker, and reads ${prefix}${usageDaysName}`);
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
   return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
 }
@@ -187,6 +189,15 @@ function valueIn(env: Env, name: string): unknown {
 const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
 const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
 const allNames = [...prefixedNames, ...bareNames];
+
+/** This setting deletes data, and an application may have had the name first. So a Worker needs the prefix. */
+const usageDaysName = settings.keepUsageDays.name;
+
+function envFrom(given: [string, unknown][]): Env {
+  const env = Object.fromEntries(given);
+  if (env[ownBindingsName] !== 'true') env[prefix + usageDaysName] ??= '';
+  return env;
+}
 
 function namesToRead(env: Env): string[] {
   if (valueIn(env, ownBindingsName) === 'true') return Object.keys(env);
@@ -218,8 +229,8 @@ export function ownEnv<Own extends object>(env: Own = noEnv as Own): Own {
     name === given[at]?.[0] && value === given[at][1];
   const recent = recentEnvs();
   const known = recent.find((one) => one.given.length === given.length && one.given.every(isSame));
-  const own = known?.own ?? adopt(Object.fromEntries(given));
-  spelling().of = (name) => nameIn(Object.fromEntries(given), name);
+  const own = known?.own ?? adopt(envFrom(given));
+  spelling().of = (name) => nameIn(envFrom(given), name);
   if (!known) warnOfIgnoredNames(env as Env);
   if (!known && recent.unshift({ given, own }) > 8) recent.pop();
   return own as Own;

@@ -325,6 +325,7 @@ const othersFor = (name: string) => ({
     JWT_ISSUER: 'i',
     JWT_AUDIENCE: 'a',
   }),
+  ...(name === 'KEEP_USAGE_DAYS' && { QUORATE_OWN_BINDINGS: 'true' }),
   ALERT_URL: 'https://pager.test',
   OTEL_TRACES_EXPORTER: 'otlp',
 });
@@ -401,6 +402,14 @@ describe("in an application's env", () => {
     expect(console.warn).toHaveBeenCalledExactlyOnceWith(
       expect.stringContaining('rename it to QUORATE_LOCATION_HINTS'),
     );
+  });
+
+  it('KEEP_USAGE_DAYS deletes nothing without the prefix', () => {
+    expect(read({ KEEP_USAGE_DAYS: '30' })).toMatchObject({ keepUsageDays: 400, problems: [] });
+    expect(console.warn).toHaveBeenCalledExactlyOnceWith(
+      expect.stringContaining('QUORATE_KEEP_USAGE_DAYS'),
+    );
+    expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_KEEP_USAGE_DAYS: '7' }).keepUsageDays).toBe(7);
   });
 
   it('no internal name is read or passed on', () => {
