@@ -97,7 +97,7 @@ export class ManyTenants extends Cloud {
     const pages: Admin['restoreAll'][] = [];
     const isolate = this.newIsolate(from, quorate);
     while (pages.at(-1)?.next_cursor !== null) {
-      const body = { ...options, dry_run: true, cursor: pages.at(-1)?.next_cursor };
+      const body = { ...options, dry_run: true, cursor: pages.at(-1)?.next_cursor ?? '00' };
       pages.push(await this.world.settle(send(isolate, 'POST', '/admin/restore', body)));
       onPage();
     }

@@ -45,16 +45,17 @@ test.for([false, true])(
     const plan = (cursor?: string) =>
       site.must('POST', '/admin/restore', { dry_run: true, without_registry, cursor });
     const names: string[] = [];
-    for (let cursor: string | null | undefined; cursor !== null; ) {
+    for (let cursor: string | null = '00'; cursor !== null; ) {
       const calls: string[] = [];
       bucket.before = (operation) => void calls.push(operation);
       const page = await plan(cursor);
       expect(page).toMatchObject({ incomplete: false, counts: { total: 300 } });
-      if (cursor && page.next_cursor) expect(calls.length).toBeLessThan(37);
+      if (names.length > 0 && page.next_cursor) expect(calls.length).toBeLessThan(37);
       names.push(...page.items.map(({ name }: { name: string }) => name));
       cursor = page.next_cursor;
     }
     expect(names).toEqual(Array.from({ length: 300 }, (_, index) => nameOf(index)));
+    expect((await plan()).next_cursor).toBe('32');
     const numbered = await plan('64');
     expect([numbered.items[0].name, numbered.next_cursor]).toEqual([nameOf(64), '96']);
     await expect(plan('e30')).rejects.toThrow(/400 cursor: must be/);

@@ -1,6 +1,7 @@
 /** `quorate tenants restore --all`: starts the restore of a whole deployment, and follows it. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fastPlanCursor } from '../../api/limits.ts';
 import type { Admin } from '../../api/responses/admin.ts';
 import type { Connection } from './connection.ts';
 import { warn } from './flags.ts';
@@ -53,6 +54,7 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
     at,
     deployment,
     dry_run: dryRun,
+    cursor: dryRun ? fastPlanCursor : undefined,
     without_registry: withoutRegistry,
     replace,
     revive,

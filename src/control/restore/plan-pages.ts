@@ -1,10 +1,11 @@
 /**
- * Finds the tenants for one page of a dry run. In a small deployment, a cursor is the number of earlier tenants, and
- * every page reads everything. In a large one, it also names the files that the first page has verified and a place
- * in them, so that a later page reads only its own part.
+ * Finds the tenants for one page of a dry run. By default, a cursor is the number of earlier tenants, and every page
+ * reads everything. If a large dry run starts from `fastPlanCursor`, its cursors also name the files that the first
+ * page has verified and a place in them, so that a later page reads only its own part.
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
+import { fastPlanCursor } from '../../api/limits.ts';
 import { wholeNumber } from '../../api/tenant-settings.ts';
 import { StorageError } from '../../backup/files.ts';
 import { partOf } from '../../backup/saved.ts';
@@ -93,7 +94,7 @@ export class PlanPage {
       return new PlanPage('resumed', decodeCursor(cursor ?? ''));
     const start = { from: Number(cursor ?? 0), before: 0, total: 0 };
     const source = await chooseSource(context, options);
-    return new PlanPage(cursor ? 'numbered' : 'first', { ...start, source });
+    return new PlanPage(cursor === fastPlanCursor ? 'first' : 'numbered', { ...start, source });
   }
 
   get total(): number {
