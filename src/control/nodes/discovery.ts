@@ -3,13 +3,12 @@
  * list their tenants, but Cloudflare does not.
  */
 
-import { dateMs, steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../api/clock.ts';
 import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import {
   type ControlContext,
@@ -21,6 +20,7 @@ import {
 } from '../registry.ts';
 import { mayBeImplicit } from '../rows/implicit.ts';
 import { retiredKey } from '../rows/record.ts';
+import { reportOfImplicit } from '../usage/relist.ts';
 import { tenantsOf } from './tenants.ts';
 
 const workMs = 10_000;
@@ -52,13 +52,8 @@ export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
 export async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
   const keys = [implicitKey(id), tenantKey(id), retiredKey(id)];
   for (const key of keys) if ((await readRow(context, key)) !== null) return;
-  const atMs = dateMs();
-  const member = newestOf(await groupStatus(context.env, id));
-  // A deleted tenant has no record if the registry was lost.
-  if (member === undefined || member.isDeleted) return;
-  if (member.revision <= 1 && !member.authEnabled) return;
-  const { voters: members, databaseBytes: bytes, revision } = member;
-  const report = { id, name: id, atMs, members, bytes, revision };
+  const report = await reportOfImplicit(context.env, id);
+  if (report === null) return;
   await commit(context, {
     unchanged: keys.map((key) => [key, 0n]),
     put: [[implicitKey(id), JSON.stringify(report)]],

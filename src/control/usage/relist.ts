@@ -11,6 +11,15 @@ import { lastReport } from '../rows/reports.ts';
 import { restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
 
+/** Returns null if the group is empty or deleted. A deleted tenant has no record if the registry was lost. */
+export async function reportOfImplicit(env: ControlContext['env'], id: TenantId) {
+  const atMs = dateMs();
+  const member = newestOf(await groupStatus(env, id));
+  if (!member || member.isDeleted || (member.revision <= 1 && !member.authEnabled)) return null;
+  const { voters: members, databaseBytes: bytes, revision } = member;
+  return { id, name: id, atMs, members, bytes, revision };
+}
+
 /** Returns whether the name's first ID is an open implicit tenant with data. Throws RegistryError. */
 export async function relistImplicit(context: ControlContext, name: string): Promise<boolean> {
   if (name === defaultTenant) return false;
@@ -22,10 +31,9 @@ export async function relistImplicit(context: ControlContext, name: string): Pro
   // The data may be that of a predecessor, which is being restored as a deleted tenant.
   const state = progress && parseOrFailed(progress).state;
   if (state && 'transfer' in state && state.transfer) return false;
-  const member = newestOf(await groupStatus(context.env, name as TenantId));
-  if (!member || member.isDeleted || (member.revision <= 1 && !member.authEnabled)) return false;
-  const { voters: members, databaseBytes: bytes, revision } = member;
-  const usage = { id: name, name, members, bytes, ...lastReport(report), atMs: dateMs(), revision };
+  const found = await reportOfImplicit(context.env, name as TenantId);
+  if (found === null) return false;
+  const usage = { ...found, ...lastReport(report), atMs: found.atMs, revision: found.revision };
   await commit(context, {
     unchanged: absent.map((key) => [key, 0n]),
     put: [[implicitKey(name), JSON.stringify(usage)]],
