@@ -73,6 +73,13 @@ describe.each([true, false])('if calls to objects count: %s', (countsObjects) =>
     expect(connections.tasksMax).toBe(countsObjects ? 3 : 5);
   });
 
+  test('calls that never end do not block their bucket for good', async () => {
+    const { call, timed, world } = await member(countsObjects);
+    times(countsObjects ? 3 : 5, () => call(slowBucket, 1e9));
+    await world.pass(301_000);
+    expect(await timed(() => call(slowBucket, 10))).toBe(10);
+  });
+
   test('a write that has queued for ten seconds stays unsent', async () => {
     const { connections, world } = await member(countsObjects);
     const bucket = new Bucket();

@@ -21,6 +21,8 @@ const slowMs = 2_000;
 const slowCallsMax = 2;
 /** No caller waits longer for an object. */
 const abandonedMs = 30_000;
+/** A call to R2 cannot be aborted. It stops counting after this time, before a recovery gives up on its tenants. */
+const lostMs = 300_000;
 /** If the registry takes this long beside many open calls, those may be delaying Raft. */
 const registryMsMax = 1_000;
 const narrowMsMin = 30_000;
@@ -70,13 +72,13 @@ export class JobConnections implements Subrequests {
     return this.lastBucketCallMs < 2 * slowMs ? Infinity : this.callsPerBucket;
   }
 
-  /** All buckets may hang together, so they leave a connection for the other targets. */
-  private get bucketCalls(): number {
+  /** What one target, or all buckets together, may take. That leaves a connection if they hang. */
+  private get sharedCalls(): number {
     return connections[this.hasPassedProbe ? 'wide' : 'narrow'] - 1;
   }
 
   private get callsPerBucket(): number {
-    return this.bucketCalls - Number(this.buckets.size > 1);
+    return this.sharedCalls - Number(this.buckets.size > 1);
   }
 
   /** Returns to the narrow budget for a while, and for longer if the last return did not help. */
@@ -117,6 +119,7 @@ export class JobConnections implements Subrequests {
 
   /** Calls to the registry go first, because they are quick, and every job needs them. */
   private admit(): void {
+    for (const call of this.open) if (ageOf(call) >= lostMs) this.open.delete(call);
     const queue = [...this.waiting];
     const counted = [...this.open].filter((call) => this.counts(call));
     const first = queue.filter((call) => call.isUrgent || isToRegistry(call));
@@ -147,20 +150,19 @@ export class JobConnections implements Subrequests {
 
   private fits(call: Call, counted: readonly Call[]): boolean {
     const count = (matches: (other: Call) => unknown) => counted.filter(matches).length;
-    const ownCalls = count(({ name }) => name === call.name);
-    const isFull = () =>
-      ownCalls >= this.callsPerBucket || count(({ isBucket }) => isBucket) >= this.bucketCalls;
-    if (call.isBucket && isFull()) return false;
-    const fitsWide =
-      !!call.slot ||
-      (count(({ slot }) => !slot) < connections.wide && ownCalls < connections.wide - 1);
-    if (this.isWide || !fitsWide) return fitsWide;
+    const { hasPassedProbe, sharedCalls } = this;
+    if (!hasPassedProbe || !call.slot) {
+      const ownMax = call.isBucket ? this.callsPerBucket : sharedCalls;
+      if (count(({ name }) => name === call.name) >= ownMax) return false;
+      if (call.isBucket && count(({ isBucket }) => isBucket) >= sharedCalls) return false;
+      if (count(({ slot }) => !hasPassedProbe || !slot) > sharedCalls) return false;
+    }
+    const isSlow = (other: Call) => this.isToSlowObject(other);
+    if (!hasPassedProbe) return !isSlow(call) || count(isSlow) < slowCallsMax;
     // A bucket's calls cannot be aborted, and those from before a retreat may exceed the narrow budget.
-    if (this.hasPassedProbe)
-      return count((other) => other.slot || ageOf(other) < slowMs) < connections.narrow;
-    if (this.isToSlowObject(call) && count((other) => this.isToSlowObject(other)) >= slowCallsMax)
-      return false;
-    return counted.length < connections.narrow && ownCalls < connections.narrow - 1;
+    return (
+      this.isWide || count((other) => other.slot || ageOf(other) < slowMs) < connections.narrow
+    );
   }
 
   private isToSlowObject(call: Call): boolean {
