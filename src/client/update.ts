@@ -52,6 +52,8 @@ interface Found {
 const reserveMsMax = 2_500;
 /** A gateway that fails this many transactions, but none of the requests between them, has no route for them. */
 const txnFailuresMax = 3;
+/** The lowest rate limit allows one request in this time. */
+const rateLimitMs = 1_000;
 
 export async function update(target: UpdateTarget, edit: Edit, limits: Limits): Promise<unknown> {
   const reader = new Reader(target, limits);
@@ -161,7 +163,7 @@ class Reader {
     return found;
   }
 
-  /** Makes one attempt, which leaves time for a get and a write. */
+  /** Retries only after a rate limit, and leaves time for a get and a write. */
   private async tryTxn(limitMs: number): Promise<Found | undefined> {
     const { calls, key } = this.target;
     const waitMs = Math.min(limitMs, calls.settings.attemptMs, this.leftMs / 2);
@@ -181,6 +183,11 @@ class Reader {
       return { wire: item, tenantId: id?.startsWith('_') ? id : firstTenant };
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
+      // A get and a refused write would use up the allowance before each further attempt.
+      if (error.code === 'rate-limited' && limitMs === Infinity && this.leftMs > 2 * rateLimitMs) {
+        await pause(rateLimitMs, this.limits.signal);
+        return this.tryTxn(limitMs);
+      }
       if (!error.retryable) this.txnFailures = txnFailuresMax;
       else if (!error.status || error.status === 504 || error.code === 'not-quorate')
         this.txnFailures += 1;

@@ -91,6 +91,19 @@ test('update outlasts a lost response without headers, and then takes two reques
   }));
 
 describe.each([/^kv-/, /^kv-tenant-id/])('without the headers %s', (dropped) => {
+  test('update outlasts the lowest rate limit, and still names its tenant', () =>
+    simulated(async (site) => {
+      const serve = vi.fn(site.serve);
+      const { db } = await behindGateway({ ...site, serve }, dropped);
+      await site.api('PATCH', '/admin/tenants/default', { requests_per_second: 1 });
+      for (const expected of [1, 2, 3]) {
+        expect(await db.update('n', addOne)).toBe(expected);
+        expect(new Headers(serve.mock.lastCall?.[1]?.headers).get('prefer')).toMatch(
+          /tenant-id=_\w/,
+        );
+      }
+    }));
+
   test.each([0, 2])(
     'update writes nothing of one tenant to the next, after %d failed transactions',
     (failures) =>
