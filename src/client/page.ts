@@ -61,6 +61,12 @@ export class Page {
     return this.attempt ?? this.socket;
   }
 
+  /** Returns the current socket if it was opened without a token. It may belong to the previous user. */
+  async previous(): Promise<SharedSocket | null> {
+    if (!this.socket?.isUsable) await this.attempt;
+    return !this.rights && this.socket?.isUsable ? this.socket : null;
+  }
+
   /** Calls `interrupt` when a watch on a stream should connect again, unless `signal` is aborted first. */
   addStream(interrupt: () => void, signal: AbortSignal): void {
     this.streams.add(interrupt);

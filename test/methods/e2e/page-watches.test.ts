@@ -52,8 +52,9 @@ async function startProxy() {
     response.on('close', () => upstream.destroy());
   });
   http.on('connection', (socket) => sockets.push(socket));
-  http.on('upgrade', (request, near) => {
+  http.on('upgrade', async (request, near) => {
     near.on('error', () => {});
+    await proxy.beforeHandshake?.();
     if (++proxy.handshakes <= proxy.failedHandshakes)
       return void near.end('HTTP/1.1 502 Bad Gateway\r\n\r\n');
     applyCookie(request);
@@ -73,6 +74,7 @@ async function startProxy() {
     isDown: false,
     handshakes: 0,
     failedHandshakes: 0,
+    beforeHandshake: undefined as (() => Promise<void>) | undefined,
     cut() {
       for (const socket of sockets.splice(0)) socket.destroy();
     },
@@ -164,6 +166,37 @@ describe.skipIf(isBrowserMissing)('a page', () => {
       expect(await page.evaluate(`events.filter(({ state }) => state === 'lost')`)).toEqual([]);
       expect(proxy.handshakes).toBe(3);
     }));
+
+  it.each([0, Infinity])(
+    'with a cookie sees the writes during a later handshake, if %d fail',
+    (failures) =>
+      inPage(async ({ page, proxy, db, tenant, expectSeen }) => {
+        let created = 0;
+        page.on('websocket', (socket) =>
+          socket.on('framereceived', ({ payload }) => {
+            if (payload.includes('"created"')) created += 1;
+          }),
+        );
+        const { token } = await issue(tenant, 'a', 'b');
+        await page.evaluate(
+          `document.cookie = 'session=${token}'; db = quorate.connect(location.origin); watch('a')`,
+        );
+        await expectSeen(['a']);
+        await db.put('b-before', 1);
+        const written = Promise.withResolvers<void>();
+        proxy.beforeHandshake = () => written.promise;
+        proxy.failedHandshakes = failures;
+        await page.evaluate(`seen.push((${follow})(db.watch({ prefix: 'b' })))`);
+        await expect.poll(() => created).toBe(2);
+        await db.put('b-compacted', 1);
+        const { revision } = await db.put('b-during', 1);
+        await api('POST', `/t/${tenant}/v1/compact`, { revision });
+        written.resolve();
+        await expect
+          .poll(() => page.evaluate('seen[1]'))
+          .toEqual({ keys: ['b-during'], error: null });
+      }),
+  );
 
   it('keeps a watch when its token is replaced and revoked', () =>
     inPage(async ({ page, db, tenant, expectSeen }) => {

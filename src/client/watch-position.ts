@@ -1,0 +1,61 @@
+/**
+ * Tracks the revision at which a watch resumes.
+ *
+ * In a page without a token, a new watch waits for a new socket (page.ts). To miss no change meanwhile, it gets the current revision
+ * from the open socket, and rewinds to it. That socket may be another user's, so its events are discarded, and its revision
+ * counts only if the new connection reaches the same store.
+ */
+import { isCode } from './errors.ts';
+import type { Page } from './page.ts';
+import type { Range, WatchOptions } from './query.ts';
+import { socketMessages } from './socket.ts';
+import type { Message } from './stream.ts';
+import { after, childOf } from './time.ts';
+
+/** How long a watch that has connected waits for the previous socket, which may be broken. */
+const startWaitMs = 1_000;
+
+export function positionOf(
+  request: Range & WatchOptions,
+  page: Page | undefined,
+  signal: AbortSignal,
+) {
+  let { from } = request;
+  /** After a rewind and until the first change, the revision at which the watch had connected. */
+  let connectedAt = 0;
+  const stop = childOf(signal);
+  const response = (async () => {
+    const socket = from === undefined && (await page?.previous());
+    if (socket)
+      for await (const message of socketMessages(socket, request, from, stop.signal))
+        if (message.event !== 'progress') return message;
+    return undefined;
+  })().catch(() => {});
+  const last = () => (from ?? 1) - 1;
+  return {
+    /** Where the next connection starts. Undefined means at the current revision. */
+    from: () => from,
+    /** All changes up to this revision have been yielded. */
+    last,
+    see(id: number | null, event: string): void {
+      if (id !== null) from = Math.max(id, last()) + 1;
+      if (event === 'change') connectedAt = 0;
+    },
+    /** Returns true if the watch began before its connection's first revision, and must restart there. */
+    async rewind(id: number | null, clusterId: Message['clusterId']): Promise<boolean> {
+      if (id && clusterId) {
+        const start = await response.finally(after(startWaitMs, () => stop.abort()));
+        if (start?.id && start.id < id && start.clusterId === clusterId)
+          [from, connectedAt] = [start.id + 1, id];
+      }
+      return connectedAt > 0;
+    },
+    /** Returns true if only the rewind has caused this error. The watch then starts at the oldest revision that is left. */
+    skip(error: unknown): boolean {
+      const gone = isCode(error, 'compacted') ? Number(error.details.compact_revision) - 1 : last();
+      const canSkip = gone > last() && gone <= connectedAt;
+      if (canSkip) from = gone + 1;
+      return canSkip;
+    },
+  };
+}
