@@ -4,7 +4,7 @@ import type { Accepted } from './acceptance.ts';
 export const accepted: readonly Accepted[] = [
   {
     releases: ['0.7.0', '0.8.0'],
-    when: 'better-auth,credential=api-tokens|jwt-users,fault=lost-response|lost-reply|delay|stall|stalled-body|502,step=3',
+    when: 'better-auth,credential=api-tokens|jwt-users,fault=lost-response|lost-reply|delay|stall|stalled-body|502|503,step=3',
     symptom: /^\[null,(.*) became \["0",\1$/,
     reason: 'The release repeats getAndDelete as another caller, and loses the value.',
   },
@@ -24,7 +24,7 @@ export const accepted: readonly Accepted[] = [
   },
   {
     releases: ['0.7.0'],
-    when: 'update,past=restored|name-reused,headers=id-dropped,fault=lost-response|lost-request|stall|stalled-body|502,step=2',
+    when: 'update,past=restored|name-reused,headers=id-dropped,fault=lost-response|lost-request|stall|stalled-body|502|503,step=2',
     symptom: /became tenant-replaced \(unknown\)$/,
     reason:
       "If only the ID's header is missing, the response looks like a first tenant's. As in 0.8.0, update does not omit its check.",
@@ -38,7 +38,7 @@ export const accepted: readonly Accepted[] = [
   },
   {
     releases: ['0.8.0'],
-    when: 'put|workers-kv,size=large,past=restored|name-reused,settings=standalone,router=new,fault=lost-response|stall|stalled-body|502|302|401|404',
+    when: 'put|workers-kv,size=large,past=restored|name-reused,settings=standalone,router=new,fault=lost-response|stall|stalled-body|502|503|302|401|404',
     symptom: /^the state has k=100000 bytes(; k\Wmetadata\S+)? instead of k=0$/,
     reason:
       'Version 0.8.0 refuses the first large put after a restart, and the fault prevents its retry.',

@@ -1,6 +1,6 @@
 /** Runs scenarios on a release and on a candidate, and reduces each finding to the conditions that it needs. */
 import type { Build } from './build.ts';
-import { generate, neighborsOf, type Space } from './generate.ts';
+import { generate, neighborsOf, pinnedOf, type Space } from './generate.ts';
 import { symptomsOf } from './judge.ts';
 import { programOf } from './programs/index.ts';
 import { type Result, run, type Setup } from './run.ts';
@@ -89,7 +89,7 @@ export class Comparison {
     const base = baseOf(program);
     const space = await this.spaceOf(base);
     const pairs: Pair[] = [];
-    for (const scenario of [base, ...generate(base, space, seed, percent)])
+    for (const scenario of [base, ...pinnedOf(program), ...generate(base, space, seed, percent)])
       pairs.push(await this.compare(scenario));
     // Other requests show that the code has changed, even if they are harmless here.
     const leads = pairs.filter(
@@ -139,6 +139,9 @@ export class Comparison {
       );
     return {
       ...space,
+      fault: space.fault.filter(
+        (name) => name !== 'lost-event' || before.steps.includes('GET watch #1'),
+      ),
       step: space.step.slice(0, length),
       size: String(run).includes('sized') ? space.size : ['small'],
       opening: space.opening.filter(

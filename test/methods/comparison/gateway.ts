@@ -105,9 +105,9 @@ export class Gateway {
     signal.addEventListener('abort', () => reader?.cancel().catch(() => {}));
     if (response.ok) await this.hooks.onSuccess?.(url, init);
     await (fault === 'stall' ? never() : sleep(ms));
-    if (fault === 'lost-response' || fault === '502') {
+    if (fault === 'lost-response' || Number(fault)) {
       connection.abort();
-      return fault === '502' ? pageOf(502, init) : Promise.reject(connectionReset());
+      return Number(fault) ? pageOf(Number(fault), init) : Promise.reject(connectionReset());
     }
     if (response.status === 101) return response;
     const body =
@@ -119,6 +119,10 @@ export class Gateway {
         async pull(stream) {
           const { value } = await (fault === 'stalled-body' ? never() : reader.read());
           if (!value) return stream.close();
+          if (fault === 'lost-event' && Buffer.from(value).includes('event: change')) {
+            connection.abort();
+            throw connectionReset();
+          }
           if (value.length > bytesPerMs) await sleep(Math.floor(value.length / bytesPerMs));
           log?.(`${number} < ${Buffer.from(value)}`);
           stream.enqueue(value);

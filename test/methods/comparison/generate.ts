@@ -9,6 +9,7 @@ import {
   faults,
   isPossible,
   namesIn,
+  parseScenario,
   type Scenario,
   surroundings,
 } from './scenario.ts';
@@ -105,6 +106,11 @@ const crossings: readonly Crossing[] = [
     sets: [['past', 'headers', 'step', 'fault']],
     only: { past: ['restored'], headers: ['dropped'], fault: ['lost-response'] },
   },
+  // A retry has less time than the first attempt.
+  {
+    sets: [['timeout', 'step', 'fault']],
+    only: { timeout: ['call-2s'], fault: ['lost-response'] },
+  },
   // A retry may have another token.
   {
     sets: [['credential', 'step', 'fault']],
@@ -121,6 +127,17 @@ const crossings: readonly Crossing[] = [
   { sets: each(namesIn(surroundings)) },
   { sets: each([...namesIn(faults), ...namesIn(surroundings)]) },
 ];
+
+/** Every sample includes these scenarios, because few others check the same guarantees. */
+const pinned = [
+  'put,fault=503',
+  'put-once,timeout=call-2s,fault=lost-response',
+  'list,size=large',
+  'lease,fault=404,step=3',
+  'watch-from-now,fault=lost-event',
+].map(parseScenario);
+
+export const pinnedOf = (name: string) => pinned.filter(({ program }) => program === name);
 
 function narrowed(space: Space, only: Choices = {}): Space {
   const entries = Object.entries({ ...space, fault: space.fault.slice(1) }).map(

@@ -21,10 +21,13 @@ export const surroundings = {
 } as const;
 
 export const faults = {
-  /** A number is the status of a gateway's own page. `lost-reply` happens between a member and the router. */
+  /**
+   * A number is the status of a gateway's own page, and a 5xx follows a forwarded request. `lost-reply` happens between a member
+   * and the router. `lost-event` breaks a watch's stream at its first change.
+   */
   fault: [
     ...(['none', 'lost-request', 'lost-response', 'lost-reply', 'delay', 'stall'] as const),
-    ...(['stalled-body', '302', '401', '404', '429', '502'] as const),
+    ...(['stalled-body', 'lost-event', '302', '401', '404', '429', '502', '503'] as const),
   ],
   /** Counts the release's requests. `added` is the first request that only the candidate sends. */
   step: ['1', '2', '3', '4', '5', '6', '7', '8', '9', '10', 'added'],

@@ -1,7 +1,7 @@
 /** The client's watches, leases and locks, and what is built on them. */
 import { sleep } from '../../../../src/api/clock.ts';
 import { largeValue } from '../past.ts';
-import { group, nothing } from './tools.ts';
+import { collect, group, nothing } from './tools.ts';
 
 const watches = group(
   { only: { rival: ['no'] } },
@@ -13,6 +13,13 @@ const watches = group(
         if (seen.push(...events.map((event) => event.type === 'put' && event.item.text())) === 2)
           break;
       return seen;
+    },
+    async 'watch-from-now'({ db, change }) {
+      const changes = db.watch({ prefix: 'c/' });
+      void change()
+        .then(() => sleep(2_000))
+        .then(() => changes.return());
+      return (await collect(changes)).length;
     },
     async config({ db, change }) {
       const config = await db.config('c/');
@@ -61,6 +68,12 @@ const locks = group(
       await write(held.put('k', sized('1', largeValue)));
       await held.renew();
       await held.release();
+      // A former holder must not be able to write.
+      return held
+        .put('own', 1)
+        .then(nothing, (error) =>
+          error.code === 'fenced-out' ? error.code : Promise.reject(error),
+        );
     },
     async elect({ db, write }) {
       const election = db.elect('locks/a', 'me');

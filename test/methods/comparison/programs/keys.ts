@@ -23,7 +23,8 @@ const reads = group(
       await given(sized(0, 1_010));
       const range = { prefix: sized('c/', '~/') };
       const { cursor } = await db.list(range, { limit: 2 });
-      return (await collect(db.list(range, { cursor: cursor ?? undefined }))).length;
+      // The large list reaches this limit on its second page, and the small list ends before it.
+      return (await collect(db.list(range, { cursor: cursor ?? undefined, limit: 1_005 }))).length;
     },
     inspect: async ({ db }) => [(await db.me()).scope, await db.locks(), await db.leases.list()],
   },
