@@ -73,6 +73,14 @@ describe.each([true, false])('if calls to objects count: %s', (countsObjects) =>
     expect(connections.tasksMax).toBe(countsObjects ? 3 : 5);
   });
 
+  test('passes start no more tasks than slow objects get connections', async () => {
+    const { connections, call, timed, world } = await member(countsObjects);
+    await timed(() => call({ name: 'slow', slot: 1 }, 2_500));
+    expect(connections.tasksMax).toBe(countsObjects ? 2 : Infinity);
+    await world.pass(11_000);
+    expect(connections.tasksMax).toBe(Infinity);
+  });
+
   test('calls that never end do not block their bucket for good', async () => {
     const { call, timed, world } = await member(countsObjects);
     times(countsObjects ? 3 : 5, () => call(slowBucket, 1e9));

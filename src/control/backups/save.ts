@@ -12,6 +12,7 @@ import {
   SnapshotVersionSchema,
 } from '../../api/gen/snapshot_pb.js';
 import { type TenantId, withHistory } from '../../api/member.ts';
+import { inTurn } from '../../api/subrequests.ts';
 import type { Files } from '../../backup/files.ts';
 import { discardParts, noSavedParts, type SavedParts, savePart } from '../../backup/parts.ts';
 import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
@@ -138,7 +139,10 @@ function withName(backup: Omit<BackupProgress, 'name'>): BackupProgress {
 }
 
 async function groupAt({ env, tenant }: Source, { place: slot }: OpenSnapshot) {
-  const status = await memberStatus(env, tenant, slot, { [withHistory]: '1' });
+  // By itself, this query would not wait long for a connection to a slow member.
+  const status = await inTurn(env, { name: tenant, slot }, (admitted) =>
+    memberStatus(admitted, tenant, slot, { [withHistory]: '1' }),
+  );
   if ('born' in status && status.groupId)
     return { group: status.groupId, fits: status.history?.policy === 'fit' || undefined };
   const reason = 'error' in status ? status.error : 'it has left the group';

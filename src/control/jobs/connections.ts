@@ -51,6 +51,7 @@ export class JobConnections implements Subrequests {
   private readonly slowObjects = new RecentMap<string, boolean>(1_000);
   private readonly buckets = new Set<string>();
   private lastBucketCallMs = 0;
+  private slowResponseAtMs = -Infinity;
   private hasPassedProbe = false;
   private narrow = { untilMs: -Infinity, forMs: 0 };
   private timer: ReturnType<typeof setTimeout> | undefined;
@@ -67,8 +68,9 @@ export class JobConnections implements Subrequests {
     return this.hasPassedProbe && steadyMs() >= this.narrow.untilMs;
   }
 
-  /** With a slow bucket, further tasks would only use up their timeouts in its queue. */
+  /** With slow objects or a slow bucket, further tasks would only use up their timeouts in the queue. */
   get tasksMax(): number {
+    if (!this.hasPassedProbe && steadyMs() < this.slowResponseAtMs + waitMsMax) return slowCallsMax;
     return this.lastBucketCallMs < 2 * slowMs ? Infinity : this.callsPerBucket;
   }
 
@@ -98,11 +100,15 @@ export class JobConnections implements Subrequests {
     this.admit();
     await call.turn.promise;
     try {
-      return await this.invocation.run(kind, (depth) => {
+      const result = await this.invocation.run(kind, (depth) => {
         if (steadyMs() - queuedMs >= patienceOf(call)) throw notSent();
         call.sinceMs = steadyMs();
         return send(depth, call.controller?.signal);
       });
+      // A brief call also returns if its object hangs.
+      if (call.controller && !call.isBrief && ageOf(call) >= slowMs)
+        this.slowResponseAtMs = steadyMs();
+      return result;
     } catch (error) {
       // A timeout alone does not free the connection.
       call.controller?.abort(error);
