@@ -18,9 +18,8 @@ import {
   readRow,
   tenantKey,
 } from '../registry.ts';
-import { mayBeImplicit } from '../rows/implicit.ts';
+import { mayBeImplicit, reportOfImplicit } from '../rows/implicit.ts';
 import { retiredKey } from '../rows/record.ts';
-import { reportOfImplicit } from '../usage/relist.ts';
 import { tenantsOf } from './tenants.ts';
 
 const workMs = 10_000;

@@ -5,11 +5,13 @@
  * record that is not in `tenants/`. Earlier releases list only that prefix, so they never prune these tenants. They
  * do back up those in `implicit/`, and `default` separately, so its report is in `usage/`.
  */
+import { dateMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
 import { isScratchName } from '../../api/drill.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
 import { settingsFrom } from '../../api/tenant-settings.ts';
 import { type TenantUsage, votersOf } from '../../api/usage.ts';
+import { groupStatus, newestOf } from '../../group/status.ts';
 import {
   type ControlContext,
   implicitKey,
@@ -50,6 +52,15 @@ export function unwrittenRecord(name: string, size: number, known: Partial<Tenan
   };
   const flags = { isResizing: false, growsWithNodes: size === 1, stateBefore: null };
   return { tenant, due: null, ...flags, modRevision: 0n };
+}
+
+/** Returns null if the group is empty or deleted. A deleted tenant has no record if the registry was lost. */
+export async function reportOfImplicit(env: ControlContext['env'], id: TenantId) {
+  const atMs = dateMs();
+  const member = newestOf(await groupStatus(env, id));
+  if (!member || member.isDeleted || (member.revision <= 1 && !member.authEnabled)) return null;
+  const { voters: members, databaseBytes: bytes, revision } = member;
+  return { id, name: id, atMs, members, bytes, revision };
 }
 
 export function implicitRecordOf(usage: TenantUsage): TenantRecord {

@@ -2,23 +2,13 @@
  * A restore retires names before it knows whether clients have written to them, and the registry discards the reports
  * of such a name. A tenant that keeps serving has to be listed again, or its backups would stop.
  */
-import { dateMs } from '../../api/clock.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { groupStatus, newestOf } from '../../group/status.ts';
 import { type ControlContext, commit, implicitKey, readAhead, tenantKey } from '../registry.ts';
+import { reportOfImplicit } from '../rows/implicit.ts';
 import { deletedKey, purgedKey, retiredKey } from '../rows/record.ts';
 import { lastReport } from '../rows/reports.ts';
 import { restoreKey } from '../rows/restore.ts';
 import { parseOrFailed, tenantRestoreKey } from '../rows/tenant-restore.ts';
-
-/** Returns null if the group is empty or deleted. A deleted tenant has no record if the registry was lost. */
-export async function reportOfImplicit(env: ControlContext['env'], id: TenantId) {
-  const atMs = dateMs();
-  const member = newestOf(await groupStatus(env, id));
-  if (!member || member.isDeleted || (member.revision <= 1 && !member.authEnabled)) return null;
-  const { voters: members, databaseBytes: bytes, revision } = member;
-  return { id, name: id, atMs, members, bytes, revision };
-}
 
 /** Returns whether the name's first ID is an open implicit tenant with data. Throws RegistryError. */
 export async function relistImplicit(context: ControlContext, name: string): Promise<boolean> {
