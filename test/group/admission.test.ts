@@ -341,6 +341,19 @@ it('sees a backlog although timers fire on time', async () => {
   nodeLoad().measure(() => {});
   await vi.advanceTimersByTimeAsync(500);
   expect(nodeLoad().load).toBeGreaterThan(3);
+  expect(nodeLoad().hasBacklog).toBe(true);
+  // This commit has only waited in the queue, so it does not excuse the delay.
+  nodeLoad().recordCommit(500);
+  await vi.advanceTimersByTimeAsync(100);
+  expect(nodeLoad().load).toBeGreaterThan(3);
+});
+
+it.for([0, 20, 100])('counts a commit that blocked the thread %i ms ago', async (agoMs) => {
+  nodeLoad().measure(() => {});
+  block(60);
+  await vi.advanceTimersByTimeAsync(agoMs);
+  nodeLoad().recordCommit(60);
+  expect([nodeLoad().commitMs, nodeLoad().hasBacklog]).toEqual([60, false]);
 });
 
 it.for([

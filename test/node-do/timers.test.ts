@@ -1,4 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { nodeLoad } from '../../src/api/cluster/node-load.ts';
 import { Timers } from '../../src/node-do/member/timers.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';
 
@@ -92,6 +93,25 @@ it.each(['timer', 'refresh'])('tells stopped timers from a stall, by a late %s',
     timers.set(null);
   }
   expect(Array(20).fill(1_000).findIndex(requestAfter)).toBe(10);
+});
+
+it("does not mistake its node's backlog for stopped timers", () => {
+  vi.useFakeTimers();
+  const hasBacklog = vi.spyOn(nodeLoad(), 'hasBacklog', 'get').mockReturnValue(true);
+  onTestFinished(() => {
+    hasBacklog.mockRestore();
+    vi.useRealTimers();
+  });
+  let now = 0;
+  const timers = new Timers({ now: () => now, onTimer() {}, awaitIo: null });
+  const requestAfter = (ms: number) => {
+    now += ms;
+    return timers.haveStopped();
+  };
+  timers.set(now);
+  expect(Array(60).fill(1_000).some(requestAfter)).toBe(false);
+  hasBacklog.mockReturnValue(false);
+  expect(Array(10).fill(1_000).some(requestAfter)).toBe(true);
 });
 
 describe("rule 17: read leases on Cloudflare's clock", () => {

@@ -39,6 +39,9 @@ class NodeLoad {
   private commitsMs: readonly number[] = [];
   private busyUntilMs = 0;
   private probeLostAtMs = 0;
+  /** When the probe last woke, and its longest sleep since the last window began. */
+  private wokeAtMs = Number.NEGATIVE_INFINITY;
+  private longestSleepMs = 0;
   private lastEchoAtMs = Number.NEGATIVE_INFINITY;
   private echoGapMs = rareEchoMs;
   /** Whether `measure` was called in this window. Without requests, a delay comes from other processes. */
@@ -52,6 +55,11 @@ class NodeLoad {
 
   get isBusy(): boolean {
     return this.busyUntilMs > 0;
+  }
+
+  /** Whether the probe's timers overtake other work. A member's timers wait behind that work. */
+  get hasBacklog(): boolean {
+    return this.delayMs > this.longestSleepMs;
   }
 
   /**
@@ -75,8 +83,10 @@ class NodeLoad {
     return this.commitsMs.length > 0 ? Math.min(...this.commitsMs) : 0;
   }
 
+  /** A sync blocks the thread. If timers have fired meanwhile, the rest of `ms` was spent in the queue. */
   recordCommit(ms: number): void {
-    this.commitsMs = [ms, ...this.commitsMs].slice(0, commitsKept);
+    const blockedMs = Math.max(this.longestSleepMs, steadyMs() - this.wokeAtMs);
+    this.commitsMs = [Math.min(ms, blockedMs), ...this.commitsMs].slice(0, commitsKept);
   }
 
   /** `header` is null if that node is not busy, or runs version 0.6.0 or older. */
@@ -88,7 +98,7 @@ class NodeLoad {
   private async probe(): Promise<void> {
     let echoSinceMs: number | null = null;
     do {
-      let [nowMs, delayMs] = [steadyMs(), 0];
+      let [nowMs, delayMs, sleptMs] = [steadyMs(), 0, 0];
       if (echoSinceMs === null && nowMs - this.lastEchoAtMs >= this.echoGapMs) {
         this.lastEchoAtMs = nowMs;
         echoSinceMs = nowMs;
@@ -98,12 +108,15 @@ class NodeLoad {
         const dueMs = nowMs + probeMs;
         this.probeLostAtMs = nowMs + lostMs;
         await sleep(probeMs);
-        nowMs = steadyMs();
+        this.wokeAtMs = steadyMs();
+        sleptMs = Math.max(sleptMs, this.wokeAtMs - nowMs);
+        this.longestSleepMs = Math.max(this.longestSleepMs, sleptMs);
+        nowMs = this.wokeAtMs;
         if (echoSinceMs !== null) this.echoGapMs = 0;
         delayMs = Math.max(delayMs, nowMs - (echoSinceMs ?? dueMs));
         waitedMs += probeMs + Math.max(0, nowMs - dueMs);
       }
-      this.delayMs = delayMs;
+      [this.delayMs, this.longestSleepMs] = [delayMs, sleptMs];
       // On a slow disk, even one tenant's commits delay the loop, and fewer requests would not help.
       this.load = delayMs / (delayTargetMs + 2 * this.commitMs);
       if (this.load >= busyLoad && this.hasRequests) this.busyUntilMs = nowMs + calmMs;

@@ -7,6 +7,7 @@
  * long past. So such a chain is interrupted at intervals by I/O, which lets the clock catch up.
  */
 import { sleep } from '../../api/clock.ts';
+import { nodeLoad } from '../../api/cluster/node-load.ts';
 
 export interface TimerHost {
   /** The member's steady clock. */
@@ -102,7 +103,7 @@ export class Timers {
     const now = this.host.now();
     const { probe } = this;
     const dueAt = this.catchingUp ? this.catchUpAt : this.timer === null ? now : this.timerAt;
-    if (probe && now - probe.seenAt >= 1_000)
+    if (probe && now - probe.seenAt >= 1_000 && !nodeLoad().hasBacklog)
       this.probe = { seenAt: now, events: probe.events + 1 };
     if (!probe && now - dueAt > suspectMs) {
       this.probe = { seenAt: now, events: 0 };
