@@ -171,7 +171,7 @@ function adopt(env: Env): Env {
   const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
   if (usageDaysName in env && env[prefix + usageDaysName] === '')
-    warnOnce(`Quorate ignores ${usageDaysName} in a Worker, and reads ${prefix}${usageDaysName}`);
+    warnOnce(`Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`);
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
   return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
 }
@@ -190,12 +190,13 @@ const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindin
 const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
 const allNames = [...prefixedNames, ...bareNames];
 
-/** This setting deletes data, and an application may have had the name first. So a Worker needs the prefix. */
 const usageDaysName = settings.keepUsageDays.name;
 
+/** KEEP_USAGE_DAYS deletes data, and may be an application's own. So it needs the prefix, unless the operator's token has none. */
 function envFrom(given: [string, unknown][]): Env {
   const env = Object.fromEntries(given);
-  if (env[ownBindingsName] !== 'true') env[prefix + usageDaysName] ??= '';
+  const hasBareToken = 'API_TOKEN' in env && nameIn(env, 'API_TOKEN') === 'API_TOKEN';
+  if (env[ownBindingsName] !== 'true' && !hasBareToken) env[prefix + usageDaysName] ??= '';
   return env;
 }
 
