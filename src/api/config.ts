@@ -171,7 +171,9 @@ function adopt(env: Env): Env {
   const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
   if (usageDaysName in env && env[prefix + usageDaysName] === '')
-    warnOnce(`Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`);
+    warnOnce(
+      `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
+    );
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
   return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
 }

@@ -331,6 +331,30 @@ it("a lane follows another node's report once, and reopens when that node stops 
   expect(limits).toEqual([5, 5, 5, 10]);
 });
 
+it.for([
+  ['reopens at once after cheap requests', 1, true],
+  ['waits for a response after costly requests', 1_024, false],
+] as const)('when an overloaded node stops reporting, its lane %s', async ([, weight, reopens]) => {
+  let [tenants, admitted] = [0, 0];
+  async function offerFor(windows: number, report: string | null) {
+    for (let n = 0; n < 10 * windows; n += 1) {
+      const [tenant, deadlineMs] = [`t${tenants++}` as TenantId, steadyMs() + 2_000];
+      const entered = gate().enter(
+        { tenant, weight, deadlineMs, node: () => 2, urgency: () => 'ordinary' },
+        () => {},
+      );
+      void Promise.resolve(entered).then((leave) => leave && admitted++);
+      nodeLoad().recordReport(2, report);
+      await vi.advanceTimersByTimeAsync(10);
+    }
+  }
+  nodeLoad().recordCommit(20);
+  await offerFor(120, '3');
+  admitted = 0;
+  await offerFor(8, null);
+  expect(admitted > 30).toBe(reopens);
+});
+
 it('sees a backlog although timers fire on time', async () => {
   class QueuedStream extends TransformStream {
     constructor() {
