@@ -138,15 +138,15 @@ function withName(backup: Omit<BackupProgress, 'name'>): BackupProgress {
   return { ...backup, name: nameOf(folderOf(backup.tenant), backup) };
 }
 
-async function groupAt({ env, tenant }: Source, { place: slot }: OpenSnapshot) {
-  // By itself, this query would not wait long for a connection to a slow member.
-  const status = await inTurn(env, { name: tenant, slot }, (admitted) =>
-    memberStatus(admitted, tenant, slot, { [withHistory]: '1' }),
-  );
-  if ('born' in status && status.groupId)
-    return { group: status.groupId, fits: status.history?.policy === 'fit' || undefined };
-  const reason = 'error' in status ? status.error : 'it has left the group';
-  throw new SnapshotUnavailable(`member ${slot} did not report its Raft group: ${reason}`);
+function groupAt({ env, tenant }: Source, { place: slot }: OpenSnapshot) {
+  // By itself, this query would not wait long for a connection to a slow member. Only an error frees a hanging one.
+  return inTurn(env, { name: tenant, slot }, async (admitted) => {
+    const status = await memberStatus(admitted, tenant, slot, { [withHistory]: '1' });
+    if ('born' in status && status.groupId)
+      return { group: status.groupId, fits: status.history?.policy === 'fit' || undefined };
+    const reason = 'error' in status ? status.error : 'it has left the group';
+    throw new SnapshotUnavailable(`member ${slot} did not report its Raft group: ${reason}`);
+  });
 }
 
 const endOf = (revision: number) => `${revision}.${lastSub}`;
