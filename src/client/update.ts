@@ -52,8 +52,6 @@ interface Found {
 const reserveMsMax = 2_500;
 /** A gateway that fails this many transactions, but none of the requests between them, has no route for them. */
 const txnFailuresMax = 3;
-/** The lowest rate limit allows one request in this time. */
-const rateLimitMs = 1_000;
 
 export async function update(target: UpdateTarget, edit: Edit, limits: Limits): Promise<unknown> {
   const reader = new Reader(target, limits);
@@ -81,6 +79,9 @@ export async function update(target: UpdateTarget, edit: Edit, limits: Limits): 
       return value;
     } catch (error) {
       if (tenantId && isCode(error, 'tenant-replaced') && error.outcome !== 'unknown') {
+        // At one request a second, this write has used up the allowance of the next transaction.
+        if (reader.isNotFirst && reader.status === 429 && nowMs() + 2_000 < limits[deadline])
+          await pause(1_000, limits.signal);
         reader.isNotFirst ||= tenantId === firstTenant;
         refused = tenantId === firstTenant ? { item: JSON.stringify(wire), edited } : undefined;
         continue;
@@ -111,6 +112,8 @@ const wereDropped = (headers: Headers) =>
 class Reader {
   /** The service has refused the ID that a missing header stands for. */
   isNotFirst = false;
+  /** The HTTP status of the last transaction that failed. */
+  declare status?: number;
   lastMs = 0;
   private lacksHeaders = false;
   private txnFailures = 0;
@@ -163,7 +166,7 @@ class Reader {
     return found;
   }
 
-  /** Retries only after a rate limit, and leaves time for a get and a write. */
+  /** Makes one attempt, which leaves time for a get and a write. */
   private async tryTxn(limitMs: number): Promise<Found | undefined> {
     const { calls, key } = this.target;
     const waitMs = Math.min(limitMs, calls.settings.attemptMs, this.leftMs / 2);
@@ -183,11 +186,7 @@ class Reader {
       return { wire: item, tenantId: id?.startsWith('_') ? id : firstTenant };
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
-      // A get and a refused write would use up the allowance before each further attempt.
-      if (error.code === 'rate-limited' && limitMs === Infinity && this.leftMs > 2 * rateLimitMs) {
-        await pause(rateLimitMs, this.limits.signal);
-        return this.tryTxn(limitMs);
-      }
+      this.status = error.status;
       if (!error.retryable) this.txnFailures = txnFailuresMax;
       else if (!error.status || error.status === 504 || error.code === 'not-quorate')
         this.txnFailures += 1;

@@ -12,13 +12,12 @@ import { socketMessages } from './socket.ts';
 import type { Message } from './stream.ts';
 import { after, childOf } from './time.ts';
 
-/** How long a watch that has connected waits for the previous socket, which may be broken. */
-const startWaitMs = 1_000;
-
+/** The client has already seen revision `seen`, which the previous socket's member may lack. */
 export function positionOf(
   request: Range & WatchOptions,
   page: Page | undefined,
   signal: AbortSignal,
+  seen: number,
 ) {
   let { from } = request;
   /** After a rewind and until the first change, the revision at which the watch had connected. */
@@ -44,15 +43,18 @@ export function positionOf(
     /** Returns true if the watch began before its connection's first revision, and must restart there. */
     async rewind(id: number | null, clusterId: Message['clusterId']): Promise<boolean> {
       if (id && clusterId) {
-        const start = await response.finally(after(startWaitMs, () => stop.abort()));
-        if (start?.id && start.id < id && start.clusterId === clusterId)
-          [from, connectedAt] = [start.id + 1, id];
+        // The previous socket may be broken.
+        const start = await response.finally(after(1_000, () => stop.abort()));
+        // A higher revision is that of the previous user's store.
+        const at = Math.max(start?.id ?? 0, seen > id ? 0 : seen);
+        if (at < id && start?.clusterId === clusterId) [from, connectedAt] = [at + 1, id];
       }
       return connectedAt > 0;
     },
     /** Returns true if only the rewind has caused this error. The watch then starts at the oldest revision that is left. */
     skip(error: unknown): boolean {
-      const gone = isCode(error, 'compacted') ? Number(error.details.compact_revision) - 1 : last();
+      if (!isCode(error, 'compacted')) return false;
+      const gone = (error.details.compact_revision as number) - 1;
       const canSkip = gone > last() && gone <= connectedAt;
       if (canSkip) from = gone + 1;
       return canSkip;

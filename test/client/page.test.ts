@@ -160,6 +160,21 @@ describe.each([0, 1, 2])('if the old socket responds after %d messages of the ne
   });
 });
 
+test('a later watch starts after what its client has seen, even if the old socket lags', async () => {
+  const { watch, fetch, db } = pageWithCookie();
+  const first = await watch('a');
+  await first.receive('progress', 5);
+  await first.receive('created', 5);
+  const headers = { 'kv-revision': '7' };
+  fetch.mockResolvedValueOnce(Response.json({ revision: 7, created: true }, { headers }));
+  await db.put('b', 'pending');
+  const second = await watch('b');
+  await first.reply(created(5));
+  await second.receive('progress', 9);
+  await second.reply(created(9));
+  expect(second.starts).toEqual(['now', 8]);
+});
+
 test("a later watch that is denied reports none of the previous user's changes", async () => {
   const { first, second, seen } = await laterWatch();
   await Promise.all([first.reply(created(6)), first.reply(change(7, 'theirs'))]);
