@@ -416,6 +416,16 @@ describe("the provider's keys", () => {
   });
 });
 
+test.each(['JWT_KEYS', 'JWT_ISSUER', 'JWT_AUDIENCE'])(
+  'no JWT is verified without %s',
+  async (name) => {
+    Object.assign(fleet.fake, { env: { ...fleet.fake.env, [name]: undefined } });
+    expect([await statusOf(await sign(operatorClaims), 'GET', '/admin/me'), fetchCount]).toEqual([
+      401, 0,
+    ]);
+  },
+);
+
 test('JWT_KEYS may contain the keys themselves', async () => {
   fleet = new ManualFleet({ ...fleet.fake.env, JWT_KEYS: jwks }, { isRealTime: true });
   expect(await statusOf(await sign(operatorClaims), 'GET', '/admin/tenants')).toBe(200);

@@ -172,6 +172,28 @@ describe('a key with a lease', () => {
     expect(renewed).toEqual([json.lease]);
   });
 
+  test("reports an old leader's refusal to renew its lease", async () => {
+    useOldLeader('PermissionDenied');
+    const again = () => put('ttl=30', { 'idempotency-key': '"a"' });
+    await again();
+    const { script } = fake;
+    const refusals = [failure('PermissionDenied')];
+    fake.script = (sent) =>
+      (sent.request.op.case === 'leaseKeepAlive' && refusals.pop()) || script(sent);
+    expect((await again()).status).toBe(403);
+  });
+
+  test('survives a rejected write at an old leader, which leaves no lease of its own', async () => {
+    useOldLeader('PermissionDenied');
+    const [key, absent] = [{ 'idempotency-key': '"a"' }, { 'if-none-match': '*' }];
+    for (const [headers, status] of [
+      [key, 201],
+      [absent, 412],
+      [{ ...key, ...absent }, 422],
+    ] as const)
+      expect([(await put('ttl=30', headers)).status, await leaseCount()]).toEqual([status, 1]);
+  });
+
   test('gets a new lease if the old one is revoked during a repeated write', {
     tags: 'long',
   }, async () => {

@@ -40,7 +40,7 @@ export function acceptSockets(): () => void {
     Response: new Proxy(PlainResponse, {
       construct: (_, [body, init]) =>
         init?.status === 101
-          ? Object.defineProperties(new PlainResponse(), {
+          ? Object.defineProperties(new PlainResponse(null, { headers: init.headers }), {
               status: { value: 101 },
               webSocket: { value: init.webSocket },
             })

@@ -164,8 +164,18 @@ test('with --client-cert-auth, the common name is a user of the tenant', async (
     expect(await send(as('ann'), 'POST', `/v3/auth/${path}`, body)).toMatch(/^200/);
   expect(await send(as('root'), 'GET', '/v1/kv/k')).toBe('200 acme');
   expect(await send(as('ann'), 'GET', '/v1/kv/k')).toMatch(/^403/);
+  // A token takes precedence, even an invalid one.
+  const headers = { 'grpc-metadata-token': 'wrong' };
+  expect(await send({ ...as('root'), headers }, 'GET', '/v1/kv/k')).toMatch(/^401/);
   // Without that flag, the certificate is like an admin token.
   expect(await send({ units: ['acme'] }, 'GET', '/v1/kv/k')).toBe('200 acme');
+});
+
+test("a user's token does not let a certificate change the members", async () => {
+  const { send } = await deployment();
+  const client = { units: ['acme'], headers: { 'grpc-metadata-token': 'any' } };
+  expect(await send(client, 'GET', '/v1/kv/k')).toBe('200 acme');
+  expect(await send(client, 'POST', '/v1/leader', { place: 1 })).toMatch(/^403/);
 });
 
 test('an OU selects an implicit tenant that has data', async () => {
