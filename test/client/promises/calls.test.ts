@@ -22,7 +22,8 @@ afterEach(() => {
   vi.unstubAllGlobals();
 });
 
-const item = json({ key: 'a', value: '1', mod_revision: 7, create_revision: 7, version: 1 });
+const stored = { key: 'a', value: '1', mod_revision: 7, create_revision: 7, version: 1 };
+const item = json(stored);
 const written = json({ revision: 8, created: false });
 const deleted = json({ revision: 8, deleted: 1 });
 const counted = json({ revision: 8, value: 1, exceeded: false });
@@ -290,3 +291,17 @@ describe.each([
     expect(await endOf(db.put('a', 1))).toBe('success');
   });
 });
+
+test.each([1, 2, 3, 5])(
+  'a list stops at its limit of %i, whether it is awaited or iterated',
+  async (limit) => {
+    const pages: Responder = ({ path }) => {
+      const length = Math.min(2, Number(/limit=(\d+)/.exec(path)?.[1]));
+      return Response.json({ items: Array(length).fill(stored), revision: 7, next_cursor: 'more' });
+    };
+    const list = () => fakeService([pages]).db.list({ prefix: '' }, { limit });
+    let iterated = 0;
+    for await (const _ of list()) iterated += 1;
+    expect([iterated, (await list()).items.length]).toEqual([limit, limit]);
+  },
+);

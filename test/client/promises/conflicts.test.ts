@@ -104,13 +104,17 @@ test("a transaction's conflict names the key that has changed", () =>
     );
   }));
 
-test('without the headers, `update` works however a gateway refuses transactions', () =>
-  behindGateway(async ({ client, direct, api, fail }) => {
-    await api('POST', '/admin/tenants/default/replace', {});
-    await direct.put('n', 0);
-    fail(/^GET/, async (_, forward) => new Response((await forward()).body));
-    for (const [at, fault] of [problem(403, 'permission-denied'), page(504), lost].entries()) {
-      fail(/txn/, fault);
-      expect(await update(client(), () => {})).toBe(at + 1);
-    }
-  }));
+test(
+  'without the headers, `update` works however a gateway refuses transactions',
+  { tags: 'long' },
+  () =>
+    behindGateway(async ({ client, direct, api, fail }) => {
+      await api('POST', '/admin/tenants/default/replace', {});
+      await direct.put('n', 0);
+      fail(/^GET/, async (_, forward) => new Response((await forward()).body));
+      for (const [at, fault] of [problem(403, 'permission-denied'), page(504), lost].entries()) {
+        fail(/txn/, fault);
+        expect(await update(client(), () => {})).toBe(at + 1);
+      }
+    }),
+);

@@ -135,22 +135,26 @@ describe.each(['this version', '0.5.0'])('with a server of %s, a waiter', (versi
       }
     }));
 
-  test('keeps its position through an outage, and starts with nearly its whole TTL', () =>
-    whileHeld(async ({ db, direct, fail, proxy, sleep }, holder) => {
-      fail(/^GET \/v1\/kv/, page(404), 1);
-      const first = db.acquireLock('job', { owner: 'bob' });
-      await sleep(2_000);
-      const second = direct.acquireLock('job');
-      fail(/^/, page(404), 3);
-      proxy.cut();
-      await sleep(47_000);
-      await holder.release();
-      const { lease, token } = await first;
-      const leases = await db.leases.list();
-      expect(leases.find(({ id }) => id === lease)?.ttl).toBeGreaterThanOrEqual(29);
-      expect(await db.elect('job', '').leader()).toEqual({ value: 'bob', token });
-      expect((await second).token).toBeGreaterThan(token);
-    }));
+  test(
+    'keeps its position through an outage, and starts with nearly its whole TTL',
+    { tags: 'long' },
+    () =>
+      whileHeld(async ({ db, direct, fail, proxy, sleep }, holder) => {
+        fail(/^GET \/v1\/kv/, page(404), 1);
+        const first = db.acquireLock('job', { owner: 'bob' });
+        await sleep(2_000);
+        const second = direct.acquireLock('job');
+        fail(/^/, page(404), 3);
+        proxy.cut();
+        await sleep(47_000);
+        await holder.release();
+        const { lease, token } = await first;
+        const leases = await db.leases.list();
+        expect(leases.find(({ id }) => id === lease)?.ttl).toBeGreaterThanOrEqual(29);
+        expect(await db.elect('job', '').leader()).toEqual({ value: 'bob', token });
+        expect((await second).token).toBeGreaterThan(token);
+      }),
+  );
 
   test('leaves the queue when it is aborted, and stops its requests', () =>
     whileHeld(async ({ db, direct, sleep, sent }) => {

@@ -127,19 +127,22 @@ describe.each(['a stream', "a page's socket"])('a watch on %s', (kind) => {
       expect(watches).toEqual([denied, denied, { keys: ['a'], error: null }]);
     }));
 
-  test.each([0, 3])('throws if its store was emptied, and has had %i writes since', (writes) =>
-    watching(async ({ db, direct, api, cut, fail, repair, sleep }) => {
-      await direct.put('old', 1);
-      const watch = follow(db.watch(all));
-      await sleep(500);
-      fail(/^/, refused);
-      cut();
-      expect((await api('POST', '/admin/tenants/default/replace', {})).status).toBeLessThan(300);
-      for (let count = 0; count < writes; count++) await direct.put('new', 1);
-      repair();
-      await sleep(30_000);
-      expect(watch).toEqual({ keys: [], error: 'history-replaced' });
-    }),
+  test.each([0, 3])(
+    'throws if its store was emptied, and has had %i writes since',
+    { tags: 'long' },
+    (writes) =>
+      watching(async ({ db, direct, api, cut, fail, repair, sleep }) => {
+        await direct.put('old', 1);
+        const watch = follow(db.watch(all));
+        await sleep(500);
+        fail(/^/, refused);
+        cut();
+        expect((await api('POST', '/admin/tenants/default/replace', {})).status).toBeLessThan(300);
+        for (let count = 0; count < writes; count++) await direct.put('new', 1);
+        repair();
+        await sleep(30_000);
+        expect(watch).toEqual({ keys: [], error: 'history-replaced' });
+      }),
   );
 });
 
