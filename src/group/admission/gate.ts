@@ -307,8 +307,8 @@ class Gate {
     for (const seat of this.seats) if (nowMs - seat.sinceMs > seatLostMs) this.free(seat);
     const lanes = [...this.lanes.values()];
     const load = Math.max(0, ...lanes.map((lane) => lane.adjust(nowMs)));
-    // Fewer seats would not relieve nodes that are busy with other work, such as waking members.
-    if (load > 1 && this.cpuMs >= delayTargetMs) this.lateLoopAtMs = nowMs;
+    // Holding back small requests would not relieve nodes that are busy with waking members.
+    if (load > 1 && this.weight * costMs.weight >= delayTargetMs) this.lateLoopAtMs = nowMs;
     if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
@@ -330,14 +330,11 @@ class Gate {
     if (this.calmWindows * windowMs >= calmMs) this.busyMs = 0;
   }
 
-  private get cpuMs(): number {
-    return this.seats.size * costMs.seat + this.weight * costMs.weight;
-  }
-
   /** Whether the work in progress is too little to cause a delay. A delay then has another cause, such as a CPU quota. */
   private get isLight(): boolean {
+    const cpuMs = this.seats.size * costMs.seat + this.weight * costMs.weight;
     // A flow's seats share their commits, and no admission could avoid those of the first flow.
-    return this.cpuMs + (this.seatedFlows - 1) * nodeLoad().commitMs < delayTargetMs;
+    return cpuMs + (this.seatedFlows - 1) * nodeLoad().commitMs < delayTargetMs;
   }
 
   private get isSwamped(): boolean {
