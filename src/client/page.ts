@@ -27,6 +27,8 @@ export function pageOf(calls: Calls): Page | undefined {
 }
 
 export class Page {
+  /** The session's revision when the socket opened. It may be that of the previous user's store. */
+  revision = 0;
   private readonly calls: Calls;
   private socket: SharedSocket | null = null;
   private rights: string | undefined;
@@ -84,12 +86,12 @@ export class Page {
     this.cancelRetry?.();
     this.cancelRetry = after(Math.min(retryMaxMs, delayMs), async () => {
       this.retries += 1;
-      if (this.streams.size >= connectionsMax || (await this.connect())) this.interruptStreams();
+      if (this.streams.size >= connectionsMax || (await this.connect())) this.abortStreams();
       else if (this.streams.size > 0) this.retryLater();
     });
   }
 
-  private interruptStreams(): void {
+  private abortStreams(): void {
     for (const interrupt of this.streams) interrupt();
   }
 
@@ -110,11 +112,13 @@ export class Page {
         }
         // A quiet watch would otherwise resume from an old revision, which may have been compacted.
         if (previous?.isUsable) previous.send({ op: 'progress' });
-        const socket = await openSocket(calls, token);
-        [this.socket, this.rights, this.retries] = [socket, rights, 0];
+        this.socket = await openSocket(calls, token);
+        this.rights = rights;
+        this.retries = 0;
+        this.revision = calls.session.revision;
         calls.hasWorked = true;
         if (previous?.isUsable) previous.release();
-        this.interruptStreams();
+        this.abortStreams();
       }
       return this.socket;
     } catch {

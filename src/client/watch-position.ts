@@ -25,6 +25,7 @@ export function positionOf(
   const stop = childOf(signal);
   const response = (async () => {
     const socket = from === undefined && (await page?.previous());
+    if (seen === page?.revision) seen = 0;
     if (socket)
       for await (const message of socketMessages(socket, request, from, stop.signal))
         if (message.event !== 'progress') return message;
@@ -45,19 +46,20 @@ export function positionOf(
       if (id && clusterId) {
         // The previous socket may be broken.
         const start = await response.finally(after(1_000, () => stop.abort()));
-        // A higher revision is that of the previous user's store.
-        const at = Math.max(start?.id ?? 0, seen > id ? 0 : seen);
-        if (at < id && start?.clusterId === clusterId) [from, connectedAt] = [at + 1, id];
+        const at = start?.clusterId === clusterId ? Math.max(start.id as number, seen) : id;
+        if (at < id) {
+          from = at + 1;
+          connectedAt = id;
+        }
       }
       return connectedAt > 0;
     },
     /** Returns true if only the rewind has caused this error. The watch then starts at the oldest revision that is left. */
     skip(error: unknown): boolean {
-      if (!isCode(error, 'compacted')) return false;
-      const gone = (error.details.compact_revision as number) - 1;
-      const canSkip = gone > last() && gone <= connectedAt;
-      if (canSkip) from = gone + 1;
-      return canSkip;
+      const oldest = isCode(error, 'compacted') ? (error.details.compact_revision as number) : 0;
+      if (!(oldest > last() + 1 && oldest <= connectedAt + 1)) return false;
+      from = oldest;
+      return true;
     },
   };
 }

@@ -160,19 +160,23 @@ describe.each([0, 1, 2])('if the old socket responds after %d messages of the ne
   });
 });
 
-test('a later watch starts after what its client has seen, even if the old socket lags', async () => {
+test.each([
+  ['since the old socket opened, which lags', 1, 8],
+  ["earlier, perhaps in another user's store", 0, 6],
+])('a later watch starts correctly after a write %s', async (_, step, from) => {
   const { watch, fetch, db } = pageWithCookie();
+  const headers = { 'kv-revision': '7' };
+  fetch.mockResolvedValueOnce(Response.json({ revision: 7, created: true }, { headers }));
+  if (step === 0) await db.put('b', 'pending');
   const first = await watch('a');
   await first.receive('progress', 5);
   await first.receive('created', 5);
-  const headers = { 'kv-revision': '7' };
-  fetch.mockResolvedValueOnce(Response.json({ revision: 7, created: true }, { headers }));
-  await db.put('b', 'pending');
+  if (step === 1) await db.put('b', 'pending');
   const second = await watch('b');
   await first.reply(created(5));
   await second.receive('progress', 9);
   await second.reply(created(9));
-  expect(second.starts).toEqual(['now', 8]);
+  expect(second.starts.at(-1)).toBe(from);
 });
 
 test("a later watch that is denied reports none of the previous user's changes", async () => {
