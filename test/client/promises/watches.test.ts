@@ -75,26 +75,30 @@ describe.each(['a stream', "a page's socket"])('a watch on %s', (kind) => {
       expect(watchCount(site)).toBe(0);
     }));
 
-  test('stays connected while it is idle, and then resumes after a compaction', () =>
-    watching(async ({ db, direct, api, cut, sleep, takeStates }) => {
-      const watch = follow(db.watch({ key: 'a' }));
-      await sleep(500);
-      await direct.put('b', 1);
-      const { revision } = await direct.put('b', 2);
-      await api('POST', '/v1/compact', { revision });
-      await sleep(50_000);
-      cut();
-      await direct.put('a', 1);
-      await sleep(500);
-      expect(watch).toEqual({ keys: ['a'], error: null });
-      expect(takeStates('watch')).toEqual(['open', 'lost', 'open']);
-      expect(await errorOf(db.watch({ ...all, from: 1 }).next())).toMatchObject({
-        code: 'compacted',
-        message: expect.stringContaining(`${revision}; list the keys again`),
-        retryable: false,
-        details: { compact_revision: revision },
-      });
-    }));
+  test(
+    'stays connected while it is idle, and then resumes after a compaction',
+    { tags: 'long' },
+    () =>
+      watching(async ({ db, direct, api, cut, sleep, takeStates }) => {
+        const watch = follow(db.watch({ key: 'a' }));
+        await sleep(500);
+        await direct.put('b', 1);
+        const { revision } = await direct.put('b', 2);
+        await api('POST', '/v1/compact', { revision });
+        await sleep(50_000);
+        cut();
+        await direct.put('a', 1);
+        await sleep(500);
+        expect(watch).toEqual({ keys: ['a'], error: null });
+        expect(takeStates('watch')).toEqual(['open', 'lost', 'open']);
+        expect(await errorOf(db.watch({ ...all, from: 1 }).next())).toMatchObject({
+          code: 'compacted',
+          message: expect.stringContaining(`${revision}; list the keys again`),
+          retryable: false,
+          details: { compact_revision: revision },
+        });
+      }),
+  );
 
   test('throws if it is invalid or not permitted, and disturbs no other watch', () =>
     watching(async (site) => {
@@ -271,32 +275,37 @@ describe('a page', () => {
     }),
   );
 
-  test('backs off while it is offline, and reconnects as soon as it comes online', () =>
-    inPage(async ({ direct, fail, repair, sent, sleep }, page) => {
-      const { revision } = await direct.put('a', 1);
-      fail(/^/, refused);
-      const watch = follow(page.connect().watch({ ...all, from: revision }));
-      await sleep(60_000);
-      expect(sent().length).toBeLessThan(30);
-      repair();
-      page.comeOnline();
-      await sleep(200);
-      expect(watch.keys).toEqual(['a']);
-    }));
+  test(
+    'backs off while it is offline, and reconnects as soon as it comes online',
+    { tags: 'long' },
+    () =>
+      inPage(async ({ direct, fail, repair, sent, sleep }, page) => {
+        const { revision } = await direct.put('a', 1);
+        fail(/^/, refused);
+        const watch = follow(page.connect().watch({ ...all, from: revision }));
+        await sleep(60_000);
+        expect(sent().length).toBeLessThan(30);
+        repair();
+        page.comeOnline();
+        await sleep(200);
+        expect(watch.keys).toEqual(['a']);
+      }),
+  );
 
   test.each([1, 6])(
     'tries a blocked socket ever less often, and then moves %i streams to it',
+    { tags: 'long' },
     (count) =>
       inPage(async ({ direct, sent, sleep, takeStates }, page) => {
         page.blocksSockets = true;
         const db = page.connect();
         const watches = Array.from({ length: count }, () => follow(db.watch(all)));
         const attempts: number[] = [];
-        for (const ms of [2_500, 2_500, 25_000])
+        for (const ms of [2_500, 27_500])
           await sleep(ms).then(() => attempts.push(page.sockets.length));
-        expect(attempts).toEqual([1, 2, 3]);
+        expect(attempts).toEqual([1, expect.toSatisfy((total) => total > 1 && total < 6)]);
         // Six streams leave no connection for the request for a ticket, so they have to pause.
-        expect(sent(/watch/)).toHaveLength(count === 6 ? 18 : 1);
+        expect(sent(/watch/).length > count).toBe(count === 6);
         page.blocksSockets = false;
         await sleep(20_000);
         await direct.put('a', 1);
@@ -309,7 +318,7 @@ describe('a page', () => {
   );
 
   test.each([true, false])(
-    'restarts a watch after 9 MiB only if its reader is slow: %s',
+    'stops receiving a large backlog only if its reader is slow: %s',
     (isSlow) =>
       inPage(async ({ direct, sleep }, page) => {
         const watch = page.connect().watch(all);

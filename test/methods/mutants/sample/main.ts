@@ -2,19 +2,24 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
-import { Command } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
 import { Random } from '../../../support/random.ts';
 import { readFiles, root } from '../mutant.ts';
 import { keyOf, rangeOf, share } from './plugins.ts';
 import { excludedMutations, mutatedFiles } from './scope.ts';
 import { installed, type StrykerMutant } from './stryker.ts';
 
+function positive(text: string): number {
+  if (!/^[1-9]\d*$/.test(text)) throw new InvalidArgumentError('Expected a positive integer.');
+  return Number(text);
+}
+
 const options = new Command('npm run mutants:sample --')
   .description('Runs the unit tests of the client and the router against random mutants.')
-  .option('--seed <number>', 'the seed of the sample', Number, 1)
-  .option('--size <number>', 'the number of mutants to draw', Number, 100)
+  .option('--seed <number>', 'the seed of the sample', positive, 1)
+  .option('--size <number>', 'the number of mutants to draw', positive, 100)
   .option('--only <numbers...>', 'run only the mutants with these numbers')
-  .option('--timeout <seconds>', 'the time limit of each test', Number, 10)
+  .option('--timeout <seconds>', 'the time limit of each test', positive, 10)
   .parse()
   .opts<{ seed: number; size: number; only?: string[]; timeout: number }>();
 
@@ -37,6 +42,7 @@ const sample = population
   .slice(0, options.size)
   .map(({ mutant }, index) => ({ mutant, number: index + 1 }))
   .filter(({ number }) => options.only?.includes(String(number)) ?? true);
+if (sample.length === 0) throw new Error(`--only expects numbers from 1 to ${options.size}.`);
 console.log(`Testing ${sample.length} of ${population.length} mutants, with seed ${options.seed}.`);
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-mutants-'));

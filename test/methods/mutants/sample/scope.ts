@@ -1,4 +1,4 @@
-/** The code that decides retries, outcomes, leases, locks, watches, idempotency, fences and access. */
+/** The main files that decide retries, outcomes, leases, locks, watches, idempotency, fences and access. */
 export const mutatedFiles = [
   'src/client/{calls,deadline,failures,result-not-stored,same-tenant,send,update}.ts',
   'src/client/transaction/{commit,run}.ts',
