@@ -113,7 +113,7 @@ describe('a WebSocket', () => {
 
   test('reports a revision that is too large', { tags: 'nightly' }, () =>
     simulated(async (site) => {
-      for (let at = 0; at < 17; at++) await site.direct.put(`a${at}`, 'x'.repeat(1_000_000));
+      for (let at = 0; at < 20; at++) await site.direct.put(`a${at}`, 'x'.repeat(1_000_000));
       const { revision } = await site.direct.delete({ prefix: 'a' });
       const { exchange } = await open(site);
       const messages = await exchange({
