@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** A small form of `npm run bench:app`, and checks of the platform that it emulates. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';

@@ -52,7 +52,9 @@ test('stores keep their places through a dry run, a replacement and two recoveri
   site.close();
 });
 
-test('a restore in place and an emptying keep the place, unless a read chose it', async () => {
+test('a restore in place and an emptying keep the place, unless a read chose it', {
+  tags: 'nightly',
+}, async () => {
   const site = new Stores(bundle, 'uncounted', { OPEN_TENANTS: 'true' });
   await site.populate(0);
   await site.world.settle(site.signUp('acme', 'apac'));
@@ -74,7 +76,7 @@ test('a restore in place and an emptying keep the place, unless a read chose it'
   next.close();
 });
 
-test('a store whose region is down returns near the registry', async () => {
+test('a store whose region is down returns near the registry', { tags: 'nightly' }, async () => {
   const lost = new Stores(bundle, 'uncounted', { MEMBERS: '1' });
   await lost.populate(3);
   await lost.backUp();

@@ -77,7 +77,7 @@ test.for([
   [125, 'wide round'],
 ] as const)(
   'seed %i recovers many tenants, and has a %s',
-  { timeout: 300_000 },
+  { tags: 'nightly', timeout: 300_000 },
   async ([seed, event]) => {
     expect(await check(seed)).toContain(event);
   },
