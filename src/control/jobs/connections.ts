@@ -74,7 +74,7 @@ export class JobConnections implements Subrequests {
     return this.lastBucketCallMs < 2 * slowMs ? Infinity : this.callsPerBucket;
   }
 
-  /** What one target, or all buckets together, may take. That leaves a connection if they hang. */
+  /** One target, or all buckets together, may take this many connections. That leaves one if they hang. */
   private get sharedCalls(): number {
     return connections[this.hasPassedProbe ? 'wide' : 'narrow'] - 1;
   }

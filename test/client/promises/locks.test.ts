@@ -1,5 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
-/** What the manual promises about acquiring a lock, waiting for it, and writing under it. */
+/** Tests the manual's promises about acquiring a lock, waiting for it, and writing under it. */
 import { describe, expect, test } from 'vitest';
 import type { ManualLock } from '../../../src/client/index.ts';
 import { hang, lost, problem, refused } from '../fake.ts';

@@ -1,4 +1,4 @@
-/** What the manual promises about watches, on each kind of connection to the real router. */
+/** Tests the manual's promises about watches, on each kind of connection to the real router. */
 import { describe, expect, test } from 'vitest';
 import type { Client, ConnectOptions } from '../../../src/client/index.ts';
 import { follow } from '../../support/follow.ts';

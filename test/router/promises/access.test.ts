@@ -1,4 +1,4 @@
-/** What each credential allows and for how long, as docs/operate/access.md describes it. */
+/** Tests the rights and the lifetime of each credential against docs/operate/access.md. */
 import { describe, expect, test } from 'vitest';
 import { TokenScope } from '../../../src/api/gen/tenant_pb.js';
 import { grantCredentials, narrowGrant } from '../../../src/router/auth/grant.ts';

@@ -1,4 +1,4 @@
-/** What the routes for locks return when the lock is lost, the member fails or the client leaves. */
+/** Tests the responses of the lock routes when the lock is lost, the member fails or the client leaves. */
 import { describe, expect, test } from 'vitest';
 import { type Simulated, simulated } from '../../client/simulated.ts';
 
