@@ -1,6 +1,8 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { nodeLoad } from '../../src/api/cluster/node-load.ts';
 import { Slowness, slackMaxMs } from '../../src/node-do/peers/slowness.ts';
 import type { MemberId } from '../../src/raft/types.ts';
+import { beginIsolate } from '../support/isolate.ts';
 
 function measured() {
   const clock = { now: 0 };
@@ -78,4 +80,36 @@ test('a commit counts before it ends, up to the maximum', () => {
   expect(slowness.slackMs).toBe(2_000);
   clock.now += 3_600_000;
   expect(slowness.slackMs).toBe(slackMaxMs);
+});
+
+function onNewNode() {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  beginIsolate();
+  return measured().slowness;
+}
+
+test("another node's delay adds slack for two seconds, even if that node then falls silent", () => {
+  const slowness = onNewNode();
+  nodeLoad().recordReport(2, '1.9');
+  expect(slowness.slackMs).toBe(0);
+  nodeLoad().recordReport(2, '10');
+  vi.advanceTimersByTime(1_000);
+  nodeLoad().recordReport(2, '5');
+  nodeLoad().recordReport(3, null);
+  expect(slowness.slackMs).toBe(4_000);
+  vi.advanceTimersByTime(1_000);
+  expect(slowness.slackMs).toBe(2_000);
+  vi.advanceTimersByTime(1_000);
+  expect(slowness.slackMs).toBe(0);
+});
+
+test("the delay of a member's own node adds slack before the member has measured anything", async () => {
+  const slowness = onNewNode();
+  nodeLoad().measure(() => {});
+  vi.setSystemTime(Date.now() + 1_000);
+  await vi.advanceTimersByTimeAsync(20);
+  expect(slowness.slackMs).toBe(4_000);
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(slowness.slackMs).toBe(0);
 });

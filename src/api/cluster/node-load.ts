@@ -19,6 +19,8 @@ const commitsKept = 8;
 /** A node with this load counts as busy, until its load has been lower for `calmMs`. */
 const busyLoad = 0.5;
 const calmMs = 1_000;
+/** A backlog moves between the nodes, so a peak of the load counts for this long. */
+const peakKeptMs = 2_000;
 const postponedMs = 5_000;
 const postponeStepMs = 500;
 
@@ -37,6 +39,7 @@ class NodeLoad {
   /** The load in each other node's last response, by node number. */
   readonly reports = new Map<number, LoadReport>();
   private commitsMs: readonly number[] = [];
+  private peaks: readonly LoadReport[] = [];
   private busyUntilMs = 0;
   private probeLostAtMs = 0;
   /** When the probe last woke, and its longest sleep since the last window began. */
@@ -60,6 +63,12 @@ class NodeLoad {
   /** Whether the probe's timers overtake other work. A member's timers wait behind that work. */
   get hasBacklog(): boolean {
     return this.delayMs > this.longestSleepMs;
+  }
+
+  /** The longest recent delay of this node or of one that it calls, or 0 if all have met the target. */
+  get peakDelayMs(): number {
+    const peak = this.peaks.find(({ atMs }) => steadyMs() - atMs < peakKeptMs);
+    return (peak?.load ?? 0) * delayTargetMs;
   }
 
   /**
@@ -92,7 +101,14 @@ class NodeLoad {
   /** `header` is null if that node is not busy, or runs version 0.6.0 or older. */
   recordReport(node: number, header: string | null): void {
     if (header === null) this.reports.delete(node);
-    else this.reports.set(node, { load: Number(header) || 0, atMs: steadyMs() });
+    else this.reports.set(node, this.record(Number(header) || 0));
+  }
+
+  private record(load: number): LoadReport {
+    const report = { load, atMs: steadyMs() };
+    const stays = (peak: LoadReport) => peak.load > load && report.atMs - peak.atMs < peakKeptMs;
+    if (load > 1) this.peaks = [...this.peaks.filter(stays), report];
+    return report;
   }
 
   private async probe(): Promise<void> {
@@ -119,6 +135,7 @@ class NodeLoad {
       [this.delayMs, this.longestSleepMs] = [delayMs, sleptMs];
       // On a slow disk, even one tenant's commits delay the loop, and fewer requests would not help.
       this.load = delayMs / (delayTargetMs + 2 * this.commitMs);
+      this.record(this.load);
       if (this.load >= busyLoad && this.hasRequests) this.busyUntilMs = nowMs + calmMs;
       else if (nowMs >= this.busyUntilMs) this.busyUntilMs = 0;
       this.hasRequests = false;

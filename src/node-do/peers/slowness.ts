@@ -1,7 +1,8 @@
 /**
- * Records a member's slow commits and round trips, and derives the slack that all of its
+ * Records a member's slow commits and round trips, and derives from them and the nodes' load the slack that all of its
  * adaptive timeouts add (consensus-rules.md 25). Nothing here needs a timer or is stored.
  */
+import { nodeLoad } from '../../api/cluster/node-load.ts';
 import { slowCommitMs, slowRoundTripMs } from '../../api/limits.ts';
 import type { MemberId } from '../../raft/types.ts';
 
@@ -77,10 +78,11 @@ export class Slowness {
     this.now = now;
   }
 
-  /** Twice the time that a reply has lately needed: a quorum's round trip, or two commits. */
+  /** Twice the time that a reply has lately needed: a quorum's round trip, two commits, or a wait on two busy nodes. */
   get slackMs(): number {
     const now = this.now();
-    const replyMs = Math.max(2 * this.slowCommitMs(now), this.quorumRoundTrips.at(now));
+    const stepMs = Math.max(this.slowCommitMs(now), nodeLoad().peakDelayMs);
+    const replyMs = Math.max(2 * stepMs, this.quorumRoundTrips.at(now));
     return replyMs < slowRoundTripMs ? 0 : Math.min(Math.ceil(2 * replyMs), slackMaxMs);
   }
 
