@@ -133,5 +133,6 @@ export const unlimitedLinks: Links = {
   isSending: () => false,
   busyUntil: () => Number.NEGATIVE_INFINITY,
   slackMs: () => 0,
+  overloadMs: () => 0,
   isSlower: () => false,
 };

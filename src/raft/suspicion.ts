@@ -250,12 +250,14 @@ function onCheckRefused(state: State, suspicion: Suspicion, hint: MemberId | nul
   startCheck(state, hint, false);
 }
 
+function checkDeadline({ links }: State, { check }: Suspicion): Millis {
+  return check ? check.deadline + links.slackMs() + links.overloadMs() : Infinity;
+}
+
 export function suspicionDeadline(state: State): number | null {
   const { suspicion } = state;
   if (!suspicion) return null;
-  let deadline = suspicion.until;
-  if (suspicion.check)
-    deadline = Math.min(deadline, suspicion.check.deadline + state.links.slackMs());
+  let deadline = Math.min(suspicion.until, checkDeadline(state, suspicion));
   if (suspicion.campaignAt !== null) deadline = Math.min(deadline, suspicion.campaignAt);
   return deadline;
 }
@@ -269,8 +271,7 @@ export function tickSuspicion(state: State): void {
     if (!trustsLeader(state)) state.leader = null;
     return;
   }
-  if (suspicion.check && state.now >= suspicion.check.deadline + state.links.slackMs())
-    onCheckFailed(state);
+  if (state.now >= checkDeadline(state, suspicion)) onCheckFailed(state);
   if (suspicion.campaignAt !== null && state.now >= suspicion.campaignAt) {
     const leader = state.leader ?? state.termLeader;
     // This member has forwarded its suspicion, so there may be a new leader by now.

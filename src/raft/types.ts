@@ -352,6 +352,8 @@ export interface Links {
    * (consensus-rules.md 25). Usually 0.
    */
   slackMs(): Millis;
+  /** How much longer than that a leader stays in office on overloaded nodes. It falls quickly, so store no deadline that includes it. */
+  overloadMs(): Millis;
   /** Whether this peer's storage is much slower than this member's. */
   isSlower(peer: MemberId): boolean;
 }

@@ -1,6 +1,7 @@
 // @module-tag long
 /** Slow storage, links and starts, with the real client, router and registry in virtual time. */
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { nodeLoad } from '../../src/api/cluster/node-load.ts';
 import { Envelopes } from '../../src/node-do/peers/envelopes.ts';
 import { SlowFleet } from '../sim/slow-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -353,4 +354,27 @@ describe('rule 25: adapting does no harm', () => {
       expect((await fleet.load(10)).medianMs).toBeLessThan(100);
     },
   );
+});
+
+describe('after a node has reported a delay of three seconds', () => {
+  async function afterReport() {
+    const fleet = await SlowFleet.create(1);
+    await fleet.load(1);
+    await fleet.world.settle(fleet.client().put('key', 'value'));
+    nodeLoad().recordReport(2, '30');
+    return fleet;
+  }
+
+  test('a leader stays although replies suddenly take long', async () => {
+    const fleet = await afterReport();
+    fleet.roundTripMs = 1_800;
+    expect((await fleet.load(4, 2)).terms).toBe(0);
+  });
+
+  test.each([
+    ['refuse', 1_500],
+    ['drop', 4_000],
+  ] as const)('a failed leader is still replaced (%s)', async (how, limitMs) => {
+    expect(await (await afterReport()).failoverMs(how)).toBeLessThan(limitMs);
+  });
 });

@@ -89,27 +89,27 @@ function onNewNode() {
   return measured().slowness;
 }
 
-test("another node's delay adds slack for two seconds, even if that node then falls silent", () => {
+test("another node's delay counts for two seconds, even if that node then falls silent", () => {
   const slowness = onNewNode();
   nodeLoad().recordReport(2, '1.9');
-  expect(slowness.slackMs).toBe(0);
+  expect(slowness.overloadMs).toBe(0);
   nodeLoad().recordReport(2, '10');
   vi.advanceTimersByTime(1_000);
   nodeLoad().recordReport(2, '5');
   nodeLoad().recordReport(3, null);
-  expect(slowness.slackMs).toBe(4_000);
+  expect(slowness.overloadMs).toBe(4_000);
   vi.advanceTimersByTime(1_000);
-  expect(slowness.slackMs).toBe(2_000);
+  expect(slowness.overloadMs).toBe(2_000);
   vi.advanceTimersByTime(1_000);
-  expect(slowness.slackMs).toBe(0);
+  expect(slowness.overloadMs).toBe(0);
 });
 
-test("the delay of a member's own node adds slack before the member has measured anything", async () => {
+test("the delay of a member's own node counts before the member has measured anything", async () => {
   const slowness = onNewNode();
   nodeLoad().measure(() => {});
   vi.setSystemTime(Date.now() + 1_000);
   await vi.advanceTimersByTimeAsync(20);
-  expect(slowness.slackMs).toBe(4_000);
+  expect(slowness.overloadMs).toBe(4_000);
   await vi.advanceTimersByTimeAsync(2_000);
-  expect(slowness.slackMs).toBe(0);
+  expect(slowness.overloadMs).toBe(0);
 });

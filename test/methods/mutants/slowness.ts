@@ -5,9 +5,16 @@ const bugs: readonly Mutant[] = [
   {
     bug: 'no timeout adapts',
     within: 'Slowness.slackMs',
-    find: 'replyMs < slowRoundTripMs',
-    replace: 'true',
+    find: 'slackFor(replyMs)',
+    replace: '0',
     foundBy: 'members, commits of',
+  },
+  {
+    bug: "timeouts ignore the nodes' load",
+    within: 'Slowness.overloadMs',
+    find: 'nodeLoad().peakDelayMs',
+    replace: '0',
+    foundBy: 'a leader stays although',
   },
   {
     bug: 'no call waits for a late reply',
