@@ -24,7 +24,7 @@ const bufferedCharsMax = 8 * 1024 * 1024;
 /** A message from the service, as described in docs/reference/rest.md. */
 interface SocketMessage {
   readonly op: string;
-  readonly id?: number;
+  readonly id?: number | string;
   readonly revision?: number;
   readonly cluster_id?: string;
   readonly receipt?: string;
@@ -44,7 +44,7 @@ export interface SharedSocket {
    * The listeners, by watch ID. Each receives its watch's messages with their length, and null when
    * the socket closes.
    */
-  readonly watches: Map<number, (message: SocketMessage | null, size: number) => void>;
+  readonly watches: Map<SocketMessage['id'], (message: SocketMessage | null, size: number) => void>;
 }
 
 /** Throws if WebSockets are blocked, or if the service is too old to report its progress. */
@@ -66,14 +66,14 @@ export async function openSocket(calls: Calls, token?: string): Promise<SharedSo
 
 /**
  * Resolves once the service has responded to the first ping.
- * When the timer fires, a socket that is `alive` and has watches is pinged again, and any other is closed.
+ * When the timer fires, a socket that has responded and has watches is pinged again, and any other is closed.
  */
 function shareSocket(socket: WebSocket): Promise<SharedSocket> {
   const watches: SharedSocket['watches'] = new Map();
   const send = (message: object) => socket.send(JSON.stringify(message));
   return new Promise((resolve, reject) => {
-    let state: 'opening' | 'pinged' | 'alive' = 'opening';
-    const onTimer = () => (state === 'alive' && watches.size > 0 ? ping() : close());
+    let hasResponded = false;
+    const onTimer = () => (hasResponded && watches.size > 0 ? ping() : close());
     let cancelTimer = after(openWithinMs, onTimer);
     const close = () => {
       cancelTimer();
@@ -86,7 +86,8 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
       reject(connectionLost());
     };
     const release = () => {
-      [shared.isUsable, shared.isReleased] = [false, true];
+      shared.isUsable = false;
+      shared.isReleased = true;
       if (watches.size === 0) close();
       for (const listener of watches.values()) listener({ op: 'progress' }, 0);
     };
@@ -95,7 +96,7 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
     const unsubscribe = onOnline(close);
     const ping = () => {
       cancelTimer();
-      state = 'pinged';
+      hasResponded = false;
       send({ op: 'progress' });
       cancelTimer = after(pingEveryMs, onTimer);
     };
@@ -105,10 +106,10 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
       const message = parse(data) as SocketMessage | undefined;
       // Older versions of the service reject the progress request.
       if (!message?.op || (message.op === 'error' && !message.id)) return close();
-      state = 'alive';
+      hasResponded = true;
       if (message.receipt) send({ op: 'ack', receipt: message.receipt });
       if (message.code === 'tenant-not-found') shared.isUsable = false;
-      if (message.op !== 'progress') return watches.get(message.id ?? 0)?.(message, data.length);
+      if (message.op !== 'progress') return watches.get(message.id)?.(message, data.length);
       resolve(shared);
       for (const listener of watches.values()) listener(message, 0);
     };
@@ -121,9 +122,9 @@ export async function* socketMessages(
   { signal: _, from: __, previous, ...request }: Range & WatchOptions,
   from: number | undefined,
   signal: AbortSignal,
+  id: number | string = ++lastId,
 ): AsyncGenerator<Message, void, undefined> {
   const { send, watches } = socket;
-  const id = ++lastId;
   const queue: [SocketMessage | null, number][] = [];
   let bufferedChars = 0;
   /** A watch can resume elsewhere only once it knows its store and its first revision. */

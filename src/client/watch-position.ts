@@ -26,8 +26,10 @@ export function positionOf(
   const response = (async () => {
     const socket = from === undefined && (await page?.previous());
     if (seen === page?.revision) seen = 0;
+    // With any other ID, an expired token would close the socket, and stop the running watches.
+    const id = `kv.revision.${Math.random()}`;
     if (socket)
-      for await (const message of socketMessages(socket, request, from, stop.signal))
+      for await (const message of socketMessages(socket, request, from, stop.signal, id))
         if (message.event !== 'progress') return message;
     return undefined;
   })().catch(() => {});

@@ -42,6 +42,14 @@ test.each([false, true])('a new watch closes a /v1 socket (ticket: %s)', async (
   expect(connection.socket?.isOpen).toBe(false);
 });
 
+test("a page's request for the revision is canceled, and its running watch continues", async () => {
+  const { connection, countWatches } = await watchUntilExpiry('watch socket');
+  connection.socket?.send(JSON.stringify({ op: 'watch', id: 'kv.revision.7', key: 'a' }));
+  expect(await countWatches()).toBe(1);
+  expect(connection.text).toContain('{"op":"canceled","id":"kv.revision.7"}');
+  connection.close();
+});
+
 test('a new etcd watch is denied, and a running one survives the loss of its member', async () => {
   const { site, connection, countWatches } = await watchUntilExpiry('etcd watch socket');
   connection.use();

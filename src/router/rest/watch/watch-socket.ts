@@ -30,6 +30,8 @@ const messageCharsMax = 64 * 1024;
  * protocol.
  */
 const errorsMax = 32;
+/** A page uses such an ID only to get the current revision, which must not stop its running watches. */
+const probePrefix = 'kv.revision.';
 
 const id = v.union([v.pipe(v.string(), v.maxLength(64)), v.pipe(v.number(), v.safeInteger())]);
 const revision = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
@@ -167,6 +169,10 @@ class SocketWatches {
 
   private watch(request: v.InferOutput<typeof watchMessage>): void {
     if (dateMs() >= this.tokenExpiresMs) {
+      if (String(request.id).startsWith(probePrefix) && !this.slots.has(request.id)) {
+        if (!this.send(jsonFields({ op: 'canceled', id: request.id }))) this.crowdedOut();
+        return;
+      }
       // A client of 0.7.0 gives up a denied watch, but reopens a closed socket with its current token.
       const reason = 'the token has expired; reconnect with a new token';
       this.reportError(new Refusal('unauthenticated', reason), undefined);
