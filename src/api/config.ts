@@ -194,11 +194,11 @@ const allNames = [...prefixedNames, ...bareNames];
 
 const usageDaysName = settings.keepUsageDays.name;
 
-/** KEEP_USAGE_DAYS deletes data, and may be an application's own. So it needs the prefix, unless the operator's token has none. */
+/** KEEP_USAGE_DAYS deletes data, and may be an application's own. So it needs the prefix, unless a name that is clearly Quorate's has none. */
 function envFrom(given: [string, unknown][]): Env {
   const env = Object.fromEntries(given);
-  const hasBareToken = 'API_TOKEN' in env && nameIn(env, 'API_TOKEN') === 'API_TOKEN';
-  if (env[ownBindingsName] !== 'true' && !hasBareToken) env[prefix + usageDaysName] ??= '';
+  const omitsPrefix = ignoredNames(Object.keys(env)).some((name) => name !== usageDaysName);
+  if (env[ownBindingsName] !== 'true' && !omitsPrefix) env[prefix + usageDaysName] ??= '';
   return env;
 }
 

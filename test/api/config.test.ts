@@ -325,7 +325,7 @@ const othersFor = (name: string) => ({
     JWT_ISSUER: 'i',
     JWT_AUDIENCE: 'a',
   }),
-  ...(name === 'KEEP_USAGE_DAYS' && { API_TOKEN: 't' }),
+  ...(name === 'KEEP_USAGE_DAYS' && { OPEN_TENANTS: 'false' }),
   ALERT_URL: 'https://pager.test',
   OTEL_TRACES_EXPORTER: 'otlp',
 });
@@ -404,15 +404,16 @@ describe("in an application's env", () => {
     );
   });
 
-  it('KEEP_USAGE_DAYS needs the prefix, unless API_TOKEN has none', () => {
+  it('KEEP_USAGE_DAYS needs the prefix, unless a distinctive setting has none', () => {
     expect(read({ KEEP_USAGE_DAYS: '30' })).toMatchObject({ keepUsageDays: 400, problems: [] });
     expect(console.warn).toHaveBeenCalledExactlyOnceWith(
       expect.stringContaining('QUORATE_KEEP_USAGE_DAYS'),
     );
     expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_KEEP_USAGE_DAYS: '7' }).keepUsageDays).toBe(7);
-    const bare = { KEEP_USAGE_DAYS: '30', API_TOKEN: 'a' };
+    expect(read({ KEEP_USAGE_DAYS: '30', API_TOKEN: 'a' }).keepUsageDays).toBe(400);
+    const bare = { KEEP_USAGE_DAYS: '30', OPEN_TENANTS: 'false' };
     expect(read(bare).keepUsageDays).toBe(30);
-    expect(read({ ...bare, QUORATE_API_TOKEN: 'b' }).keepUsageDays).toBe(400);
+    expect(read({ ...bare, QUORATE_OPEN_TENANTS: 'false' }).keepUsageDays).toBe(400);
     expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_OWN_BINDINGS: 'true' }).keepUsageDays).toBe(30);
   });
 
