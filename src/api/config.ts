@@ -2,7 +2,7 @@
  * The only module that reads the variables of a Worker's `env`. Each entry point of the Worker calls
  * `ownEnv`, and passes on only its result, because the `env` may be that of an application.
  */
-import { ignoredNames } from './ignored-names.ts';
+import { distinctive, ignoredNames } from './ignored-names.ts';
 import { perIsolate } from './isolate.ts';
 import { type Setting, settings } from './settings.ts';
 import { trimmed } from './trim-settings.ts';
@@ -197,7 +197,9 @@ const usageDaysName = settings.keepUsageDays.name;
 /** KEEP_USAGE_DAYS deletes data, and may be an application's own. So it needs the prefix, unless a name that is clearly Quorate's has none. */
 function envFrom(given: [string, unknown][]): Env {
   const env = Object.fromEntries(given);
-  const omitsPrefix = ignoredNames(Object.keys(env)).some((name) => name !== usageDaysName);
+  const omitsPrefix = ignoredNames(Object.keys(env)).some(
+    (name) => name !== usageDaysName && distinctive.test(name),
+  );
   if (env[ownBindingsName] !== 'true' && !omitsPrefix) env[prefix + usageDaysName] ??= '';
   return env;
 }

@@ -410,7 +410,8 @@ describe("in an application's env", () => {
       expect.stringContaining('QUORATE_KEEP_USAGE_DAYS'),
     );
     expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_KEEP_USAGE_DAYS: '7' }).keepUsageDays).toBe(7);
-    expect(read({ KEEP_USAGE_DAYS: '30', API_TOKEN: 'a' }).keepUsageDays).toBe(400);
+    const common = { API_TOKEN: 'a', ALERT_SECRET: 's', QUORATE_ALERT_URL: 'https://pager.test' };
+    expect(read({ KEEP_USAGE_DAYS: '30', ...common }).keepUsageDays).toBe(400);
     const bare = { KEEP_USAGE_DAYS: '30', OPEN_TENANTS: 'false' };
     expect(read(bare).keepUsageDays).toBe(30);
     expect(read({ ...bare, QUORATE_OPEN_TENANTS: 'false' }).keepUsageDays).toBe(400);
