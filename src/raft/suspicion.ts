@@ -250,8 +250,12 @@ function onCheckRefused(state: State, suspicion: Suspicion, hint: MemberId | nul
   startCheck(state, hint, false);
 }
 
+/** With a longer wait, a request's default timeout would end before a frozen leader is replaced. */
+const checkOverloadMaxMs = 2_500;
+
 function checkDeadline({ links }: State, { check }: Suspicion): Millis {
-  return check ? check.deadline + links.slackMs() + links.overloadMs() : Infinity;
+  if (!check) return Infinity;
+  return check.deadline + links.slackMs() + Math.min(links.overloadMs(), checkOverloadMaxMs);
 }
 
 export function suspicionDeadline(state: State): number | null {

@@ -356,25 +356,27 @@ describe('rule 25: adapting does no harm', () => {
   );
 });
 
-describe('after a node has reported a delay of three seconds', () => {
-  async function afterReport() {
+describe('after a flood has delayed the nodes by three seconds', () => {
+  async function afterPeak() {
     const fleet = await SlowFleet.create(1);
     await fleet.load(1);
     await fleet.world.settle(fleet.client().put('key', 'value'));
-    nodeLoad().recordReport(2, '30');
+    nodeLoad().recordPeak(30);
     return fleet;
   }
 
   test('a leader stays although replies suddenly take long', async () => {
-    const fleet = await afterReport();
+    const fleet = await afterPeak();
     fleet.roundTripMs = 1_800;
     expect((await fleet.load(4, 2)).terms).toBe(0);
   });
 
   test.each([
     ['refuse', 1_500],
-    ['drop', 4_000],
-  ] as const)('a failed leader is still replaced (%s)', async (how, limitMs) => {
-    expect(await (await afterReport()).failoverMs(how)).toBeLessThan(limitMs);
+    ['drop', 4_500],
+  ] as const)('a failed leader is replaced although the delay lasts (%s)', async (how, limitMs) => {
+    const fleet = await afterPeak();
+    vi.spyOn(nodeLoad(), 'peakDelayMs', 'get').mockReturnValue(3_000);
+    expect(await fleet.failoverMs(how)).toBeLessThan(limitMs);
   });
 });

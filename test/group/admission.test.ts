@@ -400,3 +400,18 @@ it.for([
   }
   expect(echoes).toBe(expected);
 });
+
+it.for([
+  ['not beside small requests', 1, 0],
+  ['beside large lists', 1_024, 1_500],
+] as const)("another node's delay counts for the members' timeouts: %s", async ([, weight, ms]) => {
+  const [tenant, deadlineMs] = ['a' as TenantId, steadyMs() + 2_000];
+  for (let n = 0; n < 8; n += 1)
+    void gate().enter(
+      { tenant, weight, deadlineMs, node: () => 2, urgency: () => 'ordinary' },
+      () => {},
+    );
+  nodeLoad().recordReport(2, '15');
+  await vi.advanceTimersByTimeAsync(200);
+  expect(nodeLoad().peakDelayMs).toBe(ms);
+});

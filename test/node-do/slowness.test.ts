@@ -89,14 +89,15 @@ function onNewNode() {
   return measured().slowness;
 }
 
-test("another node's delay counts for two seconds, even if that node then falls silent", () => {
+test('a peak of the load counts for two seconds, and a report alone does not', () => {
   const slowness = onNewNode();
-  nodeLoad().recordReport(2, '1.9');
+  nodeLoad().recordReport(2, '30');
+  nodeLoad().recordPeak(1.9);
   expect(slowness.overloadMs).toBe(0);
-  nodeLoad().recordReport(2, '10');
+  nodeLoad().recordPeak(10);
   vi.advanceTimersByTime(1_000);
-  nodeLoad().recordReport(2, '5');
-  nodeLoad().recordReport(3, null);
+  nodeLoad().recordPeak(5);
+  nodeLoad().recordPeak(0);
   expect(slowness.overloadMs).toBe(4_000);
   vi.advanceTimersByTime(1_000);
   expect(slowness.overloadMs).toBe(2_000);

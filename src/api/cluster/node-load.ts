@@ -65,7 +65,7 @@ class NodeLoad {
     return this.delayMs > this.longestSleepMs;
   }
 
-  /** The longest recent delay of this node or of one that it calls, or 0 if all have met the target. */
+  /** The longest recent delay above the target, or 0. Another node's counts only while this router has heavy work. */
   get peakDelayMs(): number {
     const peak = this.peaks.find(({ atMs }) => steadyMs() - atMs < peakKeptMs);
     return (peak?.load ?? 0) * delayTargetMs;
@@ -101,14 +101,13 @@ class NodeLoad {
   /** `header` is null if that node is not busy, or runs version 0.6.0 or older. */
   recordReport(node: number, header: string | null): void {
     if (header === null) this.reports.delete(node);
-    else this.reports.set(node, this.record(Number(header) || 0));
+    else this.reports.set(node, { load: Number(header) || 0, atMs: steadyMs() });
   }
 
-  private record(load: number): LoadReport {
-    const report = { load, atMs: steadyMs() };
-    const stays = (peak: LoadReport) => peak.load > load && report.atMs - peak.atMs < peakKeptMs;
-    if (load > 1) this.peaks = [...this.peaks.filter(stays), report];
-    return report;
+  recordPeak(load: number): void {
+    const atMs = steadyMs();
+    const stays = (peak: LoadReport) => peak.load > load && atMs - peak.atMs < peakKeptMs;
+    if (load > 1) this.peaks = [...this.peaks.filter(stays), { load, atMs }];
   }
 
   private async probe(): Promise<void> {
@@ -135,7 +134,7 @@ class NodeLoad {
       [this.delayMs, this.longestSleepMs] = [delayMs, sleptMs];
       // On a slow disk, even one tenant's commits delay the loop, and fewer requests would not help.
       this.load = delayMs / (delayTargetMs + 2 * this.commitMs);
-      this.record(this.load);
+      this.recordPeak(this.load);
       if (this.load >= busyLoad && this.hasRequests) this.busyUntilMs = nowMs + calmMs;
       else if (nowMs >= this.busyUntilMs) this.busyUntilMs = 0;
       this.hasRequests = false;

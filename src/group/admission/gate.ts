@@ -308,7 +308,10 @@ class Gate {
     const lanes = [...this.lanes.values()];
     const load = Math.max(0, ...lanes.map((lane) => lane.adjust(nowMs)));
     // Holding back small requests would not relieve nodes that are busy with waking members.
-    if (load > 1 && this.weight * costMs.weight >= delayTargetMs) this.lateLoopAtMs = nowMs;
+    if (load > 1 && this.weight * costMs.weight >= delayTargetMs) {
+      this.lateLoopAtMs = nowMs;
+      nodeLoad().recordPeak(load);
+    }
     if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
