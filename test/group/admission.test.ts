@@ -402,16 +402,21 @@ it.for([
 });
 
 it.for([
-  ['not beside small requests', 1, 0],
-  ['beside large lists', 1_024, 1_500],
-] as const)("another node's delay counts for the members' timeouts: %s", async ([, weight, ms]) => {
-  const [tenant, deadlineMs] = ['a' as TenantId, steadyMs() + 2_000];
-  for (let n = 0; n < 8; n += 1)
-    void gate().enter(
-      { tenant, weight, deadlineMs, node: () => 2, urgency: () => 'ordinary' },
-      () => {},
-    );
-  nodeLoad().recordReport(2, '15');
-  await vi.advanceTimersByTimeAsync(200);
-  expect(nodeLoad().peakDelayMs).toBe(ms);
-});
+  ['not beside small requests', 1, 60, '15', 0],
+  ['beside large lists', 1_024, 8, '15', 1_500],
+  ['not if it is silent about a few lists', 1_024, 8, null, 0],
+  ['if it is silent about a flood', 1_024, 60, null, 1_000],
+] as const)(
+  "another node's delay counts for the members' timeouts: %s",
+  async ([, weight, requests, report, ms]) => {
+    const [tenant, deadlineMs] = ['a' as TenantId, steadyMs() + 2_000];
+    for (let n = 0; n < requests; n += 1)
+      void gate().enter(
+        { tenant, weight, deadlineMs, node: () => 2, urgency: () => 'ordinary' },
+        () => {},
+      );
+    nodeLoad().recordReport(2, report);
+    await vi.advanceTimersByTimeAsync(200);
+    expect(nodeLoad().peakDelayMs).toBe(ms);
+  },
+);

@@ -43,6 +43,8 @@ const spareSeats = { burst: 32, urgent: 8 };
 const modestUrgentUsers = 4;
 /** A high estimate of the CPU time for a seat, and for each unit of weight in it. */
 const costMs = { seat: 3, weight: 0.25 };
+/** This much work in progress can keep a node from reporting its load, so the members assume this load. */
+const flood = { weight: 48 * seatWeight, load: 10 };
 const useHalfLifeMs = 5_000;
 const tenantsMax = 10_000;
 
@@ -312,6 +314,8 @@ class Gate {
       this.lateLoopAtMs = nowMs;
       nodeLoad().recordPeak(load);
     }
+    const isFlooding = this.weight >= flood.weight;
+    if (isFlooding) nodeLoad().recordPeak(flood.load);
     if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
@@ -323,7 +327,7 @@ class Gate {
       if (first) this.queue.set(flow, this.laneTo(first.entrant.node()));
     }
     this.admit();
-    return this.busyMs > 0 || lanes.some((lane) => lane.isRestricted);
+    return isFlooding || this.busyMs > 0 || lanes.some((lane) => lane.isRestricted);
   }
 
   private recordWindow(isBusy: boolean): void {
