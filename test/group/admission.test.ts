@@ -403,6 +403,8 @@ it.for([
 
 it.for([
   ['not beside small requests', 1, 60, '15', 0],
+  ['not beside a few lists', 1_024, 7, '15', 0],
+  ['not beside lists of unknown size', Infinity, 60, '15', 0],
   ['beside large lists', 1_024, 8, '15', 1_500],
   ['not if it is silent about a few lists', 1_024, 8, null, 0],
   ['if it is silent about a flood', 1_024, 60, null, 1_000],

@@ -65,7 +65,7 @@ class NodeLoad {
     return this.delayMs > this.longestSleepMs;
   }
 
-  /** The longest recent delay above the target, or 0. Another node's counts only while this router has heavy work. */
+  /** The longest recent delay above the target, or 0. Another node's counts only while this router is flooded. */
   get peakDelayMs(): number {
     const peak = this.peaks.find(({ atMs }) => steadyMs() - atMs < peakKeptMs);
     return (peak?.load ?? 0) * delayTargetMs;

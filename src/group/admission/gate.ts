@@ -43,8 +43,10 @@ const spareSeats = { burst: 32, urgent: 8 };
 const modestUrgentUsers = 4;
 /** A high estimate of the CPU time for a seat, and for each unit of weight in it. */
 const costMs = { seat: 3, weight: 0.25 };
-/** This much work in progress can keep a node from reporting its load, so the members assume this load. */
-const flood = { weight: 48 * seatWeight, load: 10 };
+/** This weight in progress may be the cause of another node's load. */
+const floodWeight = 8 * seatWeight;
+/** This weight can keep a node from reporting at all, so the members assume this load. */
+const stall = { weight: 48 * seatWeight, load: 10 };
 const useHalfLifeMs = 5_000;
 const tenantsMax = 10_000;
 
@@ -72,6 +74,8 @@ interface Seat {
   readonly lane: Lane;
   readonly sinceMs: number;
   weight: number;
+  /** A list of unknown size fills the seat, but may be tiny. */
+  isGuess?: boolean;
   users: number;
 }
 
@@ -207,6 +211,7 @@ class Gate {
   private sit(seat: Seat, entrant: Entrant, waiter: Waiter | null): Leave {
     const weight = Math.min(seatWeight, entrant.weight);
     seat.weight += weight;
+    if (entrant.weight === Infinity) seat.isGuess = true;
     seat.users += 1;
     seat.flow.users += 1;
     this.users += 1;
@@ -310,12 +315,11 @@ class Gate {
     const lanes = [...this.lanes.values()];
     const load = Math.max(0, ...lanes.map((lane) => lane.adjust(nowMs)));
     // Holding back small requests would not relieve nodes that are busy with waking members.
-    if (load > 1 && this.weight * costMs.weight >= delayTargetMs) {
-      this.lateLoopAtMs = nowMs;
-      nodeLoad().recordPeak(load);
-    }
-    const isFlooding = this.weight >= flood.weight;
-    if (isFlooding) nodeLoad().recordPeak(flood.load);
+    if (load > 1 && this.weight * costMs.weight >= delayTargetMs) this.lateLoopAtMs = nowMs;
+    const weight = [...this.seats].reduce((sum, seat) => sum + (seat.isGuess ? 0 : seat.weight), 0);
+    const isFlooding = weight >= floodWeight;
+    if (isFlooding || this.isSwamped) nodeLoad().recordPeak(load);
+    if (weight >= stall.weight) nodeLoad().recordPeak(stall.load);
     if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
