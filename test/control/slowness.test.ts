@@ -356,7 +356,7 @@ describe('rule 25: adapting does no harm', () => {
   );
 });
 
-describe('after a flood has delayed the nodes by three seconds', () => {
+describe('rule 25: after a flood has delayed the nodes by three seconds', () => {
   async function afterPeak() {
     const fleet = await SlowFleet.create(1);
     await fleet.load(1);
