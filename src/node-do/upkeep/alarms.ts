@@ -140,7 +140,7 @@ export class AlarmScheduler {
   expectLongWork(): void {
     const now = this.platform.wallTime();
     if (this.repairAt(now) !== null) return;
-    const repairMs = Math.min(repairMaxMs, 2 * this.plan.repairMs);
+    const repairMs = this.nextRepairMs();
     this.change({ repairMs, repairAt: now + Math.max(repairFirstMs, repairMs) });
   }
 
@@ -273,13 +273,17 @@ export class AlarmScheduler {
       // instance with a slow clock would assume that the alarm is still set.
       if (this.plan.repairAt > 0 && this.plan.repairAt <= now) this.change({ repairAt: overdueAt });
     } else if (needsRepair && (this.plan.repairMs === 0 || this.repairAt(now) === null)) {
-      const repairMs = Math.min(repairMaxMs, Math.max(repairFirstMs, 2 * this.plan.repairMs));
+      const repairMs = Math.max(repairFirstMs, this.nextRepairMs());
       this.change({ repairMs, repairAt: this.repairAt(now) ?? now + repairMs });
       this.repairTried = false;
     } else if (needsRepair) {
       // The work did not help. A read, for example, ends as soon as one follower has confirmed it.
       this.repairTried = false;
     } else if (this.repairTried) this.change({ repairMs: 0, repairAt: 0 });
+  }
+
+  private nextRepairMs(): number {
+    return Math.min(repairMaxMs, 2 * this.plan.repairMs);
   }
 
   /** Returns null if no repair is planned, or if it was attempted when it was due. */

@@ -320,7 +320,7 @@ export const mutants: readonly Mutant[] = [
   {
     rule: 14,
     bug: 'the repair alarm never backs off',
-    within: 'expectLongWork',
+    within: 'nextRepairMs',
     find: '2 * this.plan.repairMs',
     replace: '0',
     foundBy: 'an unreachable member is retried at growing intervals',
