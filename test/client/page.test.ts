@@ -131,6 +131,11 @@ async function laterWatch() {
   return { first, second: sockets[1] as typeof first, changes, seen, fetch };
 }
 
+test('the request for the revision has an ID that an expired token only cancels', async () => {
+  const { first } = await laterWatch();
+  expect(first.sent[1]).toMatchObject({ key: 'b', id: expect.stringMatching(/^kv\.revision\./) });
+});
+
 describe.each([0, 1, 2])('if the old socket responds after %d messages of the new one', (at) => {
   test.each([
     ['an earlier revision', created(6), ['now', 7]],
