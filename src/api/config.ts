@@ -2,7 +2,7 @@
  * The only module that reads the variables of a Worker's `env`. Each entry point of the Worker calls
  * `ownEnv`, and passes on only its result, because the `env` may be that of an application.
  */
-import { distinctive, ignoredNames } from './ignored-names.ts';
+import { ignoredNames } from './ignored-names.ts';
 import { perIsolate } from './isolate.ts';
 import { type Setting, settings } from './settings.ts';
 import { trimmed } from './trim-settings.ts';
@@ -49,6 +49,8 @@ export const oldDateProblem = lacksFlag('streams_enable_constructors')
 
 const prefix = 'QUORATE_';
 const optOutName = `${prefix}PREFIXED_ONLY`;
+/** This setting deletes data, and an application may have had the name first. So a Worker must use the prefix. */
+const usageDaysName = settings.keepUsageDays.name;
 const destinationNames = /^(?:QUORATE_)?((?:BACKUP_TO_|BACKUP_OUTSIDE_|AWS_).*)/;
 /** Messages omit these values, which may be or contain secrets, and any URL with a user or a query. */
 const hiddenNames = /(SECRET|URL|KEYS|ENDPOINT)$/;
@@ -61,6 +63,7 @@ const isPrefixedOnly = (optOut: unknown) =>
 /** Returns the name under which a setting is read. */
 function nameIn(env: Env, name: string): string {
   const prefixed = withPrefix(name);
+  if (name === usageDaysName && env[ownBindingsName] !== 'true') return prefixed;
   return isPrefixedOnly(env[optOutName]) || (env[prefixed] ?? null) !== null ? prefixed : name;
 }
 
@@ -170,7 +173,7 @@ function adopt(env: Env): Env {
   const server = env[ownBindingsName] === 'true' ? env : {};
   const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
-  if (usageDaysName in env && env[prefix + usageDaysName] === '')
+  if (usageDaysName in env && !(nameIn(env, usageDaysName) in env))
     warnOnce(
       `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
     );
@@ -191,18 +194,6 @@ function valueIn(env: Env, name: string): unknown {
 const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
 const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
 const allNames = [...prefixedNames, ...bareNames];
-
-const usageDaysName = settings.keepUsageDays.name;
-
-/** KEEP_USAGE_DAYS deletes data, and may be an application's own. So it needs the prefix, unless a name that is clearly Quorate's has none. */
-function envFrom(given: [string, unknown][]): Env {
-  const env = Object.fromEntries(given);
-  const omitsPrefix = ignoredNames(Object.keys(env)).some(
-    (name) => name !== usageDaysName && distinctive.test(name),
-  );
-  if (env[ownBindingsName] !== 'true' && !omitsPrefix) env[prefix + usageDaysName] ??= '';
-  return env;
-}
 
 function namesToRead(env: Env): string[] {
   if (valueIn(env, ownBindingsName) === 'true') return Object.keys(env);
@@ -234,8 +225,8 @@ export function ownEnv<Own extends object>(env: Own = noEnv as Own): Own {
     name === given[at]?.[0] && value === given[at][1];
   const recent = recentEnvs();
   const known = recent.find((one) => one.given.length === given.length && one.given.every(isSame));
-  const own = known?.own ?? adopt(envFrom(given));
-  spelling().of = (name) => nameIn(envFrom(given), name);
+  const own = known?.own ?? adopt(Object.fromEntries(given));
+  spelling().of = (name) => nameIn(Object.fromEntries(given), name);
   if (!known) warnOfIgnoredNames(env as Env);
   if (!known && recent.unshift({ given, own }) > 8) recent.pop();
   return own as Own;

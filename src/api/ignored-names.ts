@@ -4,7 +4,7 @@
  */
 
 /** An application is unlikely to have these names. */
-export const distinctive =
+const distinctive =
   /^(LOCATION_HINTS|REGISTRY_REPLICAS|PREFERRED_LEADERS|READ_LEASE_RENEWAL|ALLOW_ROLLBACK_TO|USAGE_REPORTS|KEEP_(DELETED|USAGE)_DAYS|OPEN_TENANTS|AUTO_COMPACTION_(MODE|RETENTION)|BACKUP_(EVERY|OUTSIDE_JURISDICTION))$/;
 
 /** A common name counts only beside a variable which shows that Quorate needs it. */

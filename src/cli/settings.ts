@@ -1,5 +1,5 @@
 /** Reads the settings of a service from the environment. An invalid value is an error. */
-import { readSettings } from '../api/config.ts';
+import { ownBindingsName, readSettings } from '../api/config.ts';
 import { maxRequestBytes } from '../api/limits.ts';
 import { selfHostedBudgetBytes } from '../api/memory/budget.ts';
 import { settings } from '../api/settings.ts';
@@ -96,7 +96,7 @@ export function settingsFromEnvironment(env: NodeJS.ProcessEnv): ServiceSettings
   if (!/^(true|false)?$/.test(env.EVICT_IDLE ?? '')) throw invalid('EVICT_IDLE', 'true or false');
   const telemetry = telemetryIn(env);
   const variables = workerVariables({ ...env, OTEL_TRACES_EXPORTER: telemetry ? 'otlp' : '' });
-  const { values, problems } = readSettings(variables);
+  const { values, problems } = readSettings({ ...variables, [ownBindingsName]: 'true' });
   if (problems[0]) throw new Error(problems[0].message.replace(/^\w+/, withFlag));
   // A JWKS from a file has several lines, which workerd's configuration cannot hold.
   if (values.jwtKeys && !URL.canParse(values.jwtKeys))

@@ -325,7 +325,7 @@ const othersFor = (name: string) => ({
     JWT_ISSUER: 'i',
     JWT_AUDIENCE: 'a',
   }),
-  ...(name === 'KEEP_USAGE_DAYS' && { OPEN_TENANTS: 'false' }),
+  ...(name === 'KEEP_USAGE_DAYS' && { QUORATE_OWN_BINDINGS: 'true' }),
   ALERT_URL: 'https://pager.test',
   OTEL_TRACES_EXPORTER: 'otlp',
 });
@@ -404,17 +404,14 @@ describe("in an application's env", () => {
     );
   });
 
-  it('KEEP_USAGE_DAYS needs the prefix, unless a distinctive setting has none', () => {
+  it('KEEP_USAGE_DAYS needs the prefix in a Worker, because it may be the application’s own', () => {
     expect(read({ KEEP_USAGE_DAYS: '30' })).toMatchObject({ keepUsageDays: 400, problems: [] });
     expect(console.warn).toHaveBeenCalledExactlyOnceWith(
       expect.stringContaining('QUORATE_KEEP_USAGE_DAYS'),
     );
     expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_KEEP_USAGE_DAYS: '7' }).keepUsageDays).toBe(7);
-    const common = { API_TOKEN: 'a', ALERT_SECRET: 's', QUORATE_ALERT_URL: 'https://pager.test' };
-    expect(read({ KEEP_USAGE_DAYS: '30', ...common }).keepUsageDays).toBe(400);
-    const bare = { KEEP_USAGE_DAYS: '30', OPEN_TENANTS: 'false' };
-    expect(read(bare).keepUsageDays).toBe(30);
-    expect(read({ ...bare, QUORATE_OPEN_TENANTS: 'false' }).keepUsageDays).toBe(400);
+    const unprefixed = { API_TOKEN: 'a', OPEN_TENANTS: 'false', BACKUP_EVERY: '1d' };
+    expect(read({ KEEP_USAGE_DAYS: '30', ...unprefixed }).keepUsageDays).toBe(400);
     expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_OWN_BINDINGS: 'true' }).keepUsageDays).toBe(30);
   });
 

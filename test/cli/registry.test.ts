@@ -79,7 +79,8 @@ test('a list that leaves out an invalid record names it, and exits with 4', asyn
 test.for([[], ['--csv']])(
   '`tenants usage %s` warns of a shortened history, and succeeds',
   async (flags) => {
-    fleet = new ManualFleet({ MEMBERS: '1', KEEP_USAGE_DAYS: '7' }, { isRealTime: true });
+    const vars = { MEMBERS: '1', QUORATE_KEEP_USAGE_DAYS: '7' };
+    fleet = new ManualFleet(vars, { isRealTime: true });
     const from = new Date(Date.now() - 30 * 86_400_000).toISOString().slice(0, 10);
     expect(await quorate('tenants', 'usage', '--from', from, ...flags)).toMatchObject({
       code: 0,

@@ -19,9 +19,9 @@ test('a short history shrinks the backup, and exports that reach beyond it warn'
     const days = new TextDecoder().decode(reply?.body).match(/^2026/gm)?.length;
     return [reply?.status, days, reply?.headers.get('kv-warning')];
   };
-  const recoverWith = async (KEEP_USAGE_DAYS: string, writes: boolean) => {
+  const recoverWith = async (days: string, writes: boolean) => {
     const { deployment } = await site.must('GET', '/admin/backups/status');
-    site = after(site, { KEEP_USAGE_DAYS });
+    site = after(site, { QUORATE_KEEP_USAGE_DAYS: days } as object);
     site.countsUsage = writes;
     await site.restore({ deployment });
     if (writes) await put(site, name, 'again');
