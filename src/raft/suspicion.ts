@@ -250,8 +250,8 @@ function onCheckRefused(state: State, suspicion: Suspicion, hint: MemberId | nul
   startCheck(state, hint, false);
 }
 
-/** With a longer wait, a request's default timeout would end before a frozen leader is replaced. */
-const checkOverloadMaxMs = 2_500;
+/** With a longer wait, a 5-second lock would expire before a frozen leader is replaced. */
+const checkOverloadMaxMs = 1_000;
 
 function checkDeadline({ links }: State, { check }: Suspicion): Millis {
   if (!check) return Infinity;

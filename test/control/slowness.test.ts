@@ -356,6 +356,19 @@ describe('rule 25: adapting does no harm', () => {
   );
 });
 
+test('rule 25: lists that wait for a frozen leader do not delay its replacement', async () => {
+  const fleet = await SlowFleet.create(1, {}, { SERVING_SINCE: '1' });
+  const list = () => fleet.client().list({ prefix: 'large/' });
+  await fleet.world.settle(fleet.client().put('large/key', 'v'.repeat(140_000)));
+  await fleet.world.settle(list());
+  const [leader, term] = [fleet.acme.leader(), fleet.term];
+  fleet.acme.drop = ({ from, to }) => from === leader || to === leader;
+  const lists = Promise.all(Array.from({ length: 50 }, list));
+  await fleet.world.pass(1_800);
+  expect(fleet.term).toBeGreaterThan(term);
+  await fleet.world.settle(lists);
+});
+
 describe('rule 25: after a flood has delayed the nodes by three seconds', () => {
   async function afterPeak() {
     const fleet = await SlowFleet.create(1);
@@ -373,7 +386,7 @@ describe('rule 25: after a flood has delayed the nodes by three seconds', () => 
 
   test.each([
     ['refuse', 1_500],
-    ['drop', 4_500],
+    ['drop', 3_000],
   ] as const)('a failed leader is replaced although the delay lasts (%s)', async (how, limitMs) => {
     const fleet = await afterPeak();
     vi.spyOn(nodeLoad(), 'peakDelayMs', 'get').mockReturnValue(3_000);

@@ -407,7 +407,7 @@ it.for([
   ['not beside lists of unknown size', Infinity, 60, '15', 0],
   ['beside large lists', 1_024, 8, '15', 1_500],
   ['not if it is silent about a few lists', 1_024, 8, null, 0],
-  ['if it is silent about a flood', 1_024, 60, null, 1_000],
+  ['not if it is silent about many, because it may have failed', 1_024, 60, null, 0],
 ] as const)(
   "another node's delay counts for the members' timeouts: %s",
   async ([, weight, requests, report, ms]) => {

@@ -45,8 +45,6 @@ const modestUrgentUsers = 4;
 const costMs = { seat: 3, weight: 0.25 };
 /** This weight in progress may be the cause of another node's load. */
 const floodWeight = 8 * seatWeight;
-/** This weight can keep a node from reporting at all, so the members assume this load. */
-const stall = { weight: 48 * seatWeight, load: 10 };
 const useHalfLifeMs = 5_000;
 const tenantsMax = 10_000;
 
@@ -319,7 +317,6 @@ class Gate {
     const weight = [...this.seats].reduce((sum, seat) => sum + (seat.isGuess ? 0 : seat.weight), 0);
     const isFlooding = weight >= floodWeight;
     if (isFlooding || this.isSwamped) nodeLoad().recordPeak(load);
-    if (weight >= stall.weight) nodeLoad().recordPeak(stall.load);
     if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
