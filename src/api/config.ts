@@ -173,10 +173,6 @@ function adopt(env: Env): Env {
   const server = env[ownBindingsName] === 'true' ? env : {};
   const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
-  if (usageDaysName in env && !(nameIn(env, usageDaysName) in env))
-    warnOnce(
-      `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
-    );
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
   return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
 }
@@ -202,6 +198,10 @@ function namesToRead(env: Env): string[] {
 }
 
 function warnOfIgnoredNames(env: Env): void {
+  if (usageDaysName in env && !(prefix + usageDaysName in env || ownBindingsName in env))
+    warnOnce(
+      `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
+    );
   if (!isPrefixedOnly(valueIn(env, optOutName))) return;
   for (const name of ignoredNames(Object.keys(env)))
     warnOnce(`${name} is ignored because of ${optOutName}; rename it to ${prefix}${name}`);

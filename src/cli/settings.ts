@@ -38,7 +38,8 @@ Tenants and storage:
   OPEN_TENANTS                 create a tenant when /t/{name}/ is first used (default: true)
   TENANT_HOST                  domain under which each tenant gets a subdomain, such as kv.example.com
   KEEP_DELETED_DAYS            days for which a deleted tenant can be undeleted, 0 to 365 (default: 7)
-  KEEP_USAGE_DAYS              days of usage history that are kept, 2 to 400 (default: 400)
+  KEEP_USAGE_DAYS              days of usage history that are kept, 2 to 400 (default: 400);
+                               in a Worker, set QUORATE_KEEP_USAGE_DAYS
   USAGE_REPORTS                when quiet tenants report their usage: continuous or daily (default: continuous)
   QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
   MAX_REQUEST_BYTES            size limit of a write request (default and maximum: ${maxRequestBytes})

@@ -415,6 +415,13 @@ describe("in an application's env", () => {
     expect(read({ KEEP_USAGE_DAYS: '30', QUORATE_OWN_BINDINGS: 'true' }).keepUsageDays).toBe(30);
   });
 
+  it('a Worker that reads only prefixed names is not told to rename KEEP_USAGE_DAYS', () => {
+    ownEnv({ KEEP_USAGE_DAYS: '30', QUORATE_PREFIXED_ONLY: 'true' });
+    expect(console.warn).toHaveBeenCalledExactlyOnceWith(
+      'Quorate ignores KEEP_USAGE_DAYS in this Worker, and reads QUORATE_KEEP_USAGE_DAYS',
+    );
+  });
+
   it('no internal name is read or passed on', () => {
     const names =
       `NODES NODE NODE_2 NOTES NETWORK DATA_FILES SERVING_SINCE SERVING_TIME ALERTS JWT_NETWORK
