@@ -189,7 +189,7 @@ function valueIn(env: Env, name: string): unknown {
 
 const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
 const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
-const allNames = [...prefixedNames, ...bareNames];
+const allNames = [...prefixedNames, ...bareNames.filter((name) => name !== usageDaysName)];
 
 function namesToRead(env: Env): string[] {
   if (valueIn(env, ownBindingsName) === 'true') return Object.keys(env);
@@ -198,12 +198,13 @@ function namesToRead(env: Env): string[] {
 }
 
 function warnOfIgnoredNames(env: Env): void {
-  if (usageDaysName in env && !(prefix + usageDaysName in env || ownBindingsName in env))
+  const names = Object.keys(env);
+  if (names.includes(usageDaysName) && !names.includes(spelling().of(usageDaysName)))
     warnOnce(
       `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
     );
   if (!isPrefixedOnly(valueIn(env, optOutName))) return;
-  for (const name of ignoredNames(Object.keys(env)))
+  for (const name of ignoredNames(names))
     warnOnce(`${name} is ignored because of ${optOutName}; rename it to ${prefix}${name}`);
 }
 
