@@ -45,7 +45,7 @@ export function quorumDeadline(state: State, role: Leader): number | null {
     const baseDeadline = Math.max(since, progress[kind]) + replyTimeoutMs(state, progress);
     return Math.max(baseDeadline, state.links.busyUntil(id) + state.settings.electionTimeoutMs);
   });
-  return deadline === never ? null : deadline + state.links.overloadMs();
+  return deadline === never ? null : deadline;
 }
 
 /**

@@ -133,6 +133,5 @@ export const unlimitedLinks: Links = {
   isSending: () => false,
   busyUntil: () => Number.NEGATIVE_INFINITY,
   slackMs: () => 0,
-  overloadMs: () => 0,
   isSlower: () => false,
 };

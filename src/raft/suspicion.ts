@@ -250,18 +250,12 @@ function onCheckRefused(state: State, suspicion: Suspicion, hint: MemberId | nul
   startCheck(state, hint, false);
 }
 
-/** With a longer wait, a 5-second lock would expire before a frozen leader is replaced. */
-const checkOverloadMaxMs = 1_000;
-
-function checkDeadline({ links }: State, { check }: Suspicion): Millis {
-  if (!check) return Infinity;
-  return check.deadline + links.slackMs() + Math.min(links.overloadMs(), checkOverloadMaxMs);
-}
-
 export function suspicionDeadline(state: State): number | null {
   const { suspicion } = state;
   if (!suspicion) return null;
-  let deadline = Math.min(suspicion.until, checkDeadline(state, suspicion));
+  let deadline = suspicion.until;
+  if (suspicion.check)
+    deadline = Math.min(deadline, suspicion.check.deadline + state.links.slackMs());
   if (suspicion.campaignAt !== null) deadline = Math.min(deadline, suspicion.campaignAt);
   return deadline;
 }
@@ -275,7 +269,8 @@ export function tickSuspicion(state: State): void {
     if (!trustsLeader(state)) state.leader = null;
     return;
   }
-  if (state.now >= checkDeadline(state, suspicion)) onCheckFailed(state);
+  if (suspicion.check && state.now >= suspicion.check.deadline + state.links.slackMs())
+    onCheckFailed(state);
   if (suspicion.campaignAt !== null && state.now >= suspicion.campaignAt) {
     const leader = state.leader ?? state.termLeader;
     // This member has forwarded its suspicion, so there may be a new leader by now.

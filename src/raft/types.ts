@@ -352,8 +352,6 @@ export interface Links {
    * (consensus-rules.md 25). Usually 0.
    */
   slackMs(): Millis;
-  /** How much longer than that a leader stays in office on overloaded nodes. It must not lengthen an election. */
-  overloadMs(): Millis;
   /** Whether this peer's storage is much slower than this member's. */
   isSlower(peer: MemberId): boolean;
 }

@@ -1,7 +1,6 @@
 // @module-tag long
 /** Slow storage, links and starts, with the real client, router and registry in virtual time. */
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { nodeLoad } from '../../src/api/cluster/node-load.ts';
 import { Envelopes } from '../../src/node-do/peers/envelopes.ts';
 import { SlowFleet } from '../sim/slow-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -367,29 +366,4 @@ test('rule 25: lists that wait for a frozen leader do not delay its replacement'
   await fleet.world.pass(1_800);
   expect(fleet.term).toBeGreaterThan(term);
   await fleet.world.settle(lists);
-});
-
-describe('rule 25: after a flood has delayed the nodes by three seconds', () => {
-  async function afterPeak() {
-    const fleet = await SlowFleet.create(1);
-    await fleet.load(1);
-    await fleet.world.settle(fleet.client().put('key', 'value'));
-    nodeLoad().recordPeak(30);
-    return fleet;
-  }
-
-  test('a leader stays although replies suddenly take long', async () => {
-    const fleet = await afterPeak();
-    fleet.roundTripMs = 1_800;
-    expect((await fleet.load(4, 2)).terms).toBe(0);
-  });
-
-  test.each([
-    ['refuse', 1_500],
-    ['drop', 3_000],
-  ] as const)('a failed leader is replaced although the delay lasts (%s)', async (how, limitMs) => {
-    const fleet = await afterPeak();
-    vi.spyOn(nodeLoad(), 'peakDelayMs', 'get').mockReturnValue(3_000);
-    expect(await fleet.failoverMs(how)).toBeLessThan(limitMs);
-  });
 });

@@ -400,25 +400,3 @@ it.for([
   }
   expect(echoes).toBe(expected);
 });
-
-it.for([
-  ['not beside small requests', 1, 60, '15', 0],
-  ['not beside a few lists', 1_024, 7, '15', 0],
-  ['not beside lists of unknown size', Infinity, 60, '15', 0],
-  ['beside large lists', 1_024, 8, '15', 1_500],
-  ['not if it is silent about a few lists', 1_024, 8, null, 0],
-  ['not if it is silent about many, because it may have failed', 1_024, 60, null, 0],
-] as const)(
-  "another node's delay counts for the members' timeouts: %s",
-  async ([, weight, requests, report, ms]) => {
-    const [tenant, deadlineMs] = ['a' as TenantId, steadyMs() + 2_000];
-    for (let n = 0; n < requests; n += 1)
-      void gate().enter(
-        { tenant, weight, deadlineMs, node: () => 2, urgency: () => 'ordinary' },
-        () => {},
-      );
-    nodeLoad().recordReport(2, report);
-    await vi.advanceTimersByTimeAsync(200);
-    expect(nodeLoad().peakDelayMs).toBe(ms);
-  },
-);

@@ -1,8 +1,6 @@
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { nodeLoad } from '../../src/api/cluster/node-load.ts';
+import { expect, test } from 'vitest';
 import { Slowness, slackMaxMs } from '../../src/node-do/peers/slowness.ts';
 import type { MemberId } from '../../src/raft/types.ts';
-import { beginIsolate } from '../support/isolate.ts';
 
 function measured() {
   const clock = { now: 0 };
@@ -80,37 +78,4 @@ test('a commit counts before it ends, up to the maximum', () => {
   expect(slowness.slackMs).toBe(2_000);
   clock.now += 3_600_000;
   expect(slowness.slackMs).toBe(slackMaxMs);
-});
-
-function onNewNode() {
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
-  beginIsolate();
-  return measured().slowness;
-}
-
-test('a peak of the load counts for two seconds, and a report alone does not', () => {
-  const slowness = onNewNode();
-  nodeLoad().recordReport(2, '30');
-  nodeLoad().recordPeak(1.9);
-  expect(slowness.overloadMs).toBe(0);
-  nodeLoad().recordPeak(10);
-  vi.advanceTimersByTime(1_000);
-  nodeLoad().recordPeak(5);
-  nodeLoad().recordPeak(0);
-  expect(slowness.overloadMs).toBe(4_000);
-  vi.advanceTimersByTime(1_000);
-  expect(slowness.overloadMs).toBe(2_000);
-  vi.advanceTimersByTime(1_000);
-  expect(slowness.overloadMs).toBe(0);
-});
-
-test("the delay of a member's own node counts before the member has measured anything", async () => {
-  const slowness = onNewNode();
-  nodeLoad().measure(() => {});
-  vi.setSystemTime(Date.now() + 1_000);
-  await vi.advanceTimersByTimeAsync(20);
-  expect(slowness.overloadMs).toBe(4_000);
-  await vi.advanceTimersByTimeAsync(2_000);
-  expect(slowness.overloadMs).toBe(0);
 });

@@ -19,8 +19,6 @@ const commitsKept = 8;
 /** A node with this load counts as busy, until its load has been lower for `calmMs`. */
 const busyLoad = 0.5;
 const calmMs = 1_000;
-/** A backlog moves between the nodes, so a peak of the load counts for this long. */
-const peakKeptMs = 2_000;
 const postponedMs = 5_000;
 const postponeStepMs = 500;
 
@@ -39,7 +37,6 @@ class NodeLoad {
   /** The load in each other node's last response, by node number. */
   readonly reports = new Map<number, LoadReport>();
   private commitsMs: readonly number[] = [];
-  private peaks: readonly LoadReport[] = [];
   private busyUntilMs = 0;
   private probeLostAtMs = 0;
   /** When the probe last woke, and its longest sleep since the last window began. */
@@ -63,12 +60,6 @@ class NodeLoad {
   /** Whether the probe's timers overtake other work. A member's timers wait behind that work. */
   get hasBacklog(): boolean {
     return this.delayMs > this.longestSleepMs;
-  }
-
-  /** The longest recent delay above the target, or 0. Another node's counts only while this router is flooded. */
-  get peakDelayMs(): number {
-    const peak = this.peaks.find(({ atMs }) => steadyMs() - atMs < peakKeptMs);
-    return (peak?.load ?? 0) * delayTargetMs;
   }
 
   /**
@@ -104,12 +95,6 @@ class NodeLoad {
     else this.reports.set(node, { load: Number(header) || 0, atMs: steadyMs() });
   }
 
-  recordPeak(load: number): void {
-    const atMs = steadyMs();
-    const stays = (peak: LoadReport) => peak.load > load && atMs - peak.atMs < peakKeptMs;
-    if (load > 1) this.peaks = [...this.peaks.filter(stays), { load, atMs }];
-  }
-
   private async probe(): Promise<void> {
     let echoSinceMs: number | null = null;
     do {
@@ -134,7 +119,6 @@ class NodeLoad {
       [this.delayMs, this.longestSleepMs] = [delayMs, sleptMs];
       // On a slow disk, even one tenant's commits delay the loop, and fewer requests would not help.
       this.load = delayMs / (delayTargetMs + 2 * this.commitMs);
-      this.recordPeak(this.load);
       if (this.load >= busyLoad && this.hasRequests) this.busyUntilMs = nowMs + calmMs;
       else if (nowMs >= this.busyUntilMs) this.busyUntilMs = 0;
       this.hasRequests = false;

@@ -43,8 +43,6 @@ const spareSeats = { burst: 32, urgent: 8 };
 const modestUrgentUsers = 4;
 /** A high estimate of the CPU time for a seat, and for each unit of weight in it. */
 const costMs = { seat: 3, weight: 0.25 };
-/** This weight in progress may be the cause of another node's load. */
-const floodWeight = 8 * seatWeight;
 const useHalfLifeMs = 5_000;
 const tenantsMax = 10_000;
 
@@ -72,8 +70,6 @@ interface Seat {
   readonly lane: Lane;
   readonly sinceMs: number;
   weight: number;
-  /** A list of unknown size fills the seat, but may be tiny. */
-  isGuess?: boolean;
   users: number;
 }
 
@@ -209,7 +205,6 @@ class Gate {
   private sit(seat: Seat, entrant: Entrant, waiter: Waiter | null): Leave {
     const weight = Math.min(seatWeight, entrant.weight);
     seat.weight += weight;
-    if (entrant.weight === Infinity) seat.isGuess = true;
     seat.users += 1;
     seat.flow.users += 1;
     this.users += 1;
@@ -314,9 +309,6 @@ class Gate {
     const load = Math.max(0, ...lanes.map((lane) => lane.adjust(nowMs)));
     // Holding back small requests would not relieve nodes that are busy with waking members.
     if (load > 1 && this.weight * costMs.weight >= delayTargetMs) this.lateLoopAtMs = nowMs;
-    const weight = [...this.seats].reduce((sum, seat) => sum + (seat.isGuess ? 0 : seat.weight), 0);
-    const isFlooding = weight >= floodWeight;
-    if (isFlooding || this.isSwamped) nodeLoad().recordPeak(load);
     if (this.isSwamped) for (const lane of lanes) lane.holdBack();
     const isBusy = load > 1 || this.queue.size > 0;
     this.recordWindow(isBusy);
@@ -328,7 +320,7 @@ class Gate {
       if (first) this.queue.set(flow, this.laneTo(first.entrant.node()));
     }
     this.admit();
-    return isFlooding || this.busyMs > 0 || lanes.some((lane) => lane.isRestricted);
+    return this.busyMs > 0 || lanes.some((lane) => lane.isRestricted);
   }
 
   private recordWindow(isBusy: boolean): void {

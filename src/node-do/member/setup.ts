@@ -48,7 +48,6 @@ export function newCore(
         isSending: (peer) => member.peers.isSending(peer),
         busyUntil: (peer) => member.peers.busyUntil(peer),
         slackMs: () => member.slowness.slackMs,
-        overloadMs: () => member.slowness.overloadMs,
         isSlower: (peer) => member.slowness.isSlower(peer),
       },
       settings: { ...tuning.core },

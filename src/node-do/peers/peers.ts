@@ -304,8 +304,8 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
     // Small messages are not measured, but a very slow link may need more than the usual timeout for one.
     const isDoubtful = !transfer && !(peer.isResponsive && hasResponded(peer));
     const doubtMs = isDoubtful && body.length >= tinyBytes ? slowestMs(body.length) : 0;
-    const slackMs = this.slowness.slackMs + this.slowness.overloadMs;
-    const timeoutMs = callTimeoutMs + Math.max(delayMs, doubtMs, transferMs(body.length), slackMs);
+    const timeoutMs =
+      callTimeoutMs + Math.max(delayMs, doubtMs, transferMs(body.length), this.slowness.slackMs);
     const isPatient = !transfer && this.deservesPatience(peer);
     if (isPatient) {
       peer.overdueAt = calledAt + timeoutMs;

@@ -2,7 +2,6 @@
  * Records a member's slow commits and round trips, and derives the slack that all of its
  * adaptive timeouts add (consensus-rules.md 25). Nothing here needs a timer or is stored.
  */
-import { nodeLoad } from '../../api/cluster/node-load.ts';
 import { slowCommitMs, slowRoundTripMs } from '../../api/limits.ts';
 import type { MemberId } from '../../raft/types.ts';
 
@@ -12,9 +11,6 @@ const keptMs = 20_000;
 /** The slack of the slowest commit that rule 25 covers. A longer stall must not delay a failover any further. */
 const stallKeptMaxMs = 4_000;
 const commitsKept = 5;
-
-const slackFor = (replyMs: number) =>
-  replyMs < slowRoundTripMs ? 0 : Math.min(Math.ceil(2 * replyMs), slackMaxMs);
 
 /**
  * The recent durations above a threshold. A single stall, such as a paused process, counts until
@@ -85,13 +81,7 @@ export class Slowness {
   get slackMs(): number {
     const now = this.now();
     const replyMs = Math.max(2 * this.slowCommitMs(now), this.quorumRoundTrips.at(now));
-    return slackFor(replyMs);
-  }
-
-  /** How much more than the slack a reply may need, because it waits on two overloaded nodes. */
-  get overloadMs(): number {
-    const loadSlackMs = slackFor(2 * nodeLoad().peakDelayMs);
-    return loadSlackMs && Math.max(0, loadSlackMs - this.slackMs);
+    return replyMs < slowRoundTripMs ? 0 : Math.min(Math.ceil(2 * replyMs), slackMaxMs);
   }
 
   /** The last commit's duration, or a slower recent one's. Null until this instance has measured one. */

@@ -5,16 +5,9 @@ const bugs: readonly Mutant[] = [
   {
     bug: 'no timeout adapts',
     within: 'Slowness.slackMs',
-    find: 'slackFor(replyMs)',
-    replace: '0',
+    find: 'replyMs < slowRoundTripMs',
+    replace: 'true',
     foundBy: 'members, commits of',
-  },
-  {
-    bug: "timeouts ignore the nodes' load",
-    within: 'Slowness.overloadMs',
-    find: 'nodeLoad().peakDelayMs',
-    replace: '0',
-    foundBy: 'a leader stays although',
   },
   {
     bug: 'no call waits for a late reply',
