@@ -355,6 +355,30 @@ it.for([
   expect(admitted > 30).toBe(reopens);
 });
 
+it.for([
+  ['another tenant', 'modest', 60],
+  ['the flooding tenant', 'heavy', 1],
+] as const)('beside a swamped node, %s sends a burst to an idle one', async ([, name, seats]) => {
+  const enter = (tenant: string, node: number) =>
+    gate().enter(
+      {
+        tenant: tenant as TenantId,
+        weight: 1_024,
+        deadlineMs: steadyMs() + 2_000,
+        node: () => node,
+        urgency: () => 'ordinary',
+      },
+      () => {},
+    );
+  for (let n = 0; n < 900; n += 1) {
+    if (n < 800) void enter('heavy', 2);
+    nodeLoad().recordReport(2, '3');
+    await vi.advanceTimersByTimeAsync(10);
+  }
+  const burst = Array.from({ length: 60 }, () => enter(name, 3));
+  expect(burst.filter((entered) => typeof entered === 'function')).toHaveLength(seats);
+});
+
 it('sees a backlog although timers fire on time', async () => {
   class QueuedStream extends TransformStream {
     constructor() {

@@ -88,7 +88,7 @@ class Flow {
   users = 0;
   /** The seat that further requests may join. */
   open: Seat | null = null;
-  shedUntilMs = 0;
+  shedUntilMs = Number.NEGATIVE_INFINITY;
   refusals = 0;
   private use = 0;
   private usedMs = 0;
@@ -184,9 +184,12 @@ class Gate {
     return this.lanes.get(node) as Lane;
   }
 
-  private hasRoom(flow: Flow, { seats, limit }: Lane): boolean {
+  private hasRoom(flow: Flow, { seats, limit, usualLimit, lateAtMs }: Lane): boolean {
     if (this.users >= usersMax && !flow.isModest) return false;
     if (seats + 1 <= limit || this.isLight) return true;
+    // A lane to an idle node is held back only in case the flooding tenants move to it.
+    const isUnaffected = steadyMs() - Math.max(lateAtMs, flow.shedUntilMs) >= swampedMs;
+    if (isUnaffected && seats + 1 <= usualLimit) return true;
     const spare =
       (this.isStanding ? 0 : spareSeats.burst) + (flow.isUrgent ? spareSeats.urgent : 0);
     return flow.isModest && seats + 1 <= limit + spare;
@@ -299,6 +302,7 @@ class Gate {
   private recordLate(flow: Flow, waiter: Waiter): void {
     if (!this.isStanding || timeoutOf(waiter) < tellingTimeoutMs) return;
     this.lateRequestAtMs = steadyMs();
+    this.laneTo(waiter.entrant.node()).lateAtMs = this.lateRequestAtMs;
     flow.shedUntilMs = this.lateRequestAtMs + overloadMs;
   }
 

@@ -16,8 +16,12 @@ export class Lane {
   /** The number of seats that are taken. */
   seats = 0;
   limit: number;
+  /** What the limit would be if this lane were never held back. */
+  usualLimit = idleLimit;
   /** Whether a request has finished in time since the last `holdBack`. */
   hasServed = false;
+  /** When either node, or a request that waited for this lane, was last late. */
+  lateAtMs = Number.NEGATIVE_INFINITY;
   private readonly node: number;
   private usedReport: LoadReport | undefined;
 
@@ -46,11 +50,16 @@ export class Lane {
     // A report may lower the limit only once.
     const load = Math.max(own, report === this.usedReport ? Math.min(1, reported) : reported);
     this.usedReport = report;
+    if (load >= 1) this.lateAtMs = nowMs;
     const factor =
       load < idleLoad ? 2 : Math.max(shrinkMax, Math.min(growMax, 1 / Math.sqrt(load)));
-    // Seats that are not in use have not caused the load.
-    const limit = factor * (load > 1 ? Math.min(this.limit, this.seats) : this.limit);
-    this.limit = Math.max(1, Math.min(limit, Math.max(idleLimit, 2 * this.seats)));
+    const scale = (limit: number) => {
+      // Seats that are not in use have not caused the load.
+      const scaled = factor * (load > 1 ? Math.min(limit, this.seats) : limit);
+      return Math.max(1, Math.min(scaled, Math.max(idleLimit, 2 * this.seats)));
+    };
+    this.limit = scale(this.limit);
+    this.usualLimit = scale(this.usualLimit);
     return Math.max(own, reported);
   }
 }
