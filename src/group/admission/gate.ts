@@ -187,7 +187,7 @@ class Gate {
   private hasRoom(flow: Flow, { seats, limit, usualLimit, lateAtMs }: Lane): boolean {
     if (this.users >= usersMax && !flow.isModest) return false;
     if (seats + 1 <= limit || this.isLight) return true;
-    // A lane to an idle node is held back only in case the flooding tenants move to it.
+    // A lane without late requests is held back only in case the flooding tenants move to it.
     const isUnaffected = steadyMs() - Math.max(lateAtMs, flow.shedUntilMs) >= swampedMs;
     if (isUnaffected && seats + 1 <= usualLimit) return true;
     const spare =

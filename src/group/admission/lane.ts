@@ -20,7 +20,7 @@ export class Lane {
   usualLimit = idleLimit;
   /** Whether a request has finished in time since the last `holdBack`. */
   hasServed = false;
-  /** When either node, or a request that waited for this lane, was last late. */
+  /** When a request that waited for this lane last ran out of time. */
   lateAtMs = Number.NEGATIVE_INFINITY;
   private readonly node: number;
   private usedReport: LoadReport | undefined;
@@ -50,7 +50,6 @@ export class Lane {
     // A report may lower the limit only once.
     const load = Math.max(own, report === this.usedReport ? Math.min(1, reported) : reported);
     this.usedReport = report;
-    if (load >= 1) this.lateAtMs = nowMs;
     const factor =
       load < idleLoad ? 2 : Math.max(shrinkMax, Math.min(growMax, 1 / Math.sqrt(load)));
     const scale = (limit: number) => {
