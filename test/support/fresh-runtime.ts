@@ -1,11 +1,16 @@
 /** Runs before each file of the workerd project. The files share a runtime, with its objects, caches and clock. */
-import { reset } from 'cloudflare:test';
+import { env, reset, runInDurableObject } from 'cloudflare:test';
 import { afterAll } from 'vitest';
 import { restartSteadyClock } from '../../src/api/clock.ts';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
 import { resetMemoryBudget } from '../../src/api/memory/budget.ts';
 
 afterAll(async () => {
+  await reset();
+  // `reset` skips an object that has aborted, which would leave a shared tenant with one member and no quorum.
+  for (const tenant of ['_system', 'default'])
+    for (const slot of [1, 2, 3])
+      await runInDurableObject(env.RAFT_NODE.getByName(`${tenant}/${slot}`), () => {});
   await reset();
   restartSteadyClock();
   resetMemoryBudget();

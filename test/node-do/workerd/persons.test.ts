@@ -24,7 +24,8 @@ beforeAll(async () => {
       .setAudience(provider.JWT_AUDIENCE)
       .setExpirationTime('5m')
       .sign(privateKey);
-  expect((await send('s', 'PUT', `/admin/tenants/${tenant}`)).status).toBe(201);
+  const created = await send('s', 'PUT', `/admin/tenants/${tenant}`);
+  expect(created.status, created.text).toBe(201);
 });
 
 async function send(token: string, method: string, path: string, body?: string) {
