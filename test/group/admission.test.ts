@@ -331,6 +331,14 @@ it("a lane follows another node's report once, and reopens when that node stops 
   expect(limits).toEqual([5, 5, 5, 10]);
 });
 
+function enter(name: string, node: number, weight = 1_024) {
+  const [tenant, deadlineMs] = [name as TenantId, steadyMs() + 2_000];
+  return gate().enter(
+    { tenant, weight, deadlineMs, node: () => node, urgency: () => 'ordinary' },
+    () => {},
+  );
+}
+
 it.for([
   ['reopens at once after cheap requests', 1, true],
   ['waits for a response after costly requests', 1_024, false],
@@ -338,11 +346,7 @@ it.for([
   let [tenants, admitted] = [0, 0];
   async function offerFor(windows: number, report: string | null) {
     for (let n = 0; n < 10 * windows; n += 1) {
-      const [tenant, deadlineMs] = [`t${tenants++}` as TenantId, steadyMs() + 2_000];
-      const entered = gate().enter(
-        { tenant, weight, deadlineMs, node: () => 2, urgency: () => 'ordinary' },
-        () => {},
-      );
+      const entered = enter(`t${tenants++}`, 2, weight);
       void Promise.resolve(entered).then((leave) => leave && admitted++);
       nodeLoad().recordReport(2, report);
       await vi.advanceTimersByTimeAsync(10);
@@ -359,17 +363,6 @@ it.for([
   ['another tenant', 'modest', 60],
   ['the flooding tenant', 'heavy', 1],
 ] as const)('beside a swamped node, %s sends a burst to an idle one', async ([, name, seats]) => {
-  const enter = (tenant: string, node: number) =>
-    gate().enter(
-      {
-        tenant: tenant as TenantId,
-        weight: 1_024,
-        deadlineMs: steadyMs() + 2_000,
-        node: () => node,
-        urgency: () => 'ordinary',
-      },
-      () => {},
-    );
   for (let n = 0; n < 900; n += 1) {
     if (n < 800) void enter('heavy', 2);
     nodeLoad().recordReport(2, '3');

@@ -3,6 +3,7 @@ import { env, reset, runInDurableObject } from 'cloudflare:test';
 import { afterAll } from 'vitest';
 import { restartSteadyClock } from '../../src/api/clock.ts';
 import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { memberName } from '../../src/api/member.ts';
 import { resetMemoryBudget } from '../../src/api/memory/budget.ts';
 
 afterAll(async () => {
@@ -10,7 +11,7 @@ afterAll(async () => {
   // `reset` skips an object that has aborted, which would leave a shared tenant with one member and no quorum.
   for (const tenant of ['_system', 'default'])
     for (const slot of [1, 2, 3])
-      await runInDurableObject(env.RAFT_NODE.getByName(`${tenant}/${slot}`), () => {});
+      await runInDurableObject(env.RAFT_NODE.getByName(memberName(tenant, slot)), () => {});
   await reset();
   restartSteadyClock();
   resetMemoryBudget();
