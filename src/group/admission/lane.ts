@@ -16,11 +16,11 @@ export class Lane {
   /** The number of seats that are taken. */
   seats = 0;
   limit: number;
-  /** What the limit would be if this lane were never held back. */
+  /** This limit follows the load too, but `holdBack` does not lower it. */
   usualLimit = idleLimit;
   /** Whether a request has finished in time since the last `holdBack`. */
   hasServed = false;
-  /** When a request that waited for this lane last ran out of time. */
+  /** The gate sets this when a request that waited for this lane runs out of time. */
   lateAtMs = Number.NEGATIVE_INFINITY;
   private readonly node: number;
   private usedReport: LoadReport | undefined;
