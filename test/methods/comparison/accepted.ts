@@ -44,6 +44,14 @@ export const accepted: readonly Accepted[] = [
       'Version 0.8.0 refuses the first large put after a restart, and the fault prevents its retry.',
   },
   {
+    releases: ['0.8.0'],
+    when: 'etcd-txn,size=large,past=restored|name-reused,settings=standalone,router=new,fault=lost-reply,lasts=route',
+    example: 'client=new',
+    symptom: /^the state has k=100000 bytes instead of gone=0; k=0$/,
+    reason:
+      'Version 0.8.0 refuses the first large transaction after a restart, so the program ends a step earlier.',
+  },
+  {
     releases: ['0.7.0'],
     when: 'http-status,settings=standalone,router=new,client=new,fault=lost-reply',
     symptom: /^a success became 503 no-leader \(not-applied\)$/,

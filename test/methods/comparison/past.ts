@@ -81,6 +81,8 @@ async function play(site: Site, conditions: Conditions): Promise<Omit<Past, keyo
   );
   if (conditions.tenant === 'created') await admin('PUT ', {});
   await fill(http);
+  // A stale router has cached the signing key, so the key must exist before the pasts diverge.
+  await httpOf(site.direct, origin, () => secret)('POST /admin/token-keys', {});
   // Stale routers and clients are used during this time.
   if (conditions.past !== 'none') await sleep(120_000);
   await plays[conditions.past](http, admin, conditions);
