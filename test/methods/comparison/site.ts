@@ -6,6 +6,7 @@ import { ownBindingsName } from '../../../src/api/config.ts';
 import { plainVariables } from '../../../src/serving/workerd-config.ts';
 import type { QuorateEnv } from '../../../src/store.ts';
 import { seedRandomValues } from '../../sim/virtual-crypto.ts';
+import '../../support/fixed-length-stream.ts';
 import type { Worker } from './build.ts';
 import { jwtSettings, secret } from './credentials.ts';
 import { type Fetch, handlerAsFetch } from './http.ts';
