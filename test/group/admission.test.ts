@@ -360,16 +360,16 @@ it.for([
 });
 
 it.for([
-  ['another tenant', 'modest', 60],
-  ['the flooding tenant', 'heavy', 1],
-] as const)('beside a swamped node, %s sends a burst to an idle one', async ([, name, seats]) => {
+  ['another tenant', 'modest'],
+  ['the flooding tenant', 'heavy'],
+] as const)('beside a swamped node, %s sends a burst to an idle one', async ([, name]) => {
   for (let n = 0; n < 900; n += 1) {
     if (n < 800) void enter('heavy', 2);
     nodeLoad().recordReport(2, '3');
     await vi.advanceTimersByTimeAsync(10);
   }
   const burst = Array.from({ length: 60 }, () => enter(name, 3));
-  expect(burst.filter((entered) => typeof entered === 'function')).toHaveLength(seats);
+  expect(burst.filter((entered) => typeof entered === 'function')).toHaveLength(60);
 });
 
 it('sees a backlog although timers fire on time', async () => {

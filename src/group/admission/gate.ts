@@ -184,11 +184,12 @@ class Gate {
     return this.lanes.get(node) as Lane;
   }
 
-  private hasRoom(flow: Flow, { seats, limit, usualLimit, lateAtMs }: Lane): boolean {
+  private hasRoom(flow: Flow, { seats, limit, usualLimit, lateAtMs, loadedAtMs }: Lane): boolean {
     if (this.users >= usersMax && !flow.isModest) return false;
     if (seats + 1 <= limit || this.isLight) return true;
-    // A lane without late requests is held back only in case the flooding tenants move to it.
-    const isUnaffected = steadyMs() - Math.max(lateAtMs, flow.shedUntilMs) >= swampedMs;
+    // On an idle node, holding back would itself make requests late, and so never end.
+    const affectedAtMs = Math.min(loadedAtMs, Math.max(lateAtMs, flow.shedUntilMs));
+    const isUnaffected = steadyMs() - affectedAtMs >= swampedMs;
     if (isUnaffected && seats + 1 <= usualLimit) return true;
     const spare =
       (this.isStanding ? 0 : spareSeats.burst) + (flow.isUrgent ? spareSeats.urgent : 0);
