@@ -360,17 +360,26 @@ it.for([
 });
 
 it.for([
-  ['another tenant', 'modest'],
-  ['the flooding tenant', 'heavy'],
-] as const)('beside a swamped node, %s sends a burst to an idle one', async ([, name]) => {
-  for (let n = 0; n < 900; n += 1) {
-    if (n < 800) void enter('heavy', 2);
-    nodeLoad().recordReport(2, '3');
-    await vi.advanceTimersByTimeAsync(10);
-  }
-  const burst = Array.from({ length: 60 }, () => enter(name, 3));
-  expect(burst.filter((entered) => typeof entered === 'function')).toHaveLength(60);
-});
+  ['another tenant', 0, 'modest', false],
+  ['another tenant', 500, 'modest', false],
+  ['the flooding tenant', 0, 'heavy', false],
+  ['the flooding tenant', 100, 'heavy', false],
+  ['the flooding tenant', 500, 'heavy', true],
+] as const)(
+  'beside a swamped node, %s sends a burst to one that was loaded for %i ms',
+  async ([, loadedMs, name, isHeldBack]) => {
+    (await enter('early', 3))?.(false);
+    for (let ms = 0; ms < 9_000; ms += 10) {
+      if (ms < 8_000) void enter('heavy', 2);
+      nodeLoad().recordReport(2, '3');
+      nodeLoad().recordReport(3, ms >= 7_000 && ms < 7_000 + loadedMs ? '3' : null);
+      await vi.advanceTimersByTimeAsync(10);
+    }
+    const burst = Array.from({ length: 60 }, () => enter(name, 3));
+    const admitted = burst.filter((entered) => typeof entered === 'function');
+    expect(admitted).toHaveLength(isHeldBack ? 1 : 60);
+  },
+);
 
 it('sees a backlog although timers fire on time', async () => {
   class QueuedStream extends TransformStream {

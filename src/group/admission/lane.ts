@@ -22,8 +22,9 @@ export class Lane {
   hasServed = false;
   /** The gate sets this when a request that waited for this lane runs out of time. */
   lateAtMs = Number.NEGATIVE_INFINITY;
-  /** When the load of either node last exceeded its target. */
+  /** When the load of either node last exceeded its target in two windows in a row. One may be a pause. */
   loadedAtMs = Number.NEGATIVE_INFINITY;
+  private wasLoaded = false;
   private readonly node: number;
   private usedReport: LoadReport | undefined;
 
@@ -52,7 +53,8 @@ export class Lane {
     // A report may lower the limit only once.
     const load = Math.max(own, report === this.usedReport ? Math.min(1, reported) : reported);
     this.usedReport = report;
-    if (load > 1) this.loadedAtMs = nowMs;
+    if (load > 1 && this.wasLoaded) this.loadedAtMs = nowMs;
+    this.wasLoaded = Math.max(own, reported) > 1;
     const factor =
       load < idleLoad ? 2 : Math.max(shrinkMax, Math.min(growMax, 1 / Math.sqrt(load)));
     const scale = (limit: number) => {
