@@ -368,7 +368,8 @@ it.for([
 ] as const)(
   'beside a swamped node, %s sends a burst to one that was loaded for %i ms',
   async ([, loadedMs, name, isHeldBack]) => {
-    (await enter('early', 3))?.(false);
+    // Only an existing lane sees the load. In the other cases, the burst opens the lane.
+    if (loadedMs > 0) (await enter('early', 3))?.(false);
     for (let ms = 0; ms < 9_000; ms += 10) {
       if (ms < 8_000) void enter('heavy', 2);
       nodeLoad().recordReport(2, '3');
