@@ -363,7 +363,11 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
   private deservesPatience(peer: Peer): boolean {
     if (peer.overdueAt !== null || this.patientCalls >= patientCallsMax) return false;
     const isFirst = peer.isResponsive && (!this.expectsSilence || hasResponded(peer));
-    return isFirst ? this.events.group().isVoter(peer.id) : this.isNeeded(peer, callTimeoutMs);
+    // The call beside a patient one times out although the peer replies, so that failure is no silence.
+    const isOnlySlow =
+      peer.roundTripMs >= callTimeoutMs && this.platform.now() < peer.respondedAt + slackMaxMs;
+    if (isFirst || isOnlySlow) return this.events.group().isVoter(peer.id);
+    return this.isNeeded(peer, callTimeoutMs);
   }
 
   private recordPace(peer: Peer): void {

@@ -47,4 +47,6 @@ export const regressions: readonly Regression[] = [
     seed: 398306406,
     bug: 'the checker expected progress after a planted value had raised CORRUPT',
   },
+  { seed: 270109, focus: 'alerts', bug: 'a follower behind a slow link counted as unreachable' },
+  { seed: 1270137, focus: 'alerts', bug: "a follower's slow disk made an alert come and go" },
 ];
