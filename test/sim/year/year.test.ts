@@ -17,6 +17,8 @@ const roundMs = Math.max(365 / rounds, 15) * day;
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
+const mean = (...values: number[]) => values.reduce((sum, value) => sum + value) / values.length;
+
 afterEach(() => {
   Reflect.deleteProperty(performance, 'now');
   restoreClock();
@@ -27,6 +29,7 @@ async function runRound(app: Application, round: number) {
   const { nodes } = app;
   const endsAt = app.now + roundMs;
   const ordinary = { rows: 0, requests: 0 };
+  const batches: number[] = [];
   let storedBytes = 0;
   for (const remaining = Object.entries(episodes); remaining.length > 0; ) {
     for (const [name, episode] of remaining.splice(app.below(remaining.length), 1)) {
@@ -35,6 +38,7 @@ async function runRound(app: Application, round: number) {
         await visits(app, 4);
         ordinary.rows += nodes.rows - rows;
         ordinary.requests += app.requests - requests;
+        batches.push((nodes.rows - rows) / (app.requests - requests));
         await episode(app, round);
         await app.audit();
       } catch (error) {
@@ -51,7 +55,8 @@ async function runRound(app: Application, round: number) {
   collectGarbage();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   const rowsPerRequest = Math.round(ordinary.rows / ordinary.requests);
-  return { storedBytes, rowsPerRequest, memoryBytes: heapUsed + arrayBuffers };
+  const medianRows = Math.round(batches.sort((a, b) => a - b)[batches.length >> 1] as number);
+  return { storedBytes, rowsPerRequest, medianRows, memoryBytes: heapUsed + arrayBuffers };
 }
 
 test('a store of sessions runs for a year unattended', { timeout: rounds * 120_000 }, async () => {
@@ -67,13 +72,17 @@ test('a store of sessions runs for a year unattended', { timeout: rounds * 120_0
 
   // The first round starts with an empty tenant and compiles the code, so the baseline includes the second.
   const half = Math.max(2, Math.ceil(rounds / 2));
-  const peaks = (name: keyof (typeof measured)[number]) =>
+  const halves = (name: keyof (typeof measured)[number], summarize = Math.max) =>
     [measured.slice(0, half), measured.slice(half)].map((part) =>
-      Math.max(...part.map((round) => round[name])),
+      summarize(...part.map((round) => round[name])),
     ) as [number, number];
-  const [rows, memory] = [peaks('rowsPerRequest'), peaks('memoryBytes')];
+  // A burst's history is compacted whenever the space is needed, which can triple the rows of one round's
+  // ordinary traffic. The mean of all rounds includes that work, and each round's median leaves it out.
+  const [rows, medianRows] = [halves('rowsPerRequest', mean), halves('medianRows')];
+  const memory = halves('memoryBytes');
   // The Raft log comes on top of the quota, and its size is checked only after several entries.
-  expect(Math.max(...peaks('storedBytes')), 'stored bytes').toBeLessThan(4 * quotaBytes);
+  expect(Math.max(...halves('storedBytes')), 'stored bytes').toBeLessThan(4 * quotaBytes);
   expect(rows[1], 'rows per request').toBeLessThan(1.5 * rows[0]);
+  expect(medianRows[1], 'median rows per request').toBeLessThan(1.5 * medianRows[0]);
   expect(memory[1], 'memory').toBeLessThan(memory[0] + 8 * 1024 ** 2);
 });
