@@ -180,3 +180,23 @@ describe('rule 17: writes', () => {
     expect(await read(cluster, replica)).toMatch(/^3 /);
   });
 });
+
+it('writes stop waiting for a reading follower whose link takes over a second', async () => {
+  const cluster = await afterReads();
+  await takeLease(cluster, 3);
+  cluster.slowMs = (kind, ...slots) => (kind === 'roundTrip' && slots.includes(3) ? 1_150 : 0);
+  const { world } = cluster;
+  const writes: Promise<number>[] = [];
+  for (let n = 0; n < 60; n += 1) {
+    const sentAt = world.now;
+    const written = cluster.request(1, putOp('a', '2'), { timeoutMs: 10_000 }).then(responseOf);
+    writes.push(written.then(() => world.now - sentAt));
+    void cluster.request(3, getOp('a'), {
+      readHere: true,
+      routerTimeMs: BigInt(Math.ceil(sentAt)),
+    });
+    await world.pass(500);
+  }
+  const times = await world.settle(Promise.all(writes));
+  expect(Math.max(...times.slice(30))).toBeLessThan(100);
+});

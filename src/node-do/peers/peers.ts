@@ -359,14 +359,19 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
       .catch(() => {});
   }
 
-  /** A voter's first silence deserves patience. Later ones do only while the quorum needs that voter. */
+  /**
+   * A voter deserves patience at its first silence, and while its replies are late. Otherwise it
+   * does only while the quorum needs it.
+   */
   private deservesPatience(peer: Peer): boolean {
     if (peer.overdueAt !== null || this.patientCalls >= patientCallsMax) return false;
     const isFirst = peer.isResponsive && (!this.expectsSilence || hasResponded(peer));
-    // The call beside a patient one times out although the peer replies, so that failure is no silence.
-    const isOnlySlow =
+    const { isVoter, mayHoldLease } = this.events.group();
+    // Such a peer counts as unresponsive, because the calls beside the patient one time out.
+    const repliesLate =
       peer.roundTripMs >= callTimeoutMs && this.platform.now() < peer.respondedAt + slackMaxMs;
-    if (isFirst || isOnlySlow) return this.events.group().isVoter(peer.id);
+    // With read leases, its replies would let it keep a lease, and every write would wait for it.
+    if (isFirst || (repliesLate && !mayHoldLease)) return isVoter(peer.id);
     return this.isNeeded(peer, callTimeoutMs);
   }
 
