@@ -76,13 +76,14 @@ test('a store of sessions runs for a year unattended', { timeout: rounds * 120_0
     [measured.slice(0, half), measured.slice(half)].map((part) =>
       summarize(...part.map((round) => round[name])),
     ) as [number, number];
-  // A burst's history is compacted whenever the space is needed, which can triple the rows of one round's
-  // ordinary traffic. The mean of all rounds includes that work, and each round's median leaves it out.
+  // A burst's history and leases are reclaimed whenever the space is needed, which can triple the rows of one round's
+  // ordinary traffic. The mean of each half includes that work, and each round's median leaves it out.
   const [rows, medianRows] = [halves('rowsPerRequest', mean), halves('medianRows')];
-  const memory = halves('memoryBytes');
+  const [peakRows, memory] = [halves('rowsPerRequest'), halves('memoryBytes')];
   // The Raft log comes on top of the quota, and its size is checked only after several entries.
   expect(Math.max(...halves('storedBytes')), 'stored bytes').toBeLessThan(4 * quotaBytes);
   expect(rows[1], 'rows per request').toBeLessThan(1.5 * rows[0]);
   expect(medianRows[1], 'median rows per request').toBeLessThan(1.5 * medianRows[0]);
+  expect(peakRows[1], 'peak rows per request').toBeLessThan(3 * peakRows[0]);
   expect(memory[1], 'memory').toBeLessThan(memory[0] + 8 * 1024 ** 2);
 });
