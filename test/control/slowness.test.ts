@@ -334,6 +334,18 @@ describe('rule 25: adapting does no harm', () => {
     expect(fleet.acme.leader()).toBe(home);
   });
 
+  test('a slow leader does not hand over to a voter whose link has become even slower', async () => {
+    const fleet = await SlowFleet.create(1, null);
+    fleet.slowDown('roundTrip', 30, (slot) => slot === 3);
+    await fleet.world.settle(fleet.request('PUT', '/admin/tenants/acme', { size: 3 }));
+    await fleet.load(3, 1);
+    expect(fleet.acme.leader()).toBe(1);
+    fleet.slowDown('roundTrip', 3_000, (slot) => slot === 2);
+    await fleet.load(13, 1);
+    fleet.commitMs = (slot) => (slot === 1 ? 250 : 5);
+    expect(Math.max(...(await fleet.load(30, 1)).all.map(({ ms }) => ms))).toBeLessThan(1_000);
+  });
+
   test('a long partition does not delay the writes after it', async () => {
     const fleet = await SlowFleet.create(1);
     fleet.acme.drop = ({ from }) => from > 0;

@@ -367,10 +367,10 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
     if (peer.overdueAt !== null || this.patientCalls >= patientCallsMax) return false;
     const isFirst = peer.isResponsive && (!this.expectsSilence || hasResponded(peer));
     const { isVoter, mayHoldLease } = this.events.group();
-    // Such a peer counts as unresponsive, because the calls beside the patient one time out.
+    // A slow peer often counts as unresponsive, because the calls beside the patient one time out.
     const repliesLate =
       peer.roundTripMs >= callTimeoutMs && this.platform.now() < peer.respondedAt + slackMaxMs;
-    // With read leases, its replies would let it keep a lease, and every write would wait for it.
+    // With read leases, a slow voter would keep its lease, and every write would wait for it.
     if (isFirst || (repliesLate && !mayHoldLease)) return isVoter(peer.id);
     return this.isNeeded(peer, callTimeoutMs);
   }

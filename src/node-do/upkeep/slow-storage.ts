@@ -90,10 +90,13 @@ export class SlowStorage implements Component {
     const { core } = this.member;
     if (core.isTransferring || !core.isConfigurationSettled) return undefined;
     const { voters } = core.configuration;
+    // These voters' links cost more time than their disks would save, and a transfer to them could expire.
+    const lagging = peers.slowLinks.map(([id]) => id).filter((id) => peers.slowness.isSlower(id));
     const faster = voters.filter(
       (id) =>
         fasterFactor * (peers.slowness.commitMsOf(id) ?? Number.POSITIVE_INFINITY) < ms &&
         peers.isResponsive(id) &&
+        !lagging.includes(id) &&
         core.isReadyToVote(id),
     );
     if (2 * faster.length <= voters.length) return undefined;
