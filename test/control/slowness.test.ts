@@ -334,16 +334,20 @@ describe('rule 25: adapting does no harm', () => {
     expect(fleet.acme.leader()).toBe(home);
   });
 
-  test('a slow leader does not hand over to a voter whose link has become even slower', async () => {
+  test.each([
+    { linkMs: 1_150, leader: 3 },
+    { linkMs: 3_000, leader: 1 },
+  ])('a slow leader avoids the nearest voter once its link takes $linkMs ms', async (given) => {
     const fleet = await SlowFleet.create(1, null);
     fleet.slowDown('roundTrip', 30, (slot) => slot === 3);
     await fleet.world.settle(fleet.request('PUT', '/admin/tenants/acme', { size: 3 }));
     await fleet.load(3, 1);
     expect(fleet.acme.leader()).toBe(1);
-    fleet.slowDown('roundTrip', 3_000, (slot) => slot === 2);
+    fleet.slowDown('roundTrip', given.linkMs, (slot) => slot === 2);
     await fleet.load(13, 1);
     fleet.commitMs = (slot) => (slot === 1 ? 250 : 5);
     expect(Math.max(...(await fleet.load(30, 1)).all.map(({ ms }) => ms))).toBeLessThan(1_000);
+    expect(fleet.acme.leader()).toBe(given.leader);
   });
 
   test('a long partition does not delay the writes after it', async () => {

@@ -167,8 +167,10 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
     return this.peer(id).quickestMs;
   }
 
+  /** A reply that only a patient call could wait for does not count. */
   isResponsive(id: MemberId): boolean {
-    return this.peer(id).isResponsive;
+    const { isResponsive, roundTripMs } = this.peer(id);
+    return isResponsive && roundTripMs < callTimeoutMs + this.slowness.slackMs;
   }
 
   /** The peers behind slow links, with their last round trips. A single slow call may have waited for a start. */

@@ -90,13 +90,10 @@ export class SlowStorage implements Component {
     const { core } = this.member;
     if (core.isTransferring || !core.isConfigurationSettled) return undefined;
     const { voters } = core.configuration;
-    // These voters' links cost more time than their disks would save, and a transfer to them could expire.
-    const lagging = peers.slowLinks.map(([id]) => id).filter((id) => peers.slowness.isSlower(id));
     const faster = voters.filter(
       (id) =>
         fasterFactor * (peers.slowness.commitMsOf(id) ?? Number.POSITIVE_INFINITY) < ms &&
         peers.isResponsive(id) &&
-        !lagging.includes(id) &&
         core.isReadyToVote(id),
     );
     if (2 * faster.length <= voters.length) return undefined;
@@ -104,6 +101,9 @@ export class SlowStorage implements Component {
     const preferred = core.preferredOrder.find(
       (id) => faster.includes(id) && !peers.slowness.isSlower(id),
     );
-    return preferred ?? faster.sort((a, b) => peers.quickestMs(a) - peers.quickestMs(b))[0];
+    // A link may have slowed down since its fastest call.
+    const slowLinks = new Map(peers.slowLinks);
+    const tripMs = (id: MemberId) => slowLinks.get(id) ?? peers.quickestMs(id);
+    return preferred ?? faster.sort((a, b) => tripMs(a) - tripMs(b))[0];
   }
 }
