@@ -22,6 +22,7 @@ import {
   type Leader,
   randomElectionTimeout,
   type State,
+  trustsLeader,
 } from './state.ts';
 import {
   campaign,
@@ -131,7 +132,11 @@ function tickCandidate(state: State, role: Candidate): void {
 export function scheduleLeaderSearch(state: State): void {
   if (state.role.type !== 'follower' || !isUnresolved(state)) {
     state.searchAt = null;
-    if (!isUnresolved(state)) state.searchAttempts = 0;
+    if (isUnresolved(state)) return;
+    state.searchAttempts = 0;
+    // Over a slow link, the check could still time out, and this member would depose a working leader.
+    if (state.suspicion?.isOnlySearch && state.role.type === 'follower' && trustsLeader(state))
+      state.suspicion = null;
     return;
   }
   if (state.searchAt !== null || state.searchAttempts >= state.settings.searchAttemptsMax) return;
@@ -179,5 +184,7 @@ function tickSearch(state: State): void {
   if (state.searchAt === null || state.now < state.searchAt || state.readOnly) return;
   state.searchAt = null;
   state.searchAttempts += 1;
+  const isOnlySearch = state.suspicion?.isOnlySearch ?? true;
   suspect(state);
+  if (state.suspicion) state.suspicion.isOnlySearch = isOnlySearch;
 }

@@ -165,6 +165,8 @@ export interface Suspicion {
    * without knowing it, and may have to win itself.
    */
   isTreatedAsVoter: boolean;
+  /** No request and no other member waits for a leader: only `scheduleLeaderSearch` wanted one. */
+  isOnlySearch: boolean;
 }
 
 /** Linearizable reads at a member that does not lead (remote-reads.ts). */

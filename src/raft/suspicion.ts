@@ -56,8 +56,10 @@ export function joinSuspicion(state: State, isNeeded: boolean, echoMs: Millis): 
 
 function beginOrRenew(state: State): void {
   const until = state.now + state.settings.suspicionTtlMs;
-  if (state.suspicion) state.suspicion.until = until;
-  else
+  if (state.suspicion) {
+    state.suspicion.until = until;
+    state.suspicion.isOnlySearch = false;
+  } else
     state.suspicion = {
       until,
       check: null,
@@ -66,6 +68,7 @@ function beginOrRenew(state: State): void {
       campaigns: 0,
       hintsFollowed: 0,
       isTreatedAsVoter: false,
+      isOnlySearch: false,
     };
   findLeader(state, state.suspicion);
 }

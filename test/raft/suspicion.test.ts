@@ -689,3 +689,27 @@ describe('a leader whose round trip exceeds the check timeout', () => {
     expect(group.core('B').isSuspecting).toBe(true);
   });
 });
+
+describe('a search for the leader of an uncommitted entry', () => {
+  it.each([
+    { request: 'never', continues: false },
+    { request: 'before', continues: true },
+    { request: 'during', continues: true },
+  ])('outlasts the commit only for a request ($request)', ({ request, continues }) => {
+    const group = groupLedBy('A');
+    const { lastIndex } = group.core('A');
+    group.propose('A');
+    group.settle(({ from }) => from === 'A');
+    group.withhold();
+    group.isolate('B');
+    const searchInMs = (group.nextDeadline(['B']) as number) - group.now;
+    group.pass(searchInMs - 1);
+    if (request === 'before') group.suspect('B');
+    group.pass(2);
+    if (request === 'during') group.suspect('B');
+    expect(group.core('B')).toMatchObject({ isSuspecting: true, commitIndex: lastIndex });
+    const notice = group.sent.findLast(({ type, to }) => type === 'append' && to === 'B');
+    group.step(notice as Message);
+    expect(group.core('B')).toMatchObject({ isSuspecting: continues, commitIndex: lastIndex + 1 });
+  });
+});

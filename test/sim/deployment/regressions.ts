@@ -49,4 +49,5 @@ export const regressions: readonly Regression[] = [
   },
   { seed: 270109, focus: 'alerts', bug: 'a follower behind a slow link counted as unreachable' },
   { seed: 1270137, focus: 'alerts', bug: "a follower's slow disk made an alert come and go" },
+  { seed: 1270105, bug: 'a follower behind a slow link deposed a working leader' },
 ];
