@@ -5,20 +5,21 @@
  * It works offline, because every wrangler feature that needs the network is turned off. Wrangler
  * and its workerd exit on SIGINT and SIGTERM, and if this process or its parent npm is killed.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { existsSync, watch } from 'node:fs';
+import { existsSync, rmSync, watch } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
+import type { Config } from '../src/api/config.ts';
 import { useOneLineErrors } from '../src/cli/serve.ts';
 import { lockData } from '../src/serving/data-lock.ts';
 import { trimEnvironment, withoutTelemetry } from '../src/serving/environment.ts';
 import { refuseUsedPorts } from '../src/serving/free-port.ts';
-import { spawnGuard } from '../src/serving/guard.ts';
 import { stopRequest } from '../src/serving/stop-request.ts';
 import { buildConsole } from './build-console.ts';
-import { devVariables } from './dev-variables.ts';
+import { printWithoutNoise, welcome } from './dev/output.ts';
+import { type ProcessGroup, spawnGroup } from './dev/process-group.ts';
+import { devToken } from './dev/token.ts';
+import { devVariables } from './dev/variables.ts';
 
 const variablesHelp = `
 Environment variables:
@@ -27,7 +28,8 @@ Environment variables:
   MEMBERS       members of each new tenant: 1, 3 or 5 (default: 3)
   CORS_ORIGINS  comma-separated origins that may call /v1 from a browser, or * for all
   CONSOLE       serve the web console at /console/: on or off (default: on)
-  API_TOKEN     secret for managing tenants; with OPEN_DEFAULT=false, all requests need a token
+  API_TOKEN     replaces the generated token; with OPEN_DEFAULT=false, all requests need a token
+  WRANGLER_LOG  set it to log to see all of Wrangler's output
 
 The other variables of npm run serve -- --help also work, such as QUOTA_BYTES. The exceptions are
 HOST, EVICT_IDLE, AWS_CA_BUNDLE and a directory in BACKUP_TO.
@@ -53,11 +55,6 @@ const wranglerEnvironment = {
 };
 
 const { variables, warnings } = devVariables(process.env);
-const bindings = { ...variables, QUORATE_OWN_BINDINGS: 'true', SERVING_SINCE: Date.now() };
-const variableFlags = Object.entries(bindings).flatMap(([name, value]) => [
-  '--var',
-  `${name}:${value}`,
-]);
 /** Other users can read a command line, so the flags with secrets reach wrangler through its environment. */
 const addVariableFlags = `if (process.argv[1]?.includes('wrangler-dist')) process.argv.push(...JSON.parse(process.env.VARIABLE_FLAGS))`;
 
@@ -79,17 +76,25 @@ const lock = await lockData(dataDirectory).catch(exitWithError);
 // Another server on this port would pass the readiness check below.
 await refuseUsedPorts([{ host: '127.0.0.1', port: Number(port) }]).catch(exitWithError);
 
-/** Windows has no process groups. There, the children of a Node process exit with it. */
-const hasGroups = process.platform !== 'win32';
+// A server that its user has closed stays closed.
+const isOpen = variables.OPEN_DEFAULT === 'true' && !('API_TOKEN' in variables);
+const token = isOpen ? devToken(dataDirectory) : '';
+const variableFlags = Object.entries({
+  ...variables,
+  QUORATE_OWN_BINDINGS: 'true',
+  QUORATE_DEV_SERVER: 'true',
+  QUORATE_BRIDGE_SECRET: token,
+  SERVING_SINCE: Date.now(),
+}).flatMap(([name, value]) => ['--var', `${name}:${value}`]);
 
 for (const warning of warnings) console.warn(`Warning: ${warning}`);
 console.error('Starting the development server...');
-const wrangler = spawn(
-  process.execPath,
+const wrangler = spawnGroup(
   [
     `--import=data:text/javascript,${encodeURIComponent(addVariableFlags)}`,
     join(projectRoot, 'node_modules', 'wrangler', 'bin', 'wrangler.js'),
     'dev',
+    join('scripts', 'dev', 'worker.ts'),
     '--ip=127.0.0.1',
     `--port=${port}`,
     `--persist-to=${dataDirectory}`,
@@ -97,52 +102,38 @@ const wrangler = spawn(
   ],
   {
     cwd: projectRoot,
-    stdio: ['ignore', 'inherit', 'inherit'],
+    stdio: ['ignore', process.env.WRANGLER_LOG ? 'inherit' : 'pipe', 'inherit'],
     env: {
+      // Wrangler cannot see the terminal behind the pipe.
+      ...(process.stdout.isTTY && process.stdout.hasColors() && { FORCE_COLOR: '1' }),
       ...wranglerEnvironment,
       ...withoutTelemetry(process.env),
       VARIABLE_FLAGS: JSON.stringify(variableFlags),
     },
-    // A separate process group means that Ctrl-C reaches wrangler only through this script, which
-    // can then stop the whole group.
-    detached: hasGroups,
   },
 );
+if (wrangler.child.stdout) printWithoutNoise(wrangler.child.stdout);
+lock.noteProcess(wrangler.pid);
 
-const exited = once(wrangler, 'exit') as Promise<[number | null, NodeJS.Signals | null]>;
-const { pid } = wrangler;
-if (pid === undefined) throw new Error('Cannot run wrangler');
-const group = hasGroups ? -pid : pid;
-const dismissGuard = spawnGuard(group);
-lock.noteProcess(pid);
 let stopping = false;
-
-function signalGroup(signal: NodeJS.Signals): void {
-  try {
-    process.kill(group, signal);
-  } catch {
-    // The process group has already exited.
-  }
-}
-
 void stopRequested.then(() => {
   stopping = true;
-  signalGroup('SIGTERM');
-  setTimeout(() => signalGroup('SIGKILL'), stopGraceMs).unref();
+  wrangler.signal('SIGTERM');
+  setTimeout(() => wrangler.signal('SIGKILL'), stopGraceMs).unref();
 });
 
-async function waitUntilReady(): Promise<boolean> {
-  while (wrangler.exitCode === null && wrangler.signalCode === null && !stopping) {
+/** Returns null if the server has stopped instead. */
+async function waitUntilReady(): Promise<Pick<Config, 'hasApiToken' | 'hasConsole'> | null> {
+  while (wrangler.child.exitCode === null && wrangler.child.signalCode === null && !stopping) {
     try {
-      // The router serves this path itself, regardless of the state of any group.
-      const response = await fetch(`${url}/version`, { signal: AbortSignal.timeout(5_000) });
-      if (response.ok) return true;
+      const response = await fetch(`${url}/dev/ready`, { signal: AbortSignal.timeout(5_000) });
+      if (response.ok) return await response.json();
     } catch {
       // The server is not ready yet.
     }
     await sleep(readyPollMs);
   }
-  return false;
+  return null;
 }
 
 // Wrangler watches all other sources, and notices when the console has been rebuilt.
@@ -152,27 +143,25 @@ const consoleWatcher = watch(join(projectRoot, 'src', 'console'), { recursive: t
   rebuildTimer = setTimeout(() => void buildConsole().catch(() => {}), debounceMs);
 });
 
-let packageBuild: ChildProcess | undefined;
-if (await waitUntilReady()) {
-  console.log(`
-Quorate is listening on ${url}. Try:
-
-  curl -X PUT ${url}/v1/kv/greeting -d hello
-  curl ${url}/v1/kv/greeting
-
-Browse your keys at ${url}/console/ and read the documentation at ${url}/docs
-`);
+let packageBuild: ProcessGroup | undefined;
+const ready = await waitUntilReady();
+if (ready) {
+  console.log(welcome(url, ready.hasApiToken ? '' : token, ready.hasConsole));
   if (!existsSync(join(projectRoot, 'dist'))) {
     console.error('Building the client and the CLI in the background...');
     const script = join(import.meta.dirname, 'build.ts');
-    packageBuild = spawn(process.execPath, [script], { stdio: ['ignore', 'inherit', 'inherit'] });
+    packageBuild = spawnGroup([script], { stdio: ['ignore', 'inherit', 'inherit'] });
   }
 }
-const [code] = await exited;
-packageBuild?.kill();
+const code = await wrangler.exited;
+if (packageBuild) {
+  // The type checker finishes its work despite any other signal.
+  packageBuild.signal('SIGKILL');
+  await packageBuild.exited;
+  const scratch = join(projectRoot, '.dist', String(packageBuild.pid));
+  rmSync(scratch, { recursive: true, force: true, maxRetries: 3 });
+}
 consoleWatcher.close();
 clearTimeout(rebuildTimer);
-signalGroup('SIGKILL'); // This kills a workerd that has outlived wrangler.
-dismissGuard();
 lock.release();
 process.exitCode = stopping ? 0 : (code ?? 1);

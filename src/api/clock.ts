@@ -11,9 +11,10 @@
  * - On Cloudflare, each request and each Durable Object has its own clock, which advances only at I/O and
  *   never passes a timer that has yet to fire. A reading can therefore be far behind an earlier reading of
  *   another request, although nobody has set the clock.
- * - On a self-hosted node, an administrator may set the clock back. A Durable Object's clock then stands
+ * - On any other machine, an administrator may set the clock back. A Durable Object's clock then stands
  *   still until it has caught up, and its new timers fire that much later. Only restarting the object helps.
  */
+import type { PlatformName } from './config.ts';
 
 /**
  * A smaller backward step is not worth restarting the members for. The steady clock pauses instead.
@@ -23,8 +24,12 @@ const toleratedStepMs = 1_000;
 let isOnCloudflare = false;
 
 /** Each entry point of the Worker calls this first. */
-export function configureClock(config: { readonly isSelfHosted?: boolean }): void {
-  isOnCloudflare = !config.isSelfHosted;
+export function configureClock({
+  platform = 'cloudflare',
+}: {
+  readonly platform?: PlatformName;
+}): void {
+  isOnCloudflare = platform === 'cloudflare';
 }
 
 /** A monotonic clock, derived from a wall clock that may be set back. */

@@ -21,6 +21,8 @@ export interface ServerVariables {
   /** The number of this node. */
   readonly NODE?: string;
   readonly SERVING_SINCE?: string;
+  /** Set by `npm start`. It grants nothing: only scripts/dev/worker.ts can inject faults. */
+  readonly QUORATE_DEV_SERVER?: string;
   /** Identifies a standalone server's data directory. */
   readonly DIRECTORY_ID?: string;
   readonly CLUSTER_ID?: string;
@@ -32,7 +34,10 @@ export interface ServerVariables {
   readonly PEERS_HAVE_CERTIFICATES?: string;
   /** This node's client URL, or empty if it is unknown. */
   readonly CLIENT_URL?: string;
-  /** Replaces a missing API_TOKEN for the bridge that reports the users of client certificates. */
+  /**
+   * Replaces a missing API_TOKEN, without taking any right from callers who have no token. The bridge uses it to
+   * report the users of client certificates, and `npm start` prints it.
+   */
   readonly QUORATE_BRIDGE_SECRET?: string;
 }
 
@@ -93,6 +98,17 @@ export function readSettings(env: Env) {
   return { values: Object.fromEntries(entries) as Settings, problems: [...problems.values()] };
 }
 
+/**
+ * Where the Worker runs. `dev` is `npm start`, which takes Cloudflare's branches except where one process on a laptop
+ * behaves differently (docs/decisions/host.md).
+ */
+export type PlatformName = 'cloudflare' | 'dev' | 'self-hosted';
+
+function platformOf(server: ServerVariables): PlatformName {
+  if (!server.SERVING_SINCE) return 'cloudflare';
+  return server.QUORATE_DEV_SERVER ? 'dev' : 'self-hosted';
+}
+
 function parse(env: Env, server: ServerVariables) {
   const { values, problems } = readSettings(env);
   const messages = problems.map(({ message, effect }) =>
@@ -123,7 +139,7 @@ function parse(env: Env, server: ServerVariables) {
     openName: nameIn(env, 'OPEN_DEFAULT'),
     /** This is Quorate's own Worker, and nothing has been set that admits a client (router/entry.ts). */
     isUnconfiguredClone: false,
-    isSelfHosted: Boolean(server.SERVING_SINCE),
+    platform: platformOf(server),
     /** The wall time since which clients can reach the service. It is 0 on Cloudflare, where they always can. */
     servingSince: Number(server.SERVING_SINCE) || 0,
     nodes: server.NODES,
@@ -154,6 +170,8 @@ const noEnv = {};
 export function configOf(env: object = noEnv): Config {
   return ((env as Env)[parsed] as Config | undefined) ?? parseOwn(env);
 }
+
+export const isSelfHosted = (env?: object): boolean => configOf(env).platform === 'self-hosted';
 
 /** Overrides parsed values, whatever names they were read from. A getter in `changes` stays lazy. */
 export function withConfig<Own extends object>(env: Own, changes: Partial<Config>): Own {

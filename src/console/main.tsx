@@ -8,4 +8,6 @@ import { followLink } from './sign-in.tsx';
 
 const container = document.querySelector('#console');
 await followLink();
+// A link that is pasted into an open tab does not load the page again.
+addEventListener('hashchange', () => void followLink());
 if (container) render(<Frame />, container);

@@ -11,6 +11,7 @@ import {
   cleanToken,
   forgetToken,
   hostTenant,
+  isDevServer,
   needsSignIn,
   type RequestError,
   root,
@@ -23,10 +24,14 @@ import { notify } from './shared/toasts.tsx';
 /** The reason why a sign-in link failed. */
 const linkFault = signal('');
 
-/** Signs in with the single-use `?link=` parameter in the URL. */
+/** Signs in with the single-use `?link=` parameter in the URL, or the `?token=` that `npm start` prints. */
 export async function followLink(): Promise<void> {
   const { tenant, options } = route.peek();
-  const { link, ...others } = options;
+  const { link, token: printed, ...others } = options;
+  if (printed && isDevServer) {
+    navigate({ options: others }, 'replace');
+    saveToken(printed, false);
+  }
   if (!link || tenant === null) return;
   navigate({ options: others }, 'replace');
   try {
@@ -77,13 +82,19 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
       {tenant === null ? (
         <>
           <h1>Sign in as an operator</h1>
-          <p class="lead">
-            Enter an operator token or the deployment’s API_TOKEN. If the deployment has none yet,{' '}
-            <a class="link" href="../docs/#/installation/require-a-token">
-              set API_TOKEN
-            </a>{' '}
-            first.
-          </p>
+          {isDevServer ? (
+            <p class="lead">
+              Enter the token that npm start printed, or the API_TOKEN that you set.
+            </p>
+          ) : (
+            <p class="lead">
+              Enter an operator token or the deployment’s API_TOKEN. If the deployment has none yet,{' '}
+              <a class="link" href="../docs/#/installation/require-a-token">
+                set API_TOKEN
+              </a>{' '}
+              first.
+            </p>
+          )}
         </>
       ) : (
         <>

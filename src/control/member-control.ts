@@ -4,7 +4,7 @@
  */
 
 import { recordLocalTenant } from '../api/cluster/local-tenants.ts';
-import { configOf, withConfig } from '../api/config.ts';
+import { configOf, isSelfHosted, withConfig } from '../api/config.ts';
 import { hintsAround } from '../api/location-hints.ts';
 import {
   type FoundingVerdict,
@@ -56,7 +56,7 @@ export class MemberControl {
   private controlEnv(): ControlEnv {
     const env = this.hintedEnv();
     const { tenant, place = 0 } = this.host.name ?? {};
-    if (tenant !== systemTenant || configOf(env).isSelfHosted || !env.subrequests) return env;
+    if (tenant !== systemTenant || isSelfHosted(env) || !env.subrequests) return env;
     this.connections ??= new JobConnections(env.subrequests, () =>
       memberStub(env, tenant, place).fetch(memberPaths.probe),
     );
@@ -66,7 +66,7 @@ export class MemberControl {
   /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
   private hintedEnv(): ControlEnv {
     const env = this.host.env();
-    if (configOf(env).isSelfHosted || configOf(env).locationHints) return env;
+    if (isSelfHosted(env) || configOf(env).locationHints) return env;
     const ownHints = () => hintsAround(this.host.region());
     let hints: string | undefined;
     return withConfig(env, {
@@ -82,10 +82,10 @@ export class MemberControl {
   onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
     const env = this.controlEnv();
     void storeNodeList(env).then(() => growBuiltInGroups(env, tenant));
-    const { isSelfHosted, reportsDaily } = configOf(env);
+    const { platform, reportsDaily } = configOf(env);
     const isBuiltIn = tenant === systemTenant || isDefaultId(tenant);
     // This reads the registry once in each isolate, which on Cloudflare may be whenever a member wakes.
-    if (isBuiltIn || isSelfHosted || !reportsDaily) void scheduleBackups(env);
+    if (isBuiltIn || platform !== 'cloudflare' || !reportsDaily) void scheduleBackups(env);
     void discoverLocalTenants(env);
     if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);
     // On Cloudflare each member may have its own isolate, so only these tenants log the warning.

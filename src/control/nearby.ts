@@ -5,7 +5,7 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { steadyMs } from '../api/clock.ts';
-import { configOf } from '../api/config.ts';
+import { isSelfHosted } from '../api/config.ts';
 import { RangeRequestSchema, RangeResponseSchema } from '../api/gen/rpc_pb.js';
 import { foundingSlots } from '../api/limits.ts';
 import { replicaSlots } from '../api/location-hints.ts';
@@ -30,7 +30,7 @@ export interface NearbyRows {
 }
 
 export function hasNearbyRegistry(env: ControlEnv): boolean {
-  return !configOf(env).isSelfHosted && registryReplicas(env).length > 0;
+  return !isSelfHosted(env) && registryReplicas(env).length > 0;
 }
 
 /** Reads one row, with no bound on its staleness. */

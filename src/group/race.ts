@@ -3,7 +3,7 @@
  * members at once, and the first to respond counts as the nearest (docs/decisions/router.md).
  */
 import { sleep, steadyMs } from '../api/clock.ts';
-import { configOf } from '../api/config.ts';
+import { isSelfHosted } from '../api/config.ts';
 import { memberPaths, type TenantId } from '../api/member.ts';
 import { type Deadline, remainingMs, withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
@@ -18,7 +18,7 @@ const validForReads = { doubtful: 2, confirmed: 1_000 };
 
 /** Call this before each read at the nearest member. Returns null if no race is due. */
 export function raceIfDue(env: GroupEnv, tenant: TenantId, deadline: Deadline) {
-  if (env.routerRegion !== undefined || configOf(env).isSelfHosted) return null;
+  if (env.routerRegion !== undefined || isSelfHosted(env)) return null;
   const group = groupOf(tenant);
   const { race } = layoutOf(group);
   const slots = knownSlots(group);

@@ -20,8 +20,8 @@ const lacksSignal = lacksFlag('enable_request_signal');
 
 /** Plain `wrangler dev` runs a clone with the settings for production, so its 401 names the remedy. */
 const cloneEnv = perEnv((env: object) => {
-  const { hasApiToken, jwtKeys, openDefault, isSelfHosted } = configOf(env);
-  const isConfigured = hasApiToken || jwtKeys || openDefault || isSelfHosted;
+  const { hasApiToken, jwtKeys, openDefault, platform } = configOf(env);
+  const isConfigured = hasApiToken || jwtKeys || openDefault || platform !== 'cloudflare';
   return isConfigured ? env : withConfig(env, { isUnconfiguredClone: true });
 });
 
@@ -41,7 +41,7 @@ export function fetchHandlerAt(prefix: string, { isClone = false } = {}) {
         'add enable_request_signal to compatibility_flags, or Quorate keeps working for clients that have disconnected',
       );
     const response = router.fetch(request, env, ctx as ExecutionContext, options);
-    if (!configOf(env).isSelfHosted || request.method === 'GET' || framedOf(request))
+    if (configOf(env).platform === 'cloudflare' || request.method === 'GET' || framedOf(request))
       return response;
     return Promise.resolve(response).then((ready) => skipBody(request, ready));
   };

@@ -1,5 +1,5 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
-import { configOf, lacksFlag, perEnv, withConfig } from '../api/config.ts';
+import { configOf, isSelfHosted, lacksFlag, perEnv, withConfig } from '../api/config.ts';
 import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts';
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive, RequestOptions } from '../group/env.ts';
@@ -67,7 +67,7 @@ const locatedEnvs = perEnv(() => new Map<string, RouterEnv>());
  */
 export function locatedEnv(env: RouterEnv, request: Request, isTrusted: () => boolean): RouterEnv {
   // Reading `request.cf` is slow if there is none.
-  if (!env || configOf(env).isSelfHosted || !request.cf) return env;
+  if (!env || isSelfHosted(env) || !request.cf) return env;
   const origin = request.cf as Origin;
   const routerRegion = routerRegionOf(origin, request.headers.get('cf-placement'));
   const hasOwnHints = configOf(env).locationHints && !configOf(env).hasDefaultHints;

@@ -19,7 +19,7 @@ function read(...wallTimes: number[]): number[] {
 }
 
 it('keeps advancing after the wall clock of a self-hosted node is set back', () => {
-  configureClock({ isSelfHosted: true });
+  configureClock({ platform: 'self-hosted' });
   expect(read(10_000, 12_000, 2_000, 2_500)).toEqual([10_000, 12_000, 12_000, 12_500]);
 });
 

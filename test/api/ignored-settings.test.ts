@@ -1,6 +1,6 @@
 /** No setting is ignored silently, and messages spell variables as the deployment must. */
 import { beforeEach, expect, it, vi } from 'vitest';
-import { devVariables } from '../../scripts/dev-variables.ts';
+import { devVariables } from '../../scripts/dev/variables.ts';
 import { ownEnv } from '../../src/api/config.ts';
 import { variablesHelp } from '../../src/cli/settings.ts';
 import { noDestination } from '../../src/control/backups/storage.ts';

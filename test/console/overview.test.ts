@@ -11,7 +11,7 @@ import {
   changesBetween,
   healthLabels,
   type Member,
-  withKnownRegions,
+  withHistory,
   withReadiness,
 } from '../../src/console/pages/members/group.ts';
 import { gapsOf, hourPlots } from '../../src/console/pages/overview/series.ts';
@@ -131,7 +131,7 @@ test('a failover is described in order, and the lost member keeps its region', (
     member(2, 'enam'),
     member(4, 'me'),
   ];
-  expect(changesBetween(before, withKnownRegions({ leader: 2, members }, before))).toEqual([
+  expect(changesBetween(before, withHistory({ leader: 2, members }, before))).toEqual([
     'Member 1 (weur) became unreachable',
     'Member 4 (me) joined',
     'Member 2 (enam) became the leader',

@@ -13,6 +13,8 @@ export const root = new URL('..', location.href).href.replace(/\/$/, '');
  * The tenant that this host is dedicated to, or null. Paths on such a host do not name the tenant.
  */
 export const hostTenant = document.documentElement.dataset.tenant ?? null;
+/** Whether `npm start` serves this page (scripts/dev/worker.ts). */
+export const isDevServer = 'dev' in document.documentElement.dataset;
 
 /** Returns the base URL of a tenant's API. */
 export const baseOf = (tenant: string): string =>

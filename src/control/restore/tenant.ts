@@ -6,7 +6,7 @@
  * A tenant that cannot be loaded is `held`. Every step may be repeated.
  */
 import { dateMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
+import { isSelfHosted } from '../../api/config.ts';
 import { defaultTenant } from '../../api/member.ts';
 import type { TenantUsage } from '../../api/usage.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
@@ -426,7 +426,7 @@ export class TenantRestorer {
       { ...after, due },
       more,
     );
-    const extraMs = configOf(env).isSelfHosted ? 0 : distantGrowthMs;
+    const extraMs = isSelfHosted(env) ? 0 : distantGrowthMs;
     if (due !== null) await tryStep(withMoreTime(this.context, extraMs), written, finishChange);
   }
 

@@ -3,7 +3,7 @@
  * page, which would take minutes from another continent.
  */
 import { steadyMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
+import { isSelfHosted } from '../../api/config.ts';
 import { memberPaths, systemTenant } from '../../api/member.ts';
 import { remainingMs, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupOf } from '../../group/group.ts';
@@ -45,7 +45,7 @@ export async function surveyNearRegistry(base: UsageContext, query: SurveyQuery)
   const readsFrom = { slot: groupOf(systemTenant).hint?.slot ?? 1, minRevision: pages[0].revision };
   const request = { query, readsFrom, timeoutMs: remainingMs(deadline) };
   // Nodes are near each other.
-  const survey = configOf(env).isSelfHosted ? null : await requestSurvey(env, request);
+  const survey = isSelfHosted(env) ? null : await requestSurvey(env, request);
   return survey ?? surveyTenants({ ...base, deadline }, query);
 }
 

@@ -2,7 +2,7 @@
  * A restarted node guesses a tenant's ID from its name or token, and learns of a replacement when the old group
  * refuses a request. A request that cannot be repeated needs that knowledge first (docs/decisions/names.md#finding-a-group).
  */
-import { configOf } from '../../api/config.ts';
+import { isSelfHosted } from '../../api/config.ts';
 import type { TenantId } from '../../api/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
@@ -16,7 +16,7 @@ const checkMs = 1_000;
 /** Always false on Cloudflare, where most requests meet a new isolate and would pay for the check. */
 export function isGuess(env: ControlEnv, id: TenantId): boolean {
   const group = groupOf(id);
-  return !(group.hasAdmitted || group.exists || group.isDeleted) && configOf(env).isSelfHosted;
+  return !(group.hasAdmitted || group.exists || group.isDeleted) && isSelfHosted(env);
 }
 
 /** Asks the members, which needs no quorum and creates no group. If none responds in time, the guess stands. */

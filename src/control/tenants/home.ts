@@ -2,7 +2,7 @@
  * Keeps a restored or emptied tenant where its voters were. A tenant without `regions` was created near its
  * first request, so only its members and their reports know that place.
  */
-import { configOf, withConfig } from '../../api/config.ts';
+import { configOf, isSelfHosted, withConfig } from '../../api/config.ts';
 import { foundingSlots } from '../../api/limits.ts';
 import { regionOfSlot, slotsInRegion } from '../../api/location-hints.ts';
 import { defaultTenant, type TenantId } from '../../api/member.ts';
@@ -16,8 +16,8 @@ import { placementOf, type TenantRecord, usageKey } from '../rows/record.ts';
 import { lastReport } from '../rows/reports.ts';
 
 function mayChooseRegions(env: ControlEnv): boolean {
-  const { isSelfHosted, locationHints, hasDefaultHints } = configOf(env);
-  return !isSelfHosted && (hasDefaultHints || !locationHints);
+  const { locationHints, hasDefaultHints } = configOf(env);
+  return !isSelfHosted(env) && (hasDefaultHints || !locationHints);
 }
 
 /** A tenant's own regions (`envFor`) and its jurisdiction (`hintsOfSlot`) override these hints. */

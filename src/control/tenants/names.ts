@@ -5,7 +5,7 @@
 
 import { steadyMs } from '../../api/clock.ts';
 import { nodeList } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
+import { configOf, isSelfHosted } from '../../api/config.ts';
 import { isScratchName } from '../../api/drill.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
@@ -127,8 +127,8 @@ export async function nameResolvesTo(env: ControlEnv, name: string, id: TenantId
 
 /** Null unless this isolate knows nothing about the tenant, and can find out cheaply. */
 export function beforeFirstUse(env: ControlEnv, name: string) {
-  const { isSelfHosted, registryReplicas } = configOf(env);
-  if (isSelfHosted || !registryReplicas || lastLookup(name) || !tenantPattern.test(name))
+  const { registryReplicas } = configOf(env);
+  if (isSelfHosted(env) || !registryReplicas || lastLookup(name) || !tenantPattern.test(name))
     return null;
   return isDeleted(firstIdOf(name)) || !hasNearbyRegistry(env) ? null : learnNearby(env, name);
 }

@@ -54,7 +54,7 @@ async function placementLike(context: ControlContext, name: string): Promise<Som
       'not-ready',
       `${name} has ${voters.length} voters, but its size is ${wanted}`,
     );
-  if (configOf(env).isSelfHosted) return settings;
+  if (configOf(env).platform !== 'cloudflare') return settings;
   const regions = voters.map((slot) => {
     const region = status.members.find(({ place }) => place === slot)?.region;
     if (region) return region;

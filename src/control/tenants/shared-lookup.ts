@@ -6,7 +6,7 @@
  * It polls, because the runtime drops a lookup whose client disconnects.
  */
 import { sleep, steadyMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
+import { isSelfHosted } from '../../api/config.ts';
 import { perIsolate } from '../../api/isolate.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import type { ControlEnv } from '../env.ts';
@@ -26,7 +26,7 @@ const pollMsMax = 100;
 const lookupsByKey = perIsolate(() => new RecentMap<string, Lookups>(1_000));
 
 export async function shareLookup<T>(env: ControlEnv, key: string, lookUp: () => Promise<T>) {
-  if (!configOf(env).isSelfHosted) return lookUp();
+  if (!isSelfHosted(env)) return lookUp();
   const lookups = lookupsByKey().get(key) ?? { started: 0, startedMs: 0, finished: 0 };
   lookupsByKey().set(key, lookups);
   const earlier = lookups.started;

@@ -2,6 +2,7 @@
  * Reports of version 0.3.0 do not name the members' regions, and a tenant without writes sends no new report.
  * The list of tenants that need attention therefore queries such a tenant's members, until all have responded.
  */
+import { configOf } from '../../api/config.ts';
 import type { TenantUsage } from '../../api/usage.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import type { ControlContext } from '../registry.ts';
@@ -22,13 +23,13 @@ export class RegionCheck {
   /** Like `reportsOf`, but first completes and stores the reports that lack regions. */
   readonly reportsOf: typeof reportsOf = async (context, records) => {
     let reports = await reportsOf(context, records);
-    const batch = incomplete(records, reports).slice(0, this.remaining);
+    const batch = incomplete(context, records, reports).slice(0, this.remaining);
     this.remaining -= batch.length;
     if (batch.length > 0) {
       await Promise.allSettled(batch.map((report) => complete(context, report)));
       reports = await reportsOf(context, records);
     }
-    for (const { id } of incomplete(records, reports)) this.unchecked.add(id);
+    for (const { id } of incomplete(context, records, reports)) this.unchecked.add(id);
     return reports;
   };
 }
@@ -38,11 +39,19 @@ const complete = (context: ControlContext, report: TenantUsage) =>
   withTimeout(waitMs, () => saveReport(context, { ...report, regions: {} }, true));
 
 /** Tenants that were never queried come first, so that unreachable ones do not block them. */
-function incomplete(records: readonly TenantRecord[], reports: ReadonlyMap<string, TenantUsage>) {
+function incomplete(
+  { env }: ControlContext,
+  records: readonly TenantRecord[],
+  reports: ReadonlyMap<string, TenantUsage>,
+) {
+  // Under `npm start`, such a report comes from version 0.9.0 or earlier, whose members have no regions.
+  const mayLackRegions = configOf(env).platform === 'dev';
   return records
     .flatMap((record) => {
       const report = reports.get(record.tenant.id);
-      const isComplete = report?.regions && slotsWithoutRegion(record, report).length === 0;
+      const isComplete = report?.regions
+        ? slotsWithoutRegion(record, report).length === 0
+        : mayLackRegions;
       return report && !isComplete ? report : [];
     })
     .sort((a, b) => Number('regions' in a) - Number('regions' in b));

@@ -1,7 +1,7 @@
 /** Decides which requests pass the gate, how much of a seat each takes, and how urgent each is. */
 import { fromBinary } from '@bufbuild/protobuf';
 import { nodeOf } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
+import { isSelfHosted } from '../../api/config.ts';
 import { CommandSchema } from '../../api/gen/command_pb.js';
 import type { DeleteRangeRequest, TxnRequest } from '../../api/gen/rpc_pb.js';
 import { systemTenant } from '../../api/member.ts';
@@ -30,7 +30,7 @@ export function entrantOf(
   isVital = false,
 ): Entrant | null {
   const { env, tenant, op, deadline } = request;
-  if (!configOf(env).isSelfHosted || tenant === systemTenant || !rateBucketOf(op)) return null;
+  if (!isSelfHosted(env) || tenant === systemTenant || !rateBucketOf(op)) return null;
   return {
     tenant,
     weight: weightOf(request, mayShare),

@@ -40,13 +40,13 @@ export async function serveDrillStart(call: Call, like?: string): Promise<Respon
   refuseJwt(call);
   const { env } = call;
   const { name, id, size, replicas = [], local_reads = false } = await createScratch(call, like);
-  const selfHosted = nodeList(env) === null ? 'process' : 'cluster';
+  const local = nodeList(env) === null ? 'process' : 'cluster';
   const scratch: Scratch = {
     name,
     size,
     replicas: [...replicas],
     local_reads,
-    platform: configOf(env).isSelfHosted ? selfHosted : 'cloudflare',
+    platform: configOf(env).platform === 'cloudflare' ? 'cloudflare' : local,
     has_backups: Boolean(configOf(env).backupEvery) || destinationFor(env, id) !== 'none',
   };
   return json(scratch, noStore, 201);

@@ -320,6 +320,15 @@ export const adminRoutes: readonly Route[] = [
 
 const find = createRouteFinder(adminRoutes);
 
+function missingTokenText(env: RouterEnv): string {
+  const { apiToken, bridgeSecret, platform, tokenName } = configOf(env);
+  if (apiToken)
+    return `this requires ${spelled('API_TOKEN')} or an operator token, even if the deployment allows anonymous access`;
+  return platform === 'dev' && bridgeSecret
+    ? `this requires the token that \`npm start\` printed in place of ${spelled('API_TOKEN')}: send it as Authorization: Bearer`
+    : `this requires ${spelled('API_TOKEN')}, which is not set yet: set the secret ${tokenName} and send it as Authorization: Bearer`;
+}
+
 /**
  * Requires API_TOKEN or an operator token, even if the deployment allows anonymous access. Throws
  * RegistryError.
@@ -331,13 +340,7 @@ export async function serveAdmin(
   runtime: RequestRuntime,
 ): Promise<Response> {
   const rights = await operatorAccessOf(request, env);
-  if (rights === null)
-    return problem(
-      'unauthenticated',
-      configOf(env).apiToken
-        ? `this requires ${spelled('API_TOKEN')} or an operator token, even if the deployment allows anonymous access`
-        : `this requires ${spelled('API_TOKEN')}, which is not set yet: set the secret ${configOf(env).tokenName} and send it as Authorization: Bearer`,
-    );
+  if (rights === null) return problem('unauthenticated', missingTokenText(env));
   const found = find(request, site.path);
   if (found.kind === 'route' && !hasAccess(rights, found.route.who)) {
     const { who } = found.route;

@@ -6,15 +6,27 @@
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs';
 import { get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { connectAdmin } from '../../../src/client/entries/admin.ts';
+import { connect } from '../../../src/client/index.ts';
+import { spawnDevServer } from '../../support/dev-server.ts';
 import { freePort } from '../../support/free-port.ts';
 import { Gateway } from '../../support/gateway.ts';
 import { processesWith } from '../../support/processes-with.ts';
+import { releasedScript } from '../../support/released-worker.ts';
 import { startStubService } from '../../support/stub-service.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
@@ -39,26 +51,9 @@ afterEach(async () => {
 
 /** Starts the dev server, and returns the URL that it logs as listening. */
 async function startDev(at = port, variables = {}): Promise<string> {
-  const child = spawn(process.execPath, [join('scripts', 'dev.ts')], {
-    cwd: root,
-    env: { ...process.env, PORT: String(at), DATA_DIR: dataDir, ...variables },
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  dev = child;
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.on('data', (chunk: Buffer) => {
-      output += String(chunk);
-    });
-  }
-  const deadline = Date.now() + responseTimeoutMs;
-  for (;;) {
-    const url = /Quorate is listening on (http:\S+?)\. Try:/.exec(output)?.[1];
-    if (url !== undefined) return url;
-    const failed = output.includes('Build failed') || child.exitCode !== null;
-    if (failed || Date.now() > deadline) throw new Error(output);
-    await sleep(50);
-  }
+  const server = spawnDevServer({ PORT: String(at), DATA_DIR: dataDir, ...variables });
+  dev = server.child;
+  return await server.url;
 }
 
 const survivors = () => processesWith(dataDir);
@@ -161,4 +156,104 @@ it('refuses an unknown flag', () => {
     1,
     "error: unknown option '--port'; set the variable PORT instead\n",
   ]);
+});
+
+it('generates no token for a closed server, and takes a member away only for its operator', async () => {
+  const url = await startDev(port, { API_TOKEN: 'sesame', OPEN_DEFAULT: 'false' });
+  expect(existsSync(join(dataDir, 'dev-token'))).toBe(false);
+  const send = (method: string, path: string, token: string, body?: string) =>
+    fetch(url + path, {
+      method,
+      headers: { authorization: `Bearer ${token}` },
+      body: body ?? null,
+    });
+  const created = await send('POST', '/v1/tokens', 'sesame', '{"name":"ann","scope":"admin"}');
+  const { token } = (await created.json()) as { token: string };
+  const statuses = [];
+  for (const each of ['wrong', token, 'sesame'])
+    statuses.push((await send('PUT', '/dev/away/default/2', each)).status);
+  expect(statuses).toEqual([401, 403, 200]);
+});
+
+/** `npm start` of 0.9.0 passed these variables to its Worker. */
+async function withReleasedServer(use: (url: string) => Promise<void>): Promise<void> {
+  const released = new Miniflare(
+    convertV4MiniflareOptions({
+      name: 'quorate',
+      modules: true,
+      script: releasedScript('worker-0.9.0.js'),
+      compatibilityDate: '2026-10-15',
+      compatibilityFlags: ['enable_request_signal'],
+      cf: false,
+      durableObjects: { RAFT_NODE: { className: 'RaftNode', useSQLite: true } },
+      resourcePersistencePath: join(dataDir, 'v3'),
+      bindings: {
+        API_TOKEN: 'sesame',
+        OPEN_DEFAULT: 'true',
+        OPEN_TENANTS: 'true',
+        QUORATE_OWN_BINDINGS: 'true',
+        SERVING_SINCE: String(Date.now()),
+      },
+    }),
+  );
+  await use((await released.ready).origin).finally(() => released.dispose());
+}
+
+it('opens the data of 0.9.0 without warnings, and 0.9.0 opens it again', async () => {
+  const headers = { authorization: 'Bearer sesame' };
+  const textAt = async (url: string) => (await fetch(url, { headers })).text();
+  const tenants = ['default', 'implicit', 'created', 'single'];
+  const expectNoWarnings = async (url: string) => {
+    for (const query of ['include=all', 'include=all&attention=true', 'include=all']) {
+      const list = await textAt(`${url}/admin/tenants?${query}`);
+      expect(list).toContain('"items"');
+      expect(list).not.toMatch(/region.risk|"attention":\[/);
+    }
+    for (const name of tenants)
+      expect(await textAt(`${url}/t/${name}/v1/status`)).not.toContain('region_risk');
+  };
+  const advance = async (url: string, before?: number) => {
+    for (const name of tenants) {
+      const db = connect(`${url}/t/${name}`);
+      expect((await db.get('round'))?.value).toBe(before?.toString());
+      await db.put('round', (before ?? 0) + 1);
+    }
+  };
+  await withReleasedServer(async (url) => {
+    const admin = connectAdmin(url, { token: 'sesame' });
+    await admin.tenants.create('created');
+    await admin.tenants.create('single', { size: 1 });
+    await advance(url);
+    await expect.poll(() => textAt(`${url}/admin/tenants?include=all`)).toContain('"implicit"');
+  });
+  const url = await startDev(port, { API_TOKEN: 'sesame' });
+  await expectNoWarnings(url);
+  await advance(url, 1);
+  await expectNoWarnings(url);
+  await connect(`${url}/t/later`).put('a', 'new');
+  dev?.kill('SIGTERM');
+  await expect.poll(survivors).toEqual([]);
+  await withReleasedServer(async (url) => {
+    await advance(url, 2);
+    await expectNoWarnings(url);
+    expect(await connect(`${url}/t/later`).get('a')).toMatchObject({ value: 'new' });
+  });
+});
+
+it('leaves no process or file behind if it stops during the background build', {
+  tags: ['nightly'],
+}, async () => {
+  const clone = join(dataDir, 'clone');
+  const copied = ['src', 'scripts', 'docs', 'README.md', 'LICENSE', 'CHANGELOG.md'];
+  for (const name of [...copied, 'package.json', 'tsconfig.json', 'wrangler.toml'])
+    cpSync(join(root, name), join(clone, name), { recursive: true });
+  symlinkSync(join(root, 'node_modules'), join(clone, 'node_modules'));
+  const server = spawnDevServer({ PORT: String(port), DATA_DIR: dataDir }, clone);
+  dev = server.child;
+  await server.url;
+  const commands = () => spawnSync('ps', ['-eo', 'args'], { encoding: 'utf8' }).stdout;
+  await expect.poll(commands, { timeout: responseTimeoutMs }).toContain(`--outDir ${clone}`);
+  await server.stop('SIGINT');
+  await expect.poll(survivors, { timeout: 1_000 }).toEqual([]);
+  expect(readdirSync(join(clone, '.dist'))).toEqual([]);
 });

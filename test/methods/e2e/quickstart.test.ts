@@ -56,8 +56,8 @@ function runInTerminal(command: string, variables = {}) {
 }
 
 /** Each request has one line in the block of output. */
-async function expectShownResponses(KV: string): Promise<void> {
-  for (const { commands, shown } of blocks)
+async function expectShownResponses(KV: string, from = blocks): Promise<void> {
+  for (const { commands, shown } of from)
     for (const [index, command] of commands.filter(isRequest).entries()) {
       const response = shown.split('\n')[index] || 'missing';
       const curl = runInTerminal(command, { KV });
@@ -109,7 +109,8 @@ it('the direct wrangler command serves the same requests', { tags: ['nightly'] }
     CLOUDFLARE_CF_FETCH_ENABLED: 'false',
   });
   await expect.poll(() => server.stdout + server.stderr, slow).toContain('Ready on');
-  await expectShownResponses(`http://127.0.0.1:${port}`);
+  const withoutFaults = blocks.filter(({ commands }) => !commands.join().includes('/dev/'));
+  await expectShownResponses(`http://127.0.0.1:${port}`, withoutFaults);
 });
 
 it('the failover example elects another leader, loses nothing and cleans up', async () => {

@@ -21,7 +21,7 @@ async function boot(): Promise<number> {
 it('a self-hosted member restarts if its clock is set back, because its timers fire late', {
   meta: { uncaught: ['the clock was set back'] },
 }, async () => {
-  const selfHosted = withConfig(ownEnv(env), { isSelfHosted: true });
+  const selfHosted = withConfig(ownEnv(env), { platform: 'self-hosted' });
   // All test files share `env`.
   const added = Reflect.ownKeys(selfHosted).filter((key) => !(key in env));
   Object.assign(env, selfHosted);

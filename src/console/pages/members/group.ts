@@ -4,6 +4,8 @@ import type { State } from '../../shared/states.ts';
 
 export type Member = Omit<ReportedMember, 'health'> & {
   readonly health: ReportedMember['health'] | 'ready';
+  /** The member has been unreachable, and has not caught up since. */
+  readonly isBehind?: boolean;
 };
 export type Status = Pick<V1['status'], 'leader' | 'region_risk'> & {
   readonly members: readonly Member[];
@@ -65,13 +67,34 @@ export function roundTripTo({ leader, members }: Status, { place, health }: Memb
 
 export const milliseconds = (ms: number): string => (ms < 1 ? '<1 ms' : `${Math.round(ms)} ms`);
 
-/** An unreachable member cannot report its region, so it keeps the last one that it reported. */
-export function withKnownRegions(status: Status, before: Status | undefined): Status {
-  const known = new Map(before?.members.map(({ place, region }) => [place, region]));
-  const members = status.members.map((member) => ({
-    ...member,
-    region: member.region ?? known.get(member.place) ?? null,
-  }));
+export interface Votes {
+  readonly voters: number;
+  readonly reachable: number;
+  /**
+   * The number of further failures that the group tolerates. It is negative if there is no quorum.
+   */
+  readonly spare: number;
+}
+
+export function votesOf({ members, leader }: Status): Votes {
+  const known =
+    members.find(({ place }) => place === leader) ?? members.find((member) => member.voters);
+  const voters = known?.voters ?? members.map(({ place }) => place);
+  const reachable = members.filter(
+    ({ place, health }) => voters.includes(place) && !/^(unreachable|unborn)$/.test(health),
+  ).length;
+  const majority = Math.floor(voters.length / 2) + 1;
+  return { voters: voters.length, reachable, spare: reachable - majority };
+}
+
+/** Adds what the previous report knew. An unreachable member cannot report its region, so it keeps the last one. */
+export function withHistory(status: Status, before: Status | undefined): Status {
+  const members = status.members.map((member) => {
+    const old = before?.members.find(({ place }) => place === member.place);
+    const isCurrent = member.health === 'ok' && member.lagEntries === 0;
+    const isBehind = member.health === 'unreachable' || (old?.isBehind === true && !isCurrent);
+    return { ...member, region: member.region ?? old?.region ?? null, isBehind };
+  });
   return { ...status, members };
 }
 
@@ -89,6 +112,7 @@ export function changesBetween(before: Status, after: Status): string[] {
       changes.push(`${nameOf(member)} ${isDown ? 'became unreachable' : 'is reachable again'}`);
     else if (old.role === 'learner' && member.role === 'follower')
       changes.push(`${nameOf(member)} became a voter`);
+    if (old?.isBehind && !member.isBehind) changes.push(`${nameOf(member)} caught up`);
   }
   if (after.leader !== before.leader) {
     const leader = find(after, after.leader);

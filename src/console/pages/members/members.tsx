@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { V1 } from '../../../api/responses/v1.ts';
 import type { PageProps } from '../../core/page-props.ts';
-import { adminBase, baseOf, call, hostTenant } from '../../core/service.ts';
+import { adminBase, baseOf, call, hostTenant, isDevServer } from '../../core/service.ts';
 import { Freshness } from '../../live/pause.tsx';
 import { Badge } from '../../shared/badge.tsx';
 import { confirmAction, productionName } from '../../shared/confirm.tsx';
@@ -19,6 +19,7 @@ import { useRegions } from '../deployment/nodes.tsx';
 import { ChangeRegions, MoveProgress } from '../tenants/regions.tsx';
 import { ChangeReplicas } from '../tenants/replicas.tsx';
 import { MemberDiagram } from './diagram.tsx';
+import { TryFailure } from './failure.tsx';
 import {
   localShareOf,
   type Member,
@@ -27,6 +28,8 @@ import {
   roundTripTo,
   type Status,
   stateLabelOf,
+  type Votes,
+  votesOf,
 } from './group.ts';
 import './members.css';
 import { ReadLatency } from './read-latency.tsx';
@@ -95,6 +98,9 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
         </p>
       )}
       <Stale fault={fault} />
+      {isDevServer && (!caller || caller.scope === 'operator') && (
+        <TryFailure tenant={tenant} status={status} onChange={refetch} />
+      )}
       <div class="members-stage">
         <div class="card">
           <MemberDiagram status={status} move={placement?.move} />
@@ -225,26 +231,6 @@ async function download(tenant: string): Promise<void> {
   } catch (error) {
     notifyError(error, 'Could not download the snapshot');
   }
-}
-
-interface Votes {
-  readonly voters: number;
-  readonly reachable: number;
-  /**
-   * The number of further failures that the group tolerates. It is negative if there is no quorum.
-   */
-  readonly spare: number;
-}
-
-function votesOf({ members, leader }: Status): Votes {
-  const known =
-    members.find(({ place }) => place === leader) ?? members.find((member) => member.voters);
-  const voters = known?.voters ?? members.map(({ place }) => place);
-  const reachable = members.filter(
-    ({ place, health }) => voters.includes(place) && !/^(unreachable|unborn)$/.test(health),
-  ).length;
-  const majority = Math.floor(voters.length / 2) + 1;
-  return { voters: voters.length, reachable, spare: reachable - majority };
 }
 
 function quorumText({ voters, reachable, spare }: Votes): string {

@@ -5,7 +5,7 @@ import { baseOf, call, type RequestError, recheckTenant } from '../../core/servi
 import { type Pause, usePause } from '../../live/pause.tsx';
 import { useQuery } from '../../shared/query.tsx';
 import type { Placement } from '../tenants/regions.tsx';
-import { changesBetween, type Status, withKnownRegions, withReadiness } from './group.ts';
+import { changesBetween, type Status, withHistory, withReadiness } from './group.ts';
 
 export interface Sample extends Status {
   readonly atMs: number;
@@ -80,7 +80,7 @@ export function useStatus(tenant: string, recordUrl: string | null): PolledStatu
 
 function withSample(observed: StatusHistory, status: Status): StatusHistory {
   const before = observed.samples.at(-1);
-  const sample = { ...withKnownRegions(status, before), atMs: Date.now() };
+  const sample = { ...withHistory(status, before), atMs: Date.now() };
   const texts = before ? changesBetween(before, sample).reverse() : [];
   const changes = [...texts.map((text) => ({ atMs: sample.atMs, text })), ...observed.changes];
   const samples = [...observed.samples, sample].slice(-samplesMax);
@@ -88,7 +88,7 @@ function withSample(observed: StatusHistory, status: Status): StatusHistory {
 }
 
 /** A group without a leader returns an error that has the same fields. */
-async function fetchStatus(tenant: string, signal: AbortSignal): Promise<Status> {
+export async function fetchStatus(tenant: string, signal: AbortSignal): Promise<Status> {
   try {
     return await call<Status>(`${baseOf(tenant)}/v1/status`, { signal });
   } catch (error) {

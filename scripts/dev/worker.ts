@@ -1,0 +1,51 @@
+/**
+ * The Worker under `npm start`: src/index.ts, and the routes below /dev/. Nothing in src imports this file, so no
+ * variable can enable these routes in a deployment, in the package or in `quorate serve`.
+ */
+import { configOf, ownEnv } from '../../src/api/config.ts';
+import worker, { RaftNode as DeployedNode } from '../../src/index.ts';
+import type { DurableObjectSql } from '../../src/node-do/storage/do-sql.ts';
+import { hasSchema } from '../../src/node-do/storage/schema.ts';
+import type { RouterEnv } from '../../src/router/env.ts';
+import { skipBody } from '../../src/router/http/upload.ts';
+import { takeAway } from './away.ts';
+
+// biome-ignore lint/performance/noBarrelFile: the runtime looks for the classes here
+export { DiskDoor, KV, PeerDoor } from '../../src/index.ts';
+
+export class RaftNode extends DeployedNode {
+  protected override acceptsFaults(): boolean {
+    return true;
+  }
+
+  /** Members that `npm start` created up to version 0.9.0 have no region, and are not at risk for that. */
+  protected override hasRegions(sql: DurableObjectSql): boolean {
+    return !hasSchema(sql) || this.ownRegion() !== null;
+  }
+}
+
+/** The attribute tells the console that these routes exist. */
+async function markConsole(page: Response): Promise<Response> {
+  if (!page.ok) return page;
+  return new Response((await page.text()).replace('<html', '<html data-dev'), page);
+}
+
+// biome-ignore lint/style/noDefaultExport: the runtime requires it
+export default {
+  ...worker,
+  fetch(request: Request, env: RouterEnv, ctx: ExecutionContext): Response | Promise<Response> {
+    const { pathname } = new URL(request.url);
+    const serve = (inner: Request) => worker.fetch(inner, env, ctx);
+    if (pathname === '/dev/ready') {
+      // Only the Worker knows these settings, because Wrangler also reads .dev.vars.
+      const { hasApiToken, hasConsole } = configOf(ownEnv(env));
+      return Response.json({ hasApiToken, hasConsole });
+    }
+    if (pathname.startsWith('/dev/away'))
+      return takeAway(request, ownEnv(env), serve, (work) => ctx.waitUntil(work)).then((response) =>
+        skipBody(request, response),
+      );
+    const response = serve(request);
+    return pathname === '/console/' ? Promise.resolve(response).then(markConsole) : response;
+  },
+};

@@ -1,0 +1,80 @@
+/** Under `npm start` only: takes a member away, and shows what becomes of a write. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { baseOf, call, type RequestError, root } from '../../core/service.ts';
+import { notifyError } from '../../shared/toasts.tsx';
+import { type Status, votesOf } from './group.ts';
+import { fetchStatus } from './status.ts';
+
+interface TryFailureProps {
+  readonly tenant: string;
+  readonly status: Status;
+  readonly onChange: () => void;
+}
+
+export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.Element {
+  const [outcome, setOutcome] = useState('');
+  const [isBusy, setBusy] = useState(false);
+  const run = async (action: () => Promise<unknown>) => {
+    setBusy(true);
+    await action();
+    setBusy(false);
+    onChange();
+  };
+  const takeAway = (place: number) =>
+    call(`${root}/dev/away/${tenant}/${place}`, { method: 'PUT' }).catch((error) =>
+      notifyError(error, `Could not take member ${place} away`),
+    );
+  const write = async () => {
+    setOutcome('Writing…');
+    setOutcome(await tryWrite(tenant));
+  };
+  return (
+    <section class="card members-failure">
+      <h2>Try a failure</h2>
+      <p class="soft">
+        Take the leader away for ten seconds, and the others elect a new one. The trial write
+        creates a new key, which expires after a minute.
+      </p>
+      <div class="after is-last">
+        {status.members.map(({ place, health }) => (
+          <button
+            key={place}
+            type="button"
+            disabled={isBusy || /^(ready|unborn|unreachable)$/.test(health)}
+            onClick={() => void run(() => takeAway(place))}
+          >
+            Take member {place} away
+          </button>
+        ))}
+        <button type="button" class="is-main" disabled={isBusy} onClick={() => void run(write)}>
+          Try a write
+        </button>
+        <span role="status">{outcome}</span>
+      </div>
+    </section>
+  );
+}
+
+/** Returns a description of the outcome. */
+async function tryWrite(tenant: string): Promise<string> {
+  const key = `trial-writes/${crypto.randomUUID().slice(0, 8)}`;
+  // A longer timeout would outlast the members' absence.
+  const url = `${baseOf(tenant)}/v1/kv/${key}?ttl=60s&timeout=2s`;
+  const startMs = performance.now();
+  try {
+    await call(url, { method: 'PUT', headers: { 'if-none-match': '*' }, body: 'hello' });
+    return `The write of ${key} succeeded in ${Math.round(performance.now() - startMs)} ms.`;
+  } catch (error) {
+    const { message, data } = error as RequestError;
+    const votes = await fetchStatus(tenant, AbortSignal.timeout(5_000)).then(votesOf, () => null);
+    const cause =
+      votes && votes.spare < 0
+        ? `it needs a majority of the members, and only ${votes.reachable} of ${votes.voters} could be reached`
+        : message;
+    const isUnknown = (data as { outcome?: string } | null)?.outcome !== 'not-applied';
+    return isUnknown
+      ? `The write was not acknowledged: ${cause}. It may still be applied later.`
+      : `The write failed: ${cause}.`;
+  }
+}
