@@ -6,7 +6,8 @@
 import type { Bucket } from '../../test/sim/disaster.ts';
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { World } from '../../test/sim/world.ts';
-import { bucketMs, cfOf, type Usage } from '../support/cloudflare.ts';
+import { depthMax, tooDeep } from '../../test/support/platform-limits.ts';
+import { cfOf, idealDelays, type Usage } from '../support/cloudflare.ts';
 import { type Region, roundTripMs } from '../wan/round-trips.ts';
 import type { Bundle } from './bundle.ts';
 import { EmulatedObject, type Instance } from './object.ts';
@@ -48,6 +49,9 @@ export const runtime = { DurableObject: Entrypoint, WorkerEntrypoint: Entrypoint
 export class Cloud {
   readonly world = new World(1);
   readonly usage: Usage = { workerRequests: 0, objectRequests: 0, rowsWritten: 0, billedMs: 0 };
+  delays = idealDelays;
+  /** The greatest depth that a chain of calls has reached. */
+  deepestCall = 0;
   /** Keyed by binding and name. */
   readonly objects = new Map<string, EmulatedObject>();
   /** Receives the names of both objects of each call. A Worker's name is empty. */
@@ -129,6 +133,7 @@ export class Cloud {
   }
 
   private waitForBucket(caller: EmulatedObject | null): Promise<void> {
+    const { bucketMs } = this.delays;
     return new Promise<void>((resolve) => {
       if (caller) caller.afterWork(bucketMs, resolve);
       else this.world.schedule(bucketMs, resolve);
@@ -163,9 +168,17 @@ export class Cloud {
     const request = new Request(url, init);
     const response = new Promise<Response>((resolve, reject) => {
       signal?.addEventListener('abort', () => reject(signal.reason));
+      // workerd gives a call to the caller's newest event only when the output gate opens.
+      let depth = 1;
+      caller?.whenConfirmed(() => {
+        depth = caller.depth + 1;
+        this.deepestCall = Math.max(this.deepestCall, depth);
+        if (depth > depthMax) reject(new Error(tooDeep));
+      });
       const arrive = () =>
+        depth <= depthMax &&
         target
-          .serve((instance) => instance.fetch(request))
+          .serve((instance) => instance.fetch(request), depth)
           .then(
             (reply) => target.afterWork(oneWayMs, () => resolve(reply)),
             (error) => target.afterWork(oneWayMs, () => reject(error)),

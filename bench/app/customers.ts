@@ -8,7 +8,13 @@ import { dayMs } from '../../src/api/util/parse-time.ts';
 import { retained } from '../../src/backup/rule.ts';
 import { backupsIn, nameOf } from '../../src/backup/saved.ts';
 import { Bucket } from '../../test/sim/disaster.ts';
-import { bucketPrices, dollarsOf, storagePrices } from '../support/cloudflare.ts';
+import {
+  bucketPrices,
+  type Delays,
+  dollarsOf,
+  reportedDelays,
+  storagePrices,
+} from '../support/cloudflare.ts';
 import { median } from '../support/statistics.ts';
 import { type Application, applications, type Site, withSite } from './applications.ts';
 import { bundleFile } from './bundle.ts';
@@ -33,6 +39,8 @@ export interface Customers {
   readonly layout?: (origin: Origin) => object;
   /** The registry never hibernates, as in a large deployment. */
   readonly hasBusyRegistry?: boolean;
+  /** The delays after the sign-ups. */
+  readonly delays?: Delays;
 }
 
 /** A store packs its responses into fewer rows once it has stored 32. */
@@ -55,6 +63,15 @@ export const customerRows: readonly (Customers & { name: string; count: number }
   { name: '… without backups', ...daily, hasBackups: false },
   { name: 'A get an hour', ...hourly, operation: 'get', earlierPayments: 0 },
   { name: 'A payment on one plain Durable Object', ...hourly, isPlain: true },
+];
+
+const waking = { delays: reportedDelays, count: 3 };
+
+export const wakingRows: typeof customerRows = [
+  { name: 'A payment an hour', ...hourly, ...waking },
+  { name: 'A payment a day', ...daily, ...waking, count: 15 },
+  { name: 'A get an hour', ...hourly, ...waking, operation: 'get', earlierPayments: 0 },
+  { name: 'A payment on one plain Durable Object', ...hourly, ...waking, isPlain: true },
 ];
 
 /** `count` is the number of customers that are added to a deployment with one. */
@@ -188,6 +205,7 @@ export function measureCustomers(row: Customers, count: number) {
     const customers = [];
     for (let n = 0; n < count; n += 1) customers.push(await signUp(site, row, n));
     await world.pass(Date.parse('2027-01-01T08:00Z') - world.now);
+    site.delays = row.delays ?? site.delays;
     if (row.hasBusyRegistry)
       for (const object of site.objects.values())
         if (object.name.startsWith('_system/')) object.stayAwake();

@@ -1,6 +1,6 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [marginal] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [waking] [marginal] [prices]
  * By default, it runs the first three parts.
  */
 import { median } from '../support/statistics.ts';
@@ -9,7 +9,13 @@ import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { bindingRows, measureBinding } from './binding.ts';
 import { origins } from './cloud.ts';
-import { customerRows, marginalRows, measureCustomers, measureMarginal } from './customers.ts';
+import {
+  customerRows,
+  marginalRows,
+  measureCustomers,
+  measureMarginal,
+  wakingRows,
+} from './customers.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
 import {
   locks,
@@ -87,6 +93,24 @@ async function steadyCells(setup: Setup): Promise<Cells> {
   return [...latencies.map((ms) => `${Math.round(ms)} ms`), ...dollars];
 }
 
+const printCustomers = (rows: typeof customerRows) =>
+  printTable(
+    ['Each customer', 'Europe', 'North America', 'Asia', 'Registry calls', 'R2 calls', 'A million'],
+    rows,
+    async (row) => {
+      const { latencyMs, registryCalls, bucketCalls, dollarsPerMillion } = await measureCustomers(
+        row,
+        row.count,
+      );
+      return [
+        ...origins.map((origin) => `${Math.round(latencyMs(origin))} ms`),
+        registryCalls.toFixed(2),
+        bucketCalls.toFixed(2),
+        `$${dollarsPerMillion.toFixed(2)}`,
+      ];
+    },
+  );
+
 const parts: Record<string, () => Promise<void>> = {
   steady: () =>
     printTable(
@@ -137,31 +161,8 @@ const parts: Record<string, () => Promise<void>> = {
     printTable(['Workload', ...billHeadings], transactions, async (workload) =>
       billCells(await measurePrice(workload)),
     ),
-  customers: () =>
-    printTable(
-      [
-        'Each customer',
-        'Europe',
-        'North America',
-        'Asia',
-        'Registry calls',
-        'R2 calls',
-        'A million',
-      ],
-      customerRows,
-      async (row) => {
-        const { latencyMs, registryCalls, bucketCalls, dollarsPerMillion } = await measureCustomers(
-          row,
-          row.count,
-        );
-        return [
-          ...origins.map((origin) => `${Math.round(latencyMs(origin))} ms`),
-          registryCalls.toFixed(2),
-          bucketCalls.toFixed(2),
-          `$${dollarsPerMillion.toFixed(2)}`,
-        ];
-      },
-    ),
+  customers: () => printCustomers(customerRows),
+  waking: () => printCustomers(wakingRows),
   marginal: () =>
     printTable(
       [

@@ -1,6 +1,6 @@
 /** One emulated Durable Object: its queue, storage, alarm, hibernation and bill. */
 import type { Cancellable, World } from '../../test/sim/world.ts';
-import { commitMs, threadMs, type Usage } from '../support/cloudflare.ts';
+import { type Delays, threadMs, type Usage } from '../support/cloudflare.ts';
 import type { Region } from '../wan/round-trips.ts';
 import { EmulatedSql } from './storage.ts';
 
@@ -13,6 +13,12 @@ export interface Instance {
 const overloadedMs = 5_000;
 const hibernatesAfterMs = 10_000;
 
+interface Host {
+  readonly world: World;
+  readonly usage: Usage;
+  readonly delays: Delays;
+}
+
 export class EmulatedObject {
   readonly name: string;
   readonly region: Region;
@@ -21,8 +27,14 @@ export class EmulatedObject {
   longestWaitMs = 0;
   /** Called when a request or an alarm begins. */
   onEvent = () => {};
+  /** The call depth of the newest event: 0 for an alarm, 1 for a Worker's call. */
+  depth = 0;
+  /** The instance survives hibernation, although the object still takes the time to wake. */
+  keepsInstance = false;
+  private readonly host: Host;
   private readonly world: World;
   private readonly usage: Usage;
+  private hasStarted = false;
   private readonly create: (state: object) => Instance;
   private readonly state: object;
   private instance: Instance | null = null;
@@ -31,19 +43,21 @@ export class EmulatedObject {
   private committedAt = 0;
   private confirmedAt = 0;
   private alarm: Cancellable | null = null;
+  private alarmRanAt: number | null = null;
   /** The number of pending requests, calls and timers. The object is billed while it has any. */
   private pending = 0;
   private billedUntil = 0;
 
   constructor(
-    { world, usage }: { world: World; usage: Usage },
+    host: Host,
     name: string,
     region: Region,
     create: (state: object) => Instance,
     sql = new EmulatedSql(),
   ) {
-    this.world = world;
-    this.usage = usage;
+    this.host = host;
+    this.world = host.world;
+    this.usage = host.usage;
     this.name = name;
     this.region = region;
     this.sql = sql;
@@ -92,11 +106,17 @@ export class EmulatedObject {
     this.world.schedule(Math.max(0, opensAt - this.world.now) + delayMs, run);
   }
 
+  /** Runs `run` as soon as no write awaits its confirmation. */
+  whenConfirmed(run: () => void): void {
+    if (this.confirmedAt <= this.world.now) run();
+    else this.world.schedule(this.confirmedAt - this.world.now, run);
+  }
+
   /** Queues a request or an alarm. */
-  serve<T>(event: (instance: Instance) => T | Promise<T>): Promise<T> {
+  serve<T>(event: (instance: Instance) => T | Promise<T>, depth = 0): Promise<T> {
     const arrivedAt = this.world.now;
-    if (this.pending === 0 && arrivedAt - this.billedUntil >= hibernatesAfterMs)
-      this.instance = null;
+    const isAsleep = this.pending === 0 && arrivedAt - this.billedUntil >= hibernatesAfterMs;
+    if (isAsleep || !this.hasStarted) this.start();
     const done = this.stayAwake();
     this.usage.objectRequests += 1;
     const run = async () => {
@@ -105,6 +125,7 @@ export class EmulatedObject {
       if (waitedMs > overloadedMs)
         throw Object.assign(new Error('Durable Object is overloaded'), { overloaded: true });
       this.busyUntil = this.world.now + threadMs.request;
+      this.depth = depth;
       this.onEvent();
       this.instance ??= this.create(this.state);
       return event(this.instance);
@@ -112,6 +133,16 @@ export class EmulatedObject {
     return new Promise<T>((resolve) => {
       if (this.queue.push(() => resolve(run())) === 1) this.runNext();
     }).finally(() => this.afterWork(0, done));
+  }
+
+  private start(): void {
+    const { wakeMs, createMs } = this.host.delays;
+    this.busyUntil = Math.max(
+      this.busyUntil,
+      this.world.now + (this.hasStarted ? wakeMs : createMs),
+    );
+    this.hasStarted = true;
+    if (!this.keepsInstance) this.instance = null;
   }
 
   private runNext(): void {
@@ -128,15 +159,20 @@ export class EmulatedObject {
     this.committedAt = this.world.now;
     const startsAt = Math.max(this.busyUntil, this.world.now);
     this.busyUntil = startsAt + threadMs.commit;
-    this.confirmedAt = startsAt + commitMs;
+    this.confirmedAt = startsAt + this.host.delays.commitMs;
   }
 
   private setAlarm(at: number | null): void {
     if (this.alarm) this.alarm.cancelled = true;
     if (at === null) return;
     this.usage.rowsWritten += 1;
+    // workerd drops an alarm that is set to the time of the running one.
+    if (this.alarmRanAt === this.world.now && at <= Date.now()) return;
     this.alarm = this.world.schedule(at - this.world.now, () => {
-      void this.serve((instance) => instance.alarm());
+      void this.serve((instance) => {
+        this.alarmRanAt = this.world.now;
+        return instance.alarm();
+      });
     });
   }
 }

@@ -96,6 +96,7 @@ export class Stores extends Cloud {
     this.close();
     this.objects.clear();
     const next = new Stores(bundle, this.counting, vars, this.bucket);
+    next.delays = this.delays;
     next.world.now = this.world.now + 600_000;
     seedRandomValues(Math.floor(next.world.now / 1_000));
     return next;
@@ -112,10 +113,10 @@ export class Stores extends Cloud {
     return (Date.parse(report.finished_at ?? '') - Date.parse(report.started_at ?? '')) / 1_000;
   }
 
-  /** Loading the code for each store would take too long. Shared timers belong to no object, so no store hibernates. */
+  /** Loading the code for each store would take too long. Shared timers belong to no object, so each instance is kept. */
   protected override load(bundle: Bundle, owner: EmulatedObject | null) {
     if (isRegistry(owner)) return super.load(bundle, owner);
-    owner?.stayAwake();
+    if (owner) owner.keepsInstance = true;
     const loaded = this.modules.get(!owner) ?? super.load(bundle, null);
     this.modules.set(!owner, loaded);
     return loaded;

@@ -13,8 +13,20 @@ export const commitMs = 10;
  */
 export const threadMs = { request: 1, commit: 1 };
 
-/** The assumed duration of a call to R2. */
-export const bucketMs = 50;
+/** The delays that a benchmark can vary. Waking and creating an object come before its first event. */
+export interface Delays {
+  readonly commitMs: number;
+  readonly wakeMs: number;
+  readonly createMs: number;
+  /** The duration of a call to R2. */
+  readonly bucketMs: number;
+}
+
+/** A benchmark uses these unless it says otherwise: objects start at once, and the bucket is near. */
+export const idealDelays: Delays = { commitMs, wakeMs: 0, createMs: 0, bucketMs: 50 };
+
+/** Each start has one public measurement, which docs/reference/measurements.md names. */
+export const reportedDelays: Delays = { ...idealDelays, wakeMs: 240, createMs: 1_400 };
 
 /** The `request.cf` of a visitor in each region. */
 export const cfOf = {

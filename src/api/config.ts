@@ -137,8 +137,8 @@ function parse(env: Env, server: ServerVariables) {
     /** The names under which an operator can allow access. */
     tokenName: nameIn(env, 'API_TOKEN'),
     openName: nameIn(env, 'OPEN_DEFAULT'),
-    /** This is Quorate's own Worker, and nothing has been set that admits a client (router/entry.ts). */
-    isUnconfiguredClone: false,
+    /** The request has arrived at Quorate's own Worker, so no application shares its subrequests (router/entry.ts). */
+    isOwnWorker: false,
     platform: platformOf(server),
     /** The wall time since which clients can reach the service. It is 0 on Cloudflare, where they always can. */
     servingSince: Number(server.SERVING_SINCE) || 0,

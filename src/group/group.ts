@@ -32,6 +32,8 @@ export interface Group {
   layout: Layout | null;
   /** The ID is known to be a tenant's. Only requests that must not create a tenant use this (post.ts). */
   exists: boolean;
+  /** The group's probable size. Null until an active record or a signed token shows that it was created (wake.ts). */
+  createdSize: number | null;
   /** A member has reported that the tenant was deleted. */
   isDeleted: boolean;
   /** Since this entry was created, a request has succeeded or has had an unknown outcome. This is not a hint. */
@@ -62,6 +64,8 @@ export interface Contact {
   servedMs: number;
   /** When it was last pinged. */
   pingedMs: number;
+  /** When it was last called although it may have been asleep (wake.ts). */
+  wokenMs: number;
   /** How long requests have waited for it since its last reply, and until when. */
   waitedMs: number;
   untilMs: number;
@@ -126,6 +130,7 @@ export function groupOf(tenant: TenantId): Group {
     searcher: null,
     layout: null,
     exists: false,
+    createdSize: null,
     isDeleted: false,
     hasAdmitted: false,
     setupAdvice: '',
@@ -140,7 +145,7 @@ export function contactOf({ contacts }: Group, slot: number): Contact {
   const known = contacts.get(slot);
   if (known !== undefined) return known;
   const never = Number.NEGATIVE_INFINITY;
-  const contact = { servedMs: never, pingedMs: never, waitedMs: 0, untilMs: never };
+  const contact = { servedMs: never, pingedMs: never, wokenMs: never, waitedMs: 0, untilMs: never };
   contacts.set(slot, contact);
   return contact;
 }

@@ -14,6 +14,7 @@ import { isGuess, isWrongGuess } from '../control/tenants/guess.ts';
 import { currentIdOf, findHolder, idOf } from '../control/tenants/names.ts';
 import { startDeadline } from '../group/deadline.ts';
 import type { KeepAlive } from '../group/env.ts';
+import { learnFromToken } from '../group/wake.ts';
 import { certificateOf, logRejection, rejection } from './auth/certificates.ts';
 import { clientAddressOf } from './auth/client-address.ts';
 import { credentialsOf, withSecret } from './auth/credentials.ts';
@@ -272,6 +273,7 @@ async function admitSignedToken(
   const { request, env, site } = incoming;
   const claims = await verifiedClaims(env, site, signedToken, keepGoingIn(incoming.ctx, incoming));
   if (claims === null) return surface.unauthenticated(env, expiryOf(signedToken));
+  learnFromToken(env, claims.tenant);
   const refused =
     signedToken.kind === 'ticket'
       ? await redeemTokenTicket(env, request, claims, signedToken.scope)

@@ -18,12 +18,7 @@ import { problem } from './routing/problems.ts';
 
 const lacksSignal = lacksFlag('enable_request_signal');
 
-/** Plain `wrangler dev` runs a clone with the settings for production, so its 401 names the remedy. */
-const cloneEnv = perEnv((env: object) => {
-  const { hasApiToken, jwtKeys, openDefault, platform } = configOf(env);
-  const isConfigured = hasApiToken || jwtKeys || openDefault || platform !== 'cloudflare';
-  return isConfigured ? env : withConfig(env, { isUnconfiguredClone: true });
-});
+const cloneEnv = perEnv((env: object) => withConfig(env, { isOwnWorker: true }));
 
 export function fetchHandlerAt(prefix: string, { isClone = false } = {}) {
   const router = createRouter(prefix);

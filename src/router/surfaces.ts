@@ -74,7 +74,11 @@ const restSurface: Surface = {
   finish: withCors,
   unauthenticated: (env, reason) => {
     if (reason !== undefined) return problem('unauthenticated', reason);
-    const { apiToken, tokenName, openName, isUnconfiguredClone } = configOf(env);
+    const { apiToken, tokenName, openName, isOwnWorker, platform, hasApiToken, jwtKeys } =
+      configOf(env);
+    // Plain `wrangler dev` runs a clone with the settings for production, so its 401 names the remedy.
+    const isUnconfiguredClone =
+      isOwnWorker && platform === 'cloudflare' && !hasApiToken && !jwtKeys;
     return problem(
       'unauthenticated',
       apiToken

@@ -181,6 +181,8 @@ export class Instance {
 export class Cluster {
   /** Whether each member has only six connections for all its calls. */
   countsCalls = false;
+  /** Whether a call takes its depth from the newest event when the output gate opens, as in workerd. */
+  countsDepthAtGate = false;
   readonly world: World;
   readonly failedConversions = new Map<string, ConversionError>();
   readonly tenant: string;
@@ -418,10 +420,11 @@ export class Cluster {
     body: Uint8Array,
     hint: LocationHint | null = null,
     depth = 1,
+    claimedDepth = depth,
   ): Promise<Uint8Array> {
     const isDecoded = path === 'peer' && this.decodesMessages;
     const envelope = isDecoded ? fromBinary(EnvelopeSchema, body) : null;
-    const call = { from, to, path, envelope, depth, ...(hint && { hint }) };
+    const call = { from, to, path, envelope, depth, claimedDepth, ...(hint && { hint }) };
     const serve = async (instance: Instance) => {
       if (path === 'birth') this.noteHint(instance, hint ?? this.hintFor(to));
       const reply = await this.handle(instance, path, body);
@@ -694,8 +697,8 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
       new Promise((resolve, reject) => {
         if (!instance.isStopped) cluster.onStep(slot);
         if (instance.isStopped) return;
-        const depth = instance.invocation.countPeerCall();
-        cluster.countCall(instance.meter, 'internal');
+        const claimed = instance.invocation.countPeerCall();
+        if (!cluster.countsDepthAtGate) cluster.countCall(instance.meter, 'internal');
         const { connections } = instance.meter;
         const controller = connections && new AbortController();
         const timeout = world.schedule(timeoutMs, () => {
@@ -709,7 +712,9 @@ function platformOf(cluster: Cluster, slot: number, sql: NodeSql, instance: Inst
             if (!instance.isStopped) settle(value);
           };
         cluster.throughGate(instance, () => {
-          const send = () => cluster.deliver(slot, to, path, body, hint, depth);
+          if (cluster.countsDepthAtGate) cluster.countCall(instance.meter, 'internal');
+          const depth = cluster.countsDepthAtGate ? instance.meter.depth + 1 : claimed;
+          const send = () => cluster.deliver(slot, to, path, body, hint, depth, claimed);
           (connections?.run(send, controller?.signal) ?? send()).then(done(resolve), done(reject));
         });
       }),

@@ -68,6 +68,8 @@ interface Isolate {
   callsLeft: number;
 }
 
+export type Gate = (send: () => void) => void;
+
 export class Fleet {
   /** Only Cloudflare has jurisdictions. */
   hasJurisdictions = true;
@@ -243,15 +245,18 @@ export class Fleet {
 
   /**
    * `caller` returns the invocation that makes a call, or null if that has stopped and can send
-   * nothing.
+   * nothing. Each call first waits at `gate`.
    */
-  protected envFor(caller: () => InvocationMeter | null, from = 0): RouterEnv {
+  protected envFor(caller: () => InvocationMeter | null, from = 0, gate?: Gate): RouterEnv {
     const get = (name: string, options?: { locationHint?: string }) => ({
       fetch: (url: string, init?: RequestInit): Promise<Response> => {
-        const meter = caller();
-        return meter
-          ? this.callMember(meter, from, name, url, init, options?.locationHint)
-          : new Promise(() => {});
+        const send = (): Promise<Response> => {
+          const meter = caller();
+          return meter
+            ? this.callMember(meter, from, name, url, init, options?.locationHint)
+            : new Promise(() => {});
+        };
+        return gate ? new Promise((resolve) => gate(() => resolve(send()))) : send();
       },
     });
     const objects = { idFromName: (name: string) => name, get };

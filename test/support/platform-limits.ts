@@ -5,6 +5,7 @@
  */
 
 export const depthMax = 16;
+export const tooDeep = 'Subrequest depth limit exceeded.';
 
 /** Subrequests of one invocation. */
 export const plans = {
@@ -41,7 +42,7 @@ export class InvocationMeter {
     calls[kind] += 1;
     if (calls[kind] > limits[kind] || calls.internal + calls.external > limits.together)
       return 'Too many subrequests by single Worker invocation.';
-    return this.depth >= depthMax ? 'Subrequest depth limit exceeded.' : null;
+    return this.depth >= depthMax ? tooDeep : null;
   }
 }
 

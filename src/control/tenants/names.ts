@@ -284,6 +284,7 @@ export function learnRecord(record: TenantRecord): TenantId {
   const isImplicit = record.modRevision === 0n;
   if (!isImplicit)
     learnFromRecord(groupOf(tenant.id), membersOfRecord(record), tenant.local_reads === true);
+  if (!isImplicit && tenant.state === 'active') groupOf(tenant.id).createdSize = tenant.size;
   return rememberId(tenant, isImplicit);
 }
 

@@ -55,6 +55,7 @@ import { InvocationMeter } from '../../support/platform-limits.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';
 import { Bucket, Deployment, minute } from '../disaster.ts';
+import type { Gate } from '../fleet.ts';
 
 /** Everything that connects a member to the control plane. The rest of `Reports` is only output. */
 type ControlPlane = Founding &
@@ -66,6 +67,8 @@ export interface Layout {
   readonly nodes: number;
   /** Whether a registry member's calls to objects count among its six connections. */
   readonly countsCalls?: boolean;
+  /** The least time that a commit takes. */
+  readonly commitMs?: number;
   /** The one-way latency between two sites. */
   readonly distanceMs: number;
   /** Whether the disks can take a second copy of a member. */
@@ -113,7 +116,7 @@ export class Route {
   }
 
   add(id: string, url: string): void {
-    if (id === systemTenant) return;
+    if (id === systemTenant || url === memberPaths.nothing) return;
     this.called.add(id);
     const { client, ifFounded, watch } = memberPaths;
     const paths = this.batched.has(id) ? [watch] : [client, ifFounded, watch];
@@ -184,6 +187,7 @@ export class Sites extends Deployment {
   /** The counters of every instance so far. The meter samples those of a tenant without settings. */
   readonly served: { id: string; counters: Instance['counters']; isSampled: boolean }[] = [];
   beforeEvent: () => void = () => {};
+  onWakeCall: () => void = () => {};
   onDamageReport: (group: Cluster, slot: number) => void = () => {};
   private list: NodeList | null = null;
   /** The newest list of nodes that any node has stored, as JSON. */
@@ -340,6 +344,10 @@ export class Sites extends Deployment {
       group[how] = ({ from, to }: Traffic) => this.isBlocked(how, id, end(from), end(to));
     group.hasRegions = this.layout.nodes === 0;
     group.countsCalls = id === systemTenant && this.layout.countsCalls === true;
+    group.countsDepthAtGate = this.layout.nodes === 0;
+    const { slowMs } = group;
+    group.slowMs = (kind, ...slots) =>
+      Math.max(slowMs(kind, ...slots), kind === 'commit' ? (this.layout.commitMs ?? 0) : 0);
     group.decodesMessages = false;
     group.hasRoom = this.layout.hasRoom;
     group.overrides = (instance) => this.controlPlaneOf(group, instance);
@@ -361,6 +369,8 @@ export class Sites extends Deployment {
     init?: RequestInit,
     hint?: string,
   ): Promise<Response> {
+    // A race among members has the same path, but these routers know their region and need none.
+    if (url === memberPaths.nothing) this.onWakeCall();
     this.routes.get(meter)?.add(parseMemberName(name)?.tenant ?? '', url);
     const send = () =>
       this.overConnection(super.callMember(meter, from, name, url, init, hint), init);
@@ -373,10 +383,14 @@ export class Sites extends Deployment {
     const site = this.siteOf(id, instance.slot);
     const env = {
       ...this.envOf(instance, id),
-      ...this.envAt(site, () => {
-        if (!instance.isStopped) group.onStep(instance.slot);
-        return instance.isStopped ? null : instance.meter;
-      }),
+      ...this.envAt(
+        site,
+        () => {
+          if (!instance.isStopped) group.onStep(instance.slot);
+          return instance.isStopped ? null : instance.meter;
+        },
+        (send) => group.throughGate(instance, send),
+      ),
       ...bucketsOf(this.envOf(instance, id)),
     } as RouterEnv;
     // A node is one process. On Cloudflare, a member need not share an isolate with anything.
@@ -420,8 +434,9 @@ export class Sites extends Deployment {
     };
   }
 
-  private envAt(site: number, caller: () => InvocationMeter | null): RouterEnv {
-    const env = this.envFor(caller, -site);
+  /** The gate matters only for the depth of calls, which has no limit between nodes. */
+  private envAt(site: number, caller: () => InvocationMeter | null, gate?: Gate): RouterEnv {
+    const env = this.envFor(caller, -site, this.layout.nodes === 0 ? gate : undefined);
     if (this.layout.nodes === 0)
       return {
         ...env,

@@ -1,0 +1,68 @@
+/**
+ * Wakes a sleeping group's followers together with its leader, which would otherwise call them only after its own
+ * start (docs/decisions/router.md). An object stays where its first call created it, so this calls no slot that may
+ * not exist yet, unless the request would call it too.
+ */
+import { steadyMs } from '../api/clock.ts';
+import { configOf } from '../api/config.ts';
+import { perIsolate } from '../api/isolate.ts';
+import { foundingSlots } from '../api/limits.ts';
+import { isReplicaSlot } from '../api/location-hints.ts';
+import { memberPaths, type TenantId } from '../api/member.ts';
+import { abortAfter } from '../api/util/abort-after.ts';
+import { type GroupEnv, groupSize } from './env.ts';
+import { contactOf, type Group, groupOf, unresponsiveAfterMs } from './group.ts';
+import { memberStub } from './post.ts';
+
+/** An idle object hibernates after this long. */
+const asleepAfterMs = 10_000;
+/** An application's job that opens many tenants for 15 minutes loses at most 920 of its 10,000 subrequests. */
+const burstMax = 20;
+const refillMs = 1_000;
+
+/** The time at which this isolate's budget of calls is full again. */
+const budget = perIsolate(() => ({ fullAtMs: Number.NEGATIVE_INFINITY }));
+
+/** Call this with each call that needs a quorum. It never throws, and nothing waits for it. */
+export function wakeQuorum(env: GroupEnv, tenant: TenantId, called: number): void {
+  const { platform, isOwnWorker } = configOf(env);
+  // Background work is in no hurry, and has few connections.
+  if (platform === 'self-hosted' || env.subrequests) return;
+  const group = groupOf(tenant);
+  const nowMs = steadyMs();
+  const first = contactOf(group, called);
+  if (nowMs - first.servedMs < asleepAfterMs) return;
+  first.wokenMs = nowMs;
+  const voters = likelyVoters(env, tenant, group);
+  for (const slot of voters.slice(0, Math.floor(voters.length / 2) + 1)) {
+    const contact = contactOf(group, slot);
+    if (nowMs - Math.max(contact.servedMs, contact.wokenMs) < asleepAfterMs) continue;
+    if (!isOwnWorker && !spendBudget(nowMs)) return;
+    contact.wokenMs = nowMs;
+    abortAfter(unresponsiveAfterMs, async (signal) =>
+      memberStub(env, tenant, slot).fetch(memberPaths.nothing, { signal }),
+    ).catch(() => {});
+  }
+}
+
+/** A token does not say how large its group is. */
+export function learnFromToken(env: GroupEnv, tenant: TenantId): void {
+  groupOf(tenant).createdSize ??= groupSize(env, tenant);
+}
+
+/** Creating a group of any size creates all founding slots (consensus rule 2). */
+function likelyVoters(env: GroupEnv, tenant: TenantId, group: Group): readonly number[] {
+  const hasServed = [...group.contacts.values()].some(({ servedMs }) => Number.isFinite(servedMs));
+  // If a stored ID has no group, `mayFound` calls these slots anyway, with the same hints.
+  if (!hasServed && group.createdSize === null && !env.mayFound) return [];
+  const named = group.hint?.slots.length ? group.hint.slots : group.layout?.slots;
+  if (named?.length) return named.filter((slot) => !isReplicaSlot(slot));
+  return foundingSlots.slice(0, group.createdSize ?? groupSize(env, tenant));
+}
+
+function spendBudget(nowMs: number): boolean {
+  const fullAtMs = Math.max(budget().fullAtMs, nowMs) + refillMs;
+  if (fullAtMs - nowMs > burstMax * refillMs) return false;
+  budget().fullAtMs = fullAtMs;
+  return true;
+}
