@@ -3,12 +3,13 @@
  * Unlike test/sim/fleet.ts, it runs a bundle as it would be deployed, so it can run any application.
  * It has no WebSockets.
  */
+
+import { type Region, roundTripMs } from '../../src/cli/client/drill/assumed.ts';
 import type { Bucket } from '../../test/sim/disaster.ts';
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { World } from '../../test/sim/world.ts';
 import { depthMax, tooDeep } from '../../test/support/platform-limits.ts';
 import { cfOf, idealDelays, type Usage } from '../support/cloudflare.ts';
-import { type Region, roundTripMs } from '../wan/round-trips.ts';
 import type { Bundle } from './bundle.ts';
 import { EmulatedObject, type Instance } from './object.ts';
 import { EmulatedSql } from './storage.ts';

@@ -3,8 +3,9 @@
  * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [waking] [marginal] [prices]
  * By default, it runs the first three parts.
  */
+
+import { roundTripMs } from '../../src/cli/client/drill/assumed.ts';
 import { median } from '../support/statistics.ts';
-import { roundTripMs } from '../wan/round-trips.ts';
 import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { bindingRows, measureBinding } from './binding.ts';

@@ -4,9 +4,9 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { systemTenant } from '../../src/api/member.ts';
+import { type Region, roundTripMs } from '../../src/cli/client/drill/assumed.ts';
 import service, { RaftNode } from '../../src/index.ts';
 import { cfOf, commitMs, type Usage } from '../support/cloudflare.ts';
-import { type Region, roundTripMs } from '../wan/round-trips.ts';
 
 type NodeEnv = ConstructorParameters<typeof RaftNode>[1];
 

@@ -1,11 +1,7 @@
-/** The benchmarks share these assumptions about Cloudflare. The round trips between regions are in wan/round-trips.ts. */
+/** The benchmarks share these assumptions about Cloudflare. The drill owns those that it can measure. */
+import { assumed } from '../../src/cli/client/drill/assumed.ts';
 
-/**
- * The time from a write until other machines have confirmed it. The object keeps running, but its messages wait.
- * This is an assumption, from one outside measurement of 5 to 13 ms: Lumenize, "What I got wrong about Durable
- * Object throughput".
- */
-export const commitMs = 10;
+export const { commitMs } = assumed;
 
 /**
  * How long a request and a commit occupy an object's thread. Cloudflare states a soft limit of 1,000 requests a
@@ -23,10 +19,15 @@ export interface Delays {
 }
 
 /** A benchmark uses these unless it says otherwise: objects start at once, and the bucket is near. */
-export const idealDelays: Delays = { commitMs, wakeMs: 0, createMs: 0, bucketMs: 50 };
+export const idealDelays: Delays = {
+  commitMs,
+  wakeMs: 0,
+  createMs: 0,
+  bucketMs: assumed.nearBucketMs,
+};
 
 /** Each start has one public measurement, which docs/reference/measurements.md names. */
-export const reportedDelays: Delays = { ...idealDelays, wakeMs: 240, createMs: 1_400 };
+export const reportedDelays: Delays = { ...idealDelays, wakeMs: assumed.wakeMs, createMs: 1_400 };
 
 /** The `request.cf` of a visitor in each region. */
 export const cfOf = {

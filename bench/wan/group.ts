@@ -8,6 +8,7 @@
 
 import { steadyMs } from '../../src/api/clock.ts';
 import type { TenantId } from '../../src/api/member.ts';
+import { type Region, regions } from '../../src/cli/client/drill/assumed.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import type { MemberOp, RequestKind } from '../../src/group/prepare.ts';
@@ -20,7 +21,6 @@ import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { readMemberMessage } from '../../test/support/message.ts';
 import { callMs, commitDelayMs } from './delays.ts';
 import type { Placement } from './placements.ts';
-import { type Region, regions } from './round-trips.ts';
 
 /** Routers are numbered from here as senders, so that they differ from all slots. */
 const firstSender = 100;

@@ -4,12 +4,13 @@
  * At a low rate: an open loop, one request about every second, so that none waits for another.
  * Under load: closed loops of clients that are spread over the regions.
  */
+
+import { type Region, regions } from '../../src/cli/client/drill/assumed.ts';
 import { commitMs } from '../support/cloudflare.ts';
 import { commitsBoundMs, followerBoundMs, leaderBoundMs, ledBy } from './bounds.ts';
 import { callMs } from './delays.ts';
 import { Group, type GroupOptions } from './group.ts';
 import type { Placement } from './placements.ts';
-import { type Region, regions } from './round-trips.ts';
 
 export type Operation = 'write' | 'read' | 'read at follower';
 

@@ -1,8 +1,9 @@
 /** Reads and writes of a tenant with replicas, through the client library and the router of each region. */
+
+import { roundTripMs } from '../../src/cli/client/drill/assumed.ts';
 import { type Client, type ConnectOptions, connect } from '../../src/client/index.ts';
 import { median } from '../support/statistics.ts';
 import { type ClientRegion, clientRegions, Deployment, replicas } from './deployment.ts';
-import { roundTripMs } from './round-trips.ts';
 import { table } from './tables.ts';
 
 const readsPerSecond = 5;

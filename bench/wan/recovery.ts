@@ -3,6 +3,7 @@
  * router's clients see it, and computes its expected components.
  */
 
+import { type Region, regions } from '../../src/cli/client/drill/assumed.ts';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { defaultSettings } from '../../src/raft/settings.ts';
 import { commitMs } from '../support/cloudflare.ts';
@@ -10,7 +11,6 @@ import { commitsBoundMs, quorumRoundTripMs } from './bounds.ts';
 import { callMs } from './delays.ts';
 import { Group } from './group.ts';
 import type { Placement } from './placements.ts';
-import { type Region, regions } from './round-trips.ts';
 
 /** Callers of the lost object get either an error after a round trip, or no response. */
 export type Loss = 'error' | 'silence';

@@ -1,11 +1,12 @@
 /** The tables of `bench:wan`, in Markdown. */
+
+import { regions, standIns } from '../../src/cli/client/drill/assumed.ts';
 import { median, percentile } from '../support/statistics.ts';
 import { leaderBoundMs } from './bounds.ts';
 import { callMs } from './delays.ts';
 import { type LoadResult, type LowRateResult, operations, type Sample } from './latency.ts';
 import type { Placement } from './placements.ts';
 import { type Recovery, recoveryBreakdown } from './recovery.ts';
-import { regions, standIns } from './round-trips.ts';
 
 export function regionsText(): string {
   return regions.map((region) => `${region} ${standIns[region]}`).join(', ');

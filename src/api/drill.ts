@@ -25,6 +25,15 @@ export function asScratchId(randomId: TenantId): TenantId {
 export const scratchLifetimeMs = 30 * 60_000;
 export const cutOffMsMax = 60_000;
 
+/** Cloudflare documents a limit of six calls that wait for their headers. */
+export const tenAtOnce = <T>(call: () => Promise<T>) =>
+  Promise.all(Array.from({ length: 10 }, call));
+
+/** `send` requests the action `parallel`, and the result says how many such calls were open at once. */
+export async function probeParallel(send: () => Promise<DrillResult>): Promise<DrillResult> {
+  return { calls: Math.max(...(await tenAtOnce(send)).map(({ calls = 0 }) => calls)) };
+}
+
 const between = (min: number, max: number) =>
   v.pipe(v.number(), v.integer(), v.minValue(min), v.maxValue(max));
 const member = between(1, slotMax);
@@ -34,6 +43,9 @@ export const drillAction = v.variant('action', [
   v.strictObject({ action: v.literal('cut-off'), member, for_ms: between(0, cutOffMsMax) }),
   v.strictObject({ action: v.literal('clock'), member }),
   v.strictObject({ action: v.literal('ping'), member, peer: member }),
+  v.strictObject({ action: v.literal('fan-out'), member, peer: member }),
+  v.strictObject({ action: v.literal('wake'), member }),
+  v.strictObject({ action: v.literal('bucket') }),
   v.strictObject({ action: v.literal('binding') }),
   v.strictObject({ action: v.literal('parallel'), member }),
   v.strictObject({ action: v.literal('subrequests'), member, for_ms: between(0, 30_000) }),
@@ -44,6 +56,8 @@ export const drillResult = v.strictObject({
   was_cut_off: v.optional(v.boolean()),
   clock_ms: v.optional(v.number()),
   round_trip_ms: v.optional(v.number()),
+  wake_ms: v.optional(v.number()),
+  write_ms: v.optional(v.number()),
   calls: v.optional(v.number()),
   error: v.optional(v.string()),
 });

@@ -8,6 +8,12 @@
 export const depthHeader = 'quorate-depth';
 
 /**
+ * A member that is called at this depth leaves its background calls to its next event. It can still send Raft
+ * messages at once (node-do/peers/peers.ts).
+ */
+export const backgroundDepthMax = 5;
+
+/**
  * An `internal` call goes to a Durable Object or another binding, such as R2, and an `external` one
  * to the Internet.
  */

@@ -1,15 +1,17 @@
 /** The parts of a drill that depend on time, with given times, and its tests against faulty stores. */
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import type { DrillResult } from '../../src/api/drill.ts';
 import { memberPaths } from '../../src/api/member.ts';
 import type { Connection } from '../../src/cli/client/connection.ts';
 import type { Status } from '../../src/cli/client/deep/members.ts';
+import { compareAssumptions } from '../../src/cli/client/drill/assumptions.ts';
 import { startWatch, testLocks, testRateLimit } from '../../src/cli/client/drill/features.ts';
 import { driftOf, measureRoundTrips, redact } from '../../src/cli/client/drill/probes.ts';
 import { ScratchTenant } from '../../src/cli/client/drill/scratch.ts';
 import { type Client, connect, QuorateError } from '../../src/client/index.ts';
 import { callsTo } from '../../src/client/options.ts';
 import { MemberDrill } from '../../src/node-do/peers/drill.ts';
-import { probeBinding, probeSubrequests } from '../../src/router/admin/drill-probes.ts';
+import { probeBinding, probeSubrequests, probeWake } from '../../src/router/admin/drill-probes.ts';
 import { InvocationMeter, tooManyCalls } from '../support/platform-limits.ts';
 
 test.each([
@@ -151,4 +153,37 @@ test("redaction keeps the platform's wording, but no address or token", () => {
   expect(redact('sent swordfish to kv.example.com 10.0.0.1 https://a/b', 'swordfish')).toBe(
     'sent * to * * *',
   );
+});
+
+test('a wake is measured only if the first call has started the member', async () => {
+  const host = { now: () => 0, isTimerDue: () => false, abort: vi.fn(), yieldTurn: vi.fn() };
+  const drill = new MemberDrill(host, vi.fn());
+  const init = { method: 'POST', body: JSON.stringify({ action: 'wake', member: 1 }) };
+  const delaysMs = [270, 30, 30, 30];
+  const send = async () => {
+    vi.advanceTimersByTime(delaysMs.shift() ?? 0);
+    const response = await drill.intercept(new Request(memberPaths.drill, init));
+    return (await response?.json()) as DrillResult;
+  };
+  vi.useFakeTimers({ toFake: ['Date'] });
+  onTestFinished(() => void vi.useRealTimers());
+  expect([await probeWake(send), await probeWake(send)]).toEqual([{ wake_ms: 240 }, {}]);
+});
+
+test('only a measurement on Cloudflare changes a published figure', () => {
+  const measured = { commitMs: 25, wakeMs: 40, bucketMs: 900, parallelCalls: 6 };
+  const trips = [{ between: 'members 1 and 2', ms: 25, too_close: false, assumed_ms: 23.5 }];
+  const consequences = (...args: Parameters<typeof compareAssumptions>) =>
+    compareAssumptions(...args).map(({ consequence }) => consequence);
+  expect(consequences(measured, trips, true)).toEqual([
+    'A write takes 30 ms more than published.',
+    'A request to a sleeping tenant takes 200 ms less than published.',
+    'None.',
+    'Backups and recoveries are slower than published for a distant bucket.',
+    'A recovery takes the time that is published for calls that count among six connections.',
+  ]);
+  expect(consequences({ ...measured, wakeMs: null }, [], false).slice(0, 2)).toEqual([
+    'None: this server does not run on Cloudflare.',
+    'Not measured.',
+  ]);
 });

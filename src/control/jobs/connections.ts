@@ -8,7 +8,13 @@
 import { steadyMs } from '../../api/clock.ts';
 import { NotSent } from '../../api/cluster/nodes.ts';
 import { systemTenant } from '../../api/member.ts';
-import type { Subrequest, SubrequestKind, Subrequests, Target } from '../../api/subrequests.ts';
+import {
+  backgroundDepthMax,
+  type Subrequest,
+  type SubrequestKind,
+  type Subrequests,
+  type Target,
+} from '../../api/subrequests.ts';
 import { RecentMap } from '../../api/util/recent-map.ts';
 import { ConnectionProbe } from './probe.ts';
 
@@ -103,7 +109,10 @@ export class JobConnections implements Subrequests {
       const result = await this.invocation.run(kind, (depth) => {
         if (steadyMs() - queuedMs >= patienceOf(call)) throw notSent();
         call.sinceMs = steadyMs();
-        return send(depth, call.controller?.signal);
+        // The call may leave at a greater depth, if a deeper one arrives before the output gate opens. A tenant
+        // that called back at once would then lengthen that chain without limit (docs/decisions/host.md).
+        const claimed = isToRegistry(call) ? depth : Math.max(depth, backgroundDepthMax);
+        return send(claimed, call.controller?.signal);
       });
       // A brief call also returns if its object hangs.
       if (call.controller && !call.isBrief && ageOf(call) >= slowMs)

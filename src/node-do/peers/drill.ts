@@ -1,5 +1,5 @@
 /** The part of a drill that runs in a member of a scratch tenant. It stores nothing, so a restart ends a cut-off. */
-import type { DrillAction, DrillResult } from '../../api/drill.ts';
+import { type DrillAction, type DrillResult, probeParallel } from '../../api/drill.ts';
 import { memberPaths } from '../../api/member.ts';
 import type { MemberStub } from '../../api/stubs.ts';
 import { abortAfter } from '../../api/util/abort-after.ts';
@@ -8,13 +8,15 @@ import type { Platform } from '../platform.ts';
 type Host = Pick<Platform, 'now' | 'isTimerDue' | 'abort' | 'yieldTurn'>;
 
 const pings = 5;
-const pingTimeoutMs = 10_000;
+const callTimeoutMs = 10_000;
 
 export class MemberDrill {
   private readonly host: Host;
   private readonly stubOf: (slot: number) => MemberStub;
   private cutOffUntil = 0;
   private openCalls = 0;
+  /** The requests that this instance has received. */
+  private calls = 0;
 
   constructor(host: Host, stubOf: (slot: number) => MemberStub) {
     this.host = host;
@@ -27,6 +29,7 @@ export class MemberDrill {
 
   /** Returns null if the member should serve the request as usual. */
   intercept(request: Request): Promise<Response> | null {
+    this.calls += 1;
     if (request.url === memberPaths.drill)
       return request
         .json()
@@ -51,6 +54,10 @@ export class MemberDrill {
         return this.host.isTimerDue() ? {} : { clock_ms: this.host.now() };
       case 'ping':
         return { round_trip_ms: await this.medianRoundTripMs(request.peer) };
+      case 'wake':
+        return { calls: this.calls };
+      case 'fan-out':
+        return probeParallel(() => this.send({ action: 'parallel', member: request.peer }));
       case 'parallel':
         this.openCalls += 1;
         await this.host.yieldTurn(1_000);
@@ -62,16 +69,19 @@ export class MemberDrill {
 
   /** The round trips of Raft messages include disk writes, which would hide that two members are close. */
   private async medianRoundTripMs(member: number): Promise<number | undefined> {
-    const body = JSON.stringify({ action: 'clock', member } satisfies DrillAction);
     const times: number[] = [];
     while (times.length < pings) {
       const sentAt = this.host.now();
-      await abortAfter(pingTimeoutMs, async (signal) => {
-        const init = { method: 'POST', body, signal };
-        await (await this.stubOf(member).fetch(memberPaths.drill, init)).json();
-      });
+      await this.send({ action: 'clock', member });
       times.push(this.host.now() - sentAt);
     }
     return times.sort((a, b) => a - b)[pings >> 1];
+  }
+
+  private send(action: DrillAction & { readonly member: number }): Promise<DrillResult> {
+    return abortAfter(callTimeoutMs, async (signal) => {
+      const init = { method: 'POST', body: JSON.stringify(action), signal };
+      return (await this.stubOf(action.member).fetch(memberPaths.drill, init)).json();
+    });
   }
 }

@@ -11,10 +11,12 @@
  * in front of the router, and for an alarm that is late.
  */
 import { NotSent } from '../../api/cluster/nodes.ts';
-import type { SubrequestKind, Subrequests } from '../../api/subrequests.ts';
+import {
+  backgroundDepthMax,
+  type SubrequestKind,
+  type Subrequests,
+} from '../../api/subrequests.ts';
 
-/** A member that is called at this depth can still send Raft messages at once (peers.ts). */
-const backgroundDepthMax = 5;
 const callsMax: Readonly<Record<SubrequestKind, number>> = { internal: 500, external: 25 };
 /** An object whose storage is read-only cannot set an alarm. */
 const waitMsMax = 10_000;

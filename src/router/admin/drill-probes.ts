@@ -1,13 +1,10 @@
-/** The drill's actions that make many calls in one request, to find the platform's limits. */
+/** The drill's actions that make several calls in one request, to find the platform's limits and delays. */
 import { steadyMs } from '../../api/clock.ts';
-import type { DrillResult } from '../../api/drill.ts';
+import { type DrillResult, tenAtOnce } from '../../api/drill.ts';
+import type { Files } from '../../backup/files.ts';
 
 /** These are above the documented limits: 32 invocations, and 10,000 subrequests on the paid plan. */
 const [bindingCalls, subrequestsMax] = [40, 10_100];
-
-/** Cloudflare documents a limit of six calls that wait for their headers. */
-export const tenAtOnce = <T>(call: () => Promise<T>) =>
-  Promise.all(Array.from({ length: 10 }, call));
 
 export async function probeBinding(kv: KVNamespace): Promise<DrillResult> {
   const key = 'binding';
@@ -39,4 +36,26 @@ export async function probeSubrequests(call: () => Promise<unknown>, forMs: numb
     }
   });
   return result;
+}
+
+async function timed<T>(call: () => Promise<T>): Promise<{ result: T; ms: number }> {
+  const sinceMs = steadyMs();
+  const result = await call();
+  return { result, ms: steadyMs() - sinceMs };
+}
+
+/** The second call takes only a round trip. The member's response to the first says whether it woke the member. */
+export async function probeWake(send: () => Promise<DrillResult>): Promise<DrillResult> {
+  const [first, second] = [await timed(send), await timed(send)];
+  return first.result.calls === 1 ? { wake_ms: Math.max(0, first.ms - second.ms) } : {};
+}
+
+/** The purge of the scratch tenant deletes its folder. */
+export async function probeBucket(files: Files, folder: string): Promise<DrillResult> {
+  const times: number[] = [];
+  while (times.length < 3) {
+    const name = `${folder}/probe-${times.length}`;
+    times.push((await timed(async () => files.write(name, new Uint8Array(1_000)))).ms);
+  }
+  return { write_ms: times.sort((a, b) => a - b)[1] };
 }

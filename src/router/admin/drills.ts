@@ -3,9 +3,16 @@
 import * as v from 'valibot';
 import { nodeList } from '../../api/cluster/node-list.ts';
 import { configOf } from '../../api/config.ts';
-import { type DrillAction, type DrillResult, isScratchId, type Scratch } from '../../api/drill.ts';
+import {
+  type DrillAction,
+  type DrillResult,
+  isScratchId,
+  probeParallel,
+  type Scratch,
+} from '../../api/drill.ts';
 import { memberPaths, tenantPattern, tenantRule } from '../../api/member.ts';
 import { spelled } from '../../api/variable-names.ts';
+import { folderOf } from '../../backup/saved.ts';
 import type { TenantRef } from '../../control/backups/save.ts';
 import { destinationFor } from '../../control/backups/storage.ts';
 import { withOwnDeadline } from '../../control/jobs/budget.ts';
@@ -26,7 +33,7 @@ import { restoreTenant } from '../rest/transfer/snapshot.ts';
 import { type Call, json } from '../routing/call.ts';
 import { problem, Refusal } from '../routing/problems.ts';
 import { openBackup } from './backup-list.ts';
-import { probeBinding, probeSubrequests, tenAtOnce } from './drill-probes.ts';
+import { probeBinding, probeBucket, probeSubrequests, probeWake } from './drill-probes.ts';
 import { tenantNameOf } from './tenant-schemas.ts';
 
 const noStore = { 'cache-control': 'no-store' };
@@ -63,6 +70,11 @@ export async function serveDrillAction(
     const kv = ctx?.exports?.KV?.({ props: { tenant: name, token: configOf(call.env).apiToken } });
     return json(kv ? await probeBinding(kv) : {}, noStore);
   }
+  if (action.action === 'bucket') {
+    const destination = destinationFor(call.env, id);
+    if (destination === 'none') return json({}, noStore);
+    return json(await probeBucket(destination.open(), folderOf({ name, id })), noStore);
+  }
   const init = { method: 'POST', body: JSON.stringify(action) };
   const send = async (): Promise<DrillResult> =>
     (await memberStub(call.env, id, action.member).fetch(memberPaths.drill, init)).json();
@@ -70,8 +82,8 @@ export async function serveDrillAction(
     // The probe leaves time for its last calls, because a timeout would lose its count.
     if (action.action === 'subrequests')
       return probeSubrequests(send, Math.min(action.for_ms, 0.8 * remainingMs(call.deadline)));
-    if (action.action !== 'parallel') return send();
-    return { calls: Math.max(...(await tenAtOnce(send)).map(({ calls = 0 }) => calls)) };
+    if (action.action === 'wake') return probeWake(send);
+    return action.action === 'parallel' ? probeParallel(send) : send();
   };
   try {
     return json(await withTimeout(remainingMs(call.deadline), run), noStore);

@@ -71,6 +71,16 @@ describe('a drill', { tags: 'long' }, () => {
     const [, parallel, subrequests] = report.probes;
     for (const figure of [parallel?.calls, subrequests?.calls, report.puts_per_second])
       expect(figure).toBeGreaterThan(0);
+    const measured = report.assumptions.filter(({ figure }) => !figure.startsWith('wake'));
+    expect(measured.map(({ assumed }) => assumed)).toEqual([
+      10,
+      23.5,
+      89.5,
+      112,
+      expect.any(Number),
+      10,
+    ]);
+    expect(measured.filter((row) => row.measured === null)).toEqual([]);
     expect(report.outages.slice(1).map(({ fault }) => fault)).toEqual(
       ['weur', 'eeur', 'enam'].map((region) => `loss of region ${region}`),
     );

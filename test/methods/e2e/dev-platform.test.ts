@@ -1,11 +1,13 @@
 // @module-tag long
 // @module-tag linux
 /** What one server that `npm start` runs can do. It takes Cloudflare's branches on real workerd. */
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { DrillReport } from '../../../src/cli/client/drill/drill.ts';
 import { connectAdmin } from '../../../src/client/entries/admin.ts';
 import { connect } from '../../../src/client/index.ts';
 import { checkPage, isBrowserMissing, openBrowser, withPage } from '../../support/browser.ts';
@@ -71,7 +73,7 @@ it('serves keys, transactions, watches and locks from members in three regions',
   );
   expect(await rival()).toBe('taken');
   await db.delete('stock');
-  expect(await db.get('stock')).toBeUndefined();
+  expect(await db.get('stock')).toBeNull();
 
   const status = await statusOf('shop');
   expect(new Set(status.members.flatMap(({ region }) => region ?? [])).size).toBe(3);
@@ -91,7 +93,9 @@ it('lets only its printed token manage tenants, and takes no right from other ca
   const regions = (await statusOf('bank')).members.map(({ region }) => region);
   expect(regions).toEqual(['apac', 'oc', 'wnam']);
   await tenants.delete('bank');
-  expect((await fetch(`${url}/t/bank/v1/kv/a`)).status).toBe(410);
+  await expect(connect(`${url}/t/bank`).get('a')).rejects.toMatchObject({
+    code: 'tenant-not-found',
+  });
 });
 
 it('takes no member away for another website', async () => {
@@ -117,6 +121,25 @@ it('takes no member of a tenant with users away without the token', async () => 
   const away = `${url}/dev/away/closed/3`;
   expect(await statusCodeOf(away, 'PUT')).toBe(401);
   expect(await statusCodeOf(away, 'PUT', { authorization: `Bearer ${server.token()}` })).toBe(200);
+});
+
+it('runs the drill to its end, without claiming Cloudflare', { tags: 'nightly' }, () => {
+  const flags = ['--drill', '--json', '--token', server.token()];
+  const { stdout } = spawnSync(process.execPath, [
+    'test/support/quorate.ts',
+    'check',
+    '--deep',
+    url,
+    ...flags,
+  ]);
+  const report: DrillReport = JSON.parse(String(stdout));
+  expect(report).toMatchObject({ platform: 'process', linearizable: true, lost_writes: 0 });
+  // All members share one process.
+  expect(report.findings.map(({ code }) => code)).toEqual(['majority', 'unavailable']);
+  expect(report.assumptions.find(({ figure }) => figure === 'wake (ms)')).toMatchObject({
+    measured: expect.any(Number),
+    consequence: 'None: this server does not run on Cloudflare.',
+  });
 });
 
 it('no variable gives another server that route', () =>

@@ -13,6 +13,7 @@ import { statusOrNull } from '../deep/members.ts';
 import { emptyReport, judge, printReport, type Report } from '../deep/report.ts';
 import { print, table } from '../output.ts';
 import { adminEndpoint, requestJson } from '../requests.ts';
+import { type Assumption, compareAssumptions, measureAssumptions } from './assumptions.ts';
 import { Faults, hasRestarted, type Outage } from './faults.ts';
 import { startWatch, testLocks, testRateLimit } from './features.ts';
 import {
@@ -40,6 +41,7 @@ const noResults = () => ({
   probes: [] as { probe: string; calls: number; error: string | null }[],
   restarts: [] as { member: number; restarts: number }[],
   round_trips: [] as RoundTrip[],
+  assumptions: [] as Assumption[],
   outages: [] as Outage[],
   findings: [] as { code: string; detail: string }[],
 });
@@ -119,6 +121,7 @@ class Drill {
     this.calm = await measure(connection, options);
     if (this.calm.linearizable && !this.calm.ok)
       this.find('limits', 'Without any fault, the requests exceeded --errors or --p99.');
+    await this.testAssumptions();
     await this.step('faults', () => this.testFaults());
     await this.feature('a watch under faults', testWatch);
     if (scratch.has_backups) await this.step('a backup', () => this.testBackup());
@@ -203,6 +206,18 @@ class Drill {
     await this.probe({ action: 'parallel', member });
     await this.probe({ action: 'subrequests', member, for_ms });
     results.puts_per_second = await measurePutRate(tenant, for_ms);
+  }
+
+  /** A figure that cannot be measured is no finding. */
+  private async testAssumptions(): Promise<void> {
+    const { tenant, results } = this;
+    this.begin("the manual's assumptions");
+    const status = await statusOrNull(tenant.connection);
+    const measured = status && (await measureAssumptions(tenant, status, this.options.forMs));
+    const isCloudflare = results.platform === 'cloudflare';
+    if (measured)
+      results.assumptions = compareAssumptions(measured, results.round_trips, isCloudflare);
+    if (!isCloudflare) this.notes.push('Not tested: Cloudflare (this server runs elsewhere).');
   }
 
   private async testPlacement(): Promise<void> {
@@ -330,10 +345,11 @@ async function contentOf({ connection }: ScratchTenant) {
 }
 
 function printDrill(isJson: boolean, report: DrillReport): void {
-  const { features, probes, restarts, round_trips, outages, findings, ...figures } = report;
+  const { features, probes, restarts, round_trips, assumptions, outages, findings, ...figures } =
+    report;
   printReport(isJson, isJson ? report : figures);
   if (isJson) return;
-  for (const list of [round_trips, outages, restarts, features, probes]) {
+  for (const list of [round_trips, outages, restarts, features, probes, assumptions]) {
     const rows = list.map((row) => ({ ...row }));
     if (rows[0]) print(false, null, [[], ...table(rows, Object.keys(rows[0]))]);
   }

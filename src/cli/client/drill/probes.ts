@@ -1,12 +1,15 @@
 /** Measures the distances between a scratch tenant's members, the rates of their clocks, and its throughput. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { hostRegion } from '../../../api/location-hints.ts';
 import type { Status } from '../deep/members.ts';
+import { regions, roundTripMs } from './assumed.ts';
 import { nullIfFailed, type ScratchTenant } from './scratch.ts';
 
 export interface RoundTrip {
   readonly between: string;
   readonly ms: number;
   readonly too_close: boolean;
+  readonly assumed_ms: number | null;
 }
 
 export async function measureRoundTrips(tenant: ScratchTenant, { members }: Status) {
@@ -18,9 +21,18 @@ export async function measureRoundTrips(tenant: ScratchTenant, { members }: Stat
       const ms = Number((await tenant.act(ping)).round_trip_ms);
       const names = [a, b].map(({ place, region }) => (region ? `${place} (${region})` : place));
       const too_close = hasRegions && ms < roundTripMsMin(a.region, b.region);
-      trips.push({ between: `members ${names.join(' and ')}`, ms, too_close });
+      const assumed_ms = assumedRoundTripMs(a.region, b.region);
+      trips.push({ between: `members ${names.join(' and ')}`, ms, too_close, assumed_ms });
     }
   return trips;
+}
+
+/** Returns null unless both regions are Cloudflare's. */
+function assumedRoundTripMs(a?: string | null, b?: string | null): number | null {
+  const [from, to] = [a, b].map((name) =>
+    regions.find((region) => name && hostRegion(name).startsWith(region)),
+  );
+  return from && to ? roundTripMs(from, to) : null;
 }
 
 /** Regions that may border each other. Objects for `sam`, `afr` and `me` run in a nearby region. */

@@ -1,12 +1,23 @@
 /**
- * Published round-trip times between regions, in milliseconds: the figures that `bench:wan` runs on.
+ * The figures about Cloudflare that the manual and the benchmarks assume. docs/reference/measurements.md names
+ * their sources.
  *
- * Source: Microsoft, "Azure network round-trip latency statistics",
+ * The round-trip times are from Microsoft, "Azure network round-trip latency statistics",
  * https://learn.microsoft.com/azure/networking/azure-network-latency, dated 2024-06-20: medians
  * of the 30 days that end on 2024-06-19. Read from a stored copy of that page; the figures
  * alone are taken. Cloudflare publishes no such table; each location hint of Durable Objects is
  * stood for by one Azure region within it.
  */
+
+export const assumed = {
+  /** The time from a write until other machines have confirmed it. The object keeps running, but its messages wait. */
+  commitMs: 10,
+  wakeMs: 240,
+  nearBucketMs: 50,
+  distantBucketMs: 500,
+  /** Of ten calls from a member to another object. Six would show that they count among its connections. */
+  parallelCalls: 10,
+} as const;
 
 /** Location hints of Durable Objects. */
 export const regions = ['wnam', 'enam', 'sam', 'weur', 'eeur', 'apac', 'oc', 'afr', 'me'] as const;
