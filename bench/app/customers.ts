@@ -65,11 +65,11 @@ export const customerRows: readonly (Customers & { name: string; count: number }
   { name: 'A payment on one plain Durable Object', ...hourly, isPlain: true },
 ];
 
-const waking = { delays: reportedDelays, count: 3 };
+const waking = { delays: reportedDelays };
 
 export const wakingRows: typeof customerRows = [
   { name: 'A payment an hour', ...hourly, ...waking },
-  { name: 'A payment a day', ...daily, ...waking, count: 15 },
+  { name: 'A payment a day', ...daily, ...waking },
   { name: 'A get an hour', ...hourly, ...waking, operation: 'get', earlierPayments: 0 },
   { name: 'A payment on one plain Durable Object', ...hourly, ...waking, isPlain: true },
 ];

@@ -208,8 +208,9 @@ async function isLeftAlone(
   record: TenantRecord | null,
   queryStatus: () => Promise<GroupStatus>,
 ): Promise<boolean> {
-  const isDeleted = name !== '' && record === null;
-  if (!isDeleted) return false;
+  if (record !== null) return false;
+  // Without a name, the tenant may be implicit. A damaged member cannot report the name either.
+  if (name === '' && !newestOf(await queryStatus())?.isDeleted) return false;
   if (nodeList(env) === null) return true;
   const status = await queryStatus();
   const damaged = damagedMembers(status).length;
