@@ -195,10 +195,10 @@ describe('a stream', () => {
       const verbose = read(await get(site, 'watch?key=a&progress=1'));
       await site.direct.put('b', 1);
       await site.fleet.sleep(640_000);
-      const progress = expect.stringMatching(/^{"event":"progress","revision":[12]}$/);
+      const progress = (revision: number) => JSON.stringify({ event: 'progress', revision });
       expect([plain, verbose].map(({ text }) => text.match(/.+/g))).toEqual([
-        [progress],
-        [progress, progress],
+        [progress(1)],
+        [progress(1), progress(2)],
       ]);
     }));
 

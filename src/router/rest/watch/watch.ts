@@ -22,7 +22,8 @@ import { changesOf, jsonFields, specOf, type watchQuery } from './watch-events.t
 const beginWithinMs = 10_000;
 /** Pings keep proxies from closing an idle stream, and detect a client that has disconnected. */
 const pingEveryMs = 15_000;
-const progressEveryMs = 600_000;
+/** With `progress=1`, a stream reports its progress every ten minutes. */
+const pingsPerProgress = 40;
 /** After this time an EventSource reconnects. */
 const retryMs = 2_000;
 
@@ -155,16 +156,17 @@ function stream(
   const headers = { 'content-type': format.contentType, 'kv-cluster-id': String(clusterId) };
   const lines = streamResponse(request, headers, () => session.close());
   const state: StreamState = { last: 0, showsProgress: false };
+  let pings = 0;
   lines.every(pingEveryMs, () => {
+    if (withProgress && ++pings % pingsPerProgress === 0) {
+      state.showsProgress = true;
+      session.progress();
+    }
     if (lines.isBlocked) return;
     void lines.write(format.ping);
-    session.reportProgress();
+    // The session's cached revision may be old, and must not be taken for the member's reply.
+    if (!state.showsProgress) session.reportProgress();
   });
-  const requestProgress = () => {
-    state.showsProgress = true;
-    session.progress();
-  };
-  if (withProgress) lines.every(progressEveryMs, requestProgress);
   void run(session, early, format, lines, state)
     .catch(lines.fail)
     .finally(() => {
