@@ -104,14 +104,17 @@ const readyzChecks: Readonly<Record<string, Check>> = {
   },
 };
 
+/** Unlike etcd, these paths accept HEAD, which many uptime monitors send. */
+const isRead = ({ method }: Request) => method === 'GET' || method === 'HEAD';
+
 export function serveVersion(request: Request): Response {
-  if (request.method !== 'GET' && request.method !== 'HEAD') return getOnly();
+  if (!isRead(request)) return getOnly();
   const headers = { ...etcdHeaders, 'content-type': 'application/json' };
   return new Response(JSON.stringify(etcdVersions), { headers });
 }
 
 export async function serveHealth(probe: Probe): Promise<Response> {
-  if (probe.request.method !== 'GET') return getOnly();
+  if (!isRead(probe.request)) return getOnly();
   const query = new URLSearchParams(rawQuery(probe.request.url));
   const excluded = new Set(query.getAll('exclude'));
   const checkUninitialized = () => isUninitialized(probe);
@@ -169,7 +172,7 @@ async function serveChecks(
   only: string | null,
 ): Promise<Response> {
   if (only !== null && !Object.hasOwn(checks, only)) return plainText('404 page not found\n', 404);
-  if (probe.request.method !== 'GET') return getOnly();
+  if (!isRead(probe.request)) return getOnly();
   const query = new URLSearchParams(rawQuery(probe.request.url));
   const excluded = new Set(query.getAll('exclude'));
   const chosen = Object.entries(checks)

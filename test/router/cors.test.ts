@@ -68,3 +68,33 @@ test('CORS adds to an existing Vary header', async () => {
   const list = await send('*', '/v1/kv?prefix=');
   expect(list.headers.get('vary')).toBe('accept, origin');
 });
+
+test('an allowed origin may send any header, and no other origin may', async () => {
+  const headers = { 'access-control-request-headers': 'baggage,sentry-trace' };
+  const preflight = async (origin: string) =>
+    (await send(page, '/v1/kv/a', { method: 'OPTIONS', headers }, origin)).headers;
+  const allowed = await preflight(page);
+  expect(allowed.get('access-control-allow-headers')).toContain('baggage,sentry-trace');
+  expect(allowed.has('access-control-allow-credentials')).toBe(false);
+  expect((await preflight('https://other.example')).has('access-control-allow-headers')).toBe(
+    false,
+  );
+});
+
+test.each([
+  ['https://pr-1.app.example', true],
+  ['https://a.b.app.example', true],
+  ['https://app.example', false],
+  ['https://.app.example', false],
+  ['https://other-app.example', false],
+  ['http://pr-1.app.example', false],
+  ['https://pr-1.app.example:8443', false],
+  ['https://pr-1.app.example.other.test', false],
+  ['https://other.test/.app.example', false],
+  ['null', false],
+])('https://*.app.example allows %s: %s', async (origin, isAllowed) => {
+  for (const method of ['GET', 'OPTIONS']) {
+    const response = await send('https://*.app.example', '/v1/kv/a', { method }, origin);
+    expect(allowedOrigin(response)).toBe(isAllowed ? origin : null);
+  }
+});

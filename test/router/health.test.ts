@@ -60,6 +60,20 @@ describe('/readyz', () => {
   });
 });
 
+test.each([
+  ['/health', 503],
+  ['/readyz', 503],
+  ['/readyz/serving', 200],
+  ['/livez', 200],
+])('HEAD %s has the status of GET, and no body', async (path, status) => {
+  const alarms = create(AlarmResponseSchema, { alarms: [{ memberID: 1n, alarm: CORRUPT }] });
+  const { env } = fakeMembers(({ slot }) =>
+    respondWith(toBinary(AlarmResponseSchema, alarms), slot),
+  );
+  const response = await app.request(path, { method: 'HEAD' }, env);
+  expect([response.status, await response.text()]).toEqual([status, '']);
+});
+
 describe('an unused tenant', () => {
   const check = async (path: string, initializedSlot: number | null) => {
     const fake = fakeMembers(success);

@@ -6,6 +6,7 @@ import { configOf } from '../../api/config.ts';
 import type { RouterEnv } from '../env.ts';
 
 const methods = 'GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS';
+/** These are always listed, so that a browser's cached preflight covers later requests too. */
 const requestHeaders = [
   'accept',
   'authorization',
@@ -43,7 +44,11 @@ export function restPreflight(request: Request, env: RouterEnv): Response {
   const headers: Record<string, string> = { allow: methods };
   if (allowedOrigin(request, env) !== null) {
     headers['access-control-allow-methods'] = methods;
-    headers['access-control-allow-headers'] = requestHeaders;
+    // Tracing and HTTP libraries add their own headers, and one that is not allowed blocks the request.
+    const requested = request.headers.get('access-control-request-headers');
+    headers['access-control-allow-headers'] = requested
+      ? `${requestHeaders}, ${requested}`
+      : requestHeaders;
     headers['access-control-max-age'] = preflightSeconds;
   }
   return new Response(null, { status: 204, headers });
@@ -68,5 +73,13 @@ function allowedOrigin(request: Request, env: RouterEnv): string | null {
   const origin = request.headers.get('origin');
   const allowed = configOf(env).corsOrigins;
   if (origin === null || !allowed) return null;
-  return allowed.includes('*') || allowed.includes(origin) ? origin : null;
+  return allowed.some((pattern) => matches(pattern, origin)) ? origin : null;
+}
+
+/** `https://*.app.example` matches the subdomains of `app.example` at any depth, with that scheme and port. */
+function matches(pattern: string, origin: string): boolean {
+  if (pattern === '*' || pattern === origin) return true;
+  const [, scheme, domain] = /^(.+:\/\/)\*(\..+)$/.exec(pattern) ?? [];
+  if (!scheme || !domain || !origin.startsWith(scheme) || !origin.endsWith(domain)) return false;
+  return /^[\w-]+(\.[\w-]+)*$/.test(origin.slice(scheme.length, -domain.length));
 }

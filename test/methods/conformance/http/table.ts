@@ -237,7 +237,9 @@ const pages: readonly HttpEdgeCase[] = [
     description: 'the head of health',
     method: 'HEAD',
     path: '/health',
-    expected: { ...getOnly, text: '' },
+    expected: { status: 200, type: plain, text: '' },
+    expectedFrom34: { ...getOnly, text: '' },
+    better: 'uptime monitors send HEAD',
   },
   {
     description: 'version',
