@@ -78,9 +78,15 @@ export function encodeUtf8(text: string): Uint8Array {
 /** Quotes a key for a message. */
 export const quoted = (key: Uint8Array): string => JSON.stringify(new TextDecoder().decode(key));
 
+const vaultAdvice =
+  ". If this is Vault's response, export only the secret, with `vault kv get -format=json -field=data`";
+
 /** The entry for a property of a plain object. */
 export function plainEntry(name: string, value: string | null): Entry {
-  if (value === null) throw new EntryError('the value is null; write "" or "null", or remove it');
+  if (value === null) {
+    const advice = /^(warnings|wrap_info|auth)$/.test(name) ? vaultAdvice : '';
+    throw new EntryError(`the value is null; write "" or "null", or remove it${advice}`);
+  }
   return { key: encodeUtf8(name), value: encodeUtf8(value) };
 }
 

@@ -1,4 +1,4 @@
-/** One key in Quorate's JSON or in Workers KV's bulk JSON. Either file may use the other's fields. */
+/** One key in Quorate's JSON, Workers KV's bulk JSON or Consul's export. Each may use the others' fields. */
 import { dateMs } from '../api/clock.ts';
 import { parsePointInTime } from '../api/util/parse-time.ts';
 import { base64, sizeOf, withAllDigits } from '../client/item.ts';
@@ -39,7 +39,9 @@ export function fieldsOf(item: JsonNode): Fields {
   for (const [name, node] of item.children()) {
     if (name === 'name')
       throw new EntryError('expected "key", not "name"; `wrangler kv key list` prints no values');
-    if (!keptFields.includes(name) && !listedFields.includes(name))
+    if (name === 'LockIndex')
+      throw new EntryError("this is a response of Consul's API; use `consul kv export` instead");
+    if (!keptFields.includes(name) && !listedFields.includes(name) && name !== 'flags')
       throw new EntryError(
         `the field ${JSON.stringify(name)} cannot be kept; expected ${keptFields.join(', ')}`,
       );
@@ -52,7 +54,12 @@ export function fieldsOf(item: JsonNode): Fields {
 }
 
 export function parseItem(fields: Fields, warn: Warn): Entry {
-  const encoding = fields.encoding ?? (fields.base64 ? 'base64' : 'utf8');
+  if (fields.flags !== undefined && fields.flags !== 0)
+    throw new EntryError(
+      `Consul's "flags" cannot be kept; set it to 0 but don't remove it, because it shows that the value is base64`,
+    );
+  // `consul kv export` gives each key `flags`, and writes each value in base64.
+  const encoding = fields.encoding ?? ((fields.base64 ?? fields.flags === 0) ? 'base64' : 'utf8');
   if (fields.base64 !== undefined && fields.base64 !== (encoding === 'base64'))
     throw new EntryError('"base64" must be true or false, and must agree with "encoding"');
   const key = decodeField('key', fields.key, fields.key_encoding);

@@ -457,6 +457,8 @@ describe('a tenant file', () => {
 it.each([
   ['```yaml\ntenants:\n  a: {}\n```\n', 'remove the Markdown fence (```) in line 1'],
   ['tenants:\n\u00a0\u00a0a\n\u00a0\u00a0b: {}', 'replace the no-break space (U+00A0) in line 2'],
+  ['// ours\n{\n"tenants": {"a": {}}}', 'JSON cannot have comments, so remove the one in line 1'],
+  ['{"$schema": "https://a",\n"tenants": {"a": {}, // ours\n"b": {}}}', 'the one in line 2'],
 ])('names the mistake in the pasted file %j', (text, advice) => {
   expect(() => readTenantFile(Buffer.from(text), 'f')).toThrow(advice);
 });

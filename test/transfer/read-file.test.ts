@@ -174,3 +174,20 @@ it.each([
   expect([...file.entries()]).toHaveLength(count);
   expect([...file.warnings].join().includes('quorate migrate')).toBe(warns);
 });
+
+it("reads Consul's export, whose values are base64", () => {
+  const exported = [
+    { key: 'app/', flags: 0, value: '' },
+    { key: 'app/port', flags: 0, value: 'ODA4MA==' },
+  ];
+  expect(read(JSON.stringify(exported, null, '\t'))).toEqual(['app/=', 'app/port=8080']);
+});
+
+it.each([
+  ['[{"key": "a", "flags": 42, "value": "MQ=="}]', 'set it to 0'],
+  ['[{"LockIndex": 0, "Key": "a", "Flags": 0, "Value": "MQ=="}]', 'use `consul kv export`'],
+  ['{"request_id": "1", "data": {"data": {"a": "1"}}, "warnings": null}', "Vault's response"],
+  ['data:\n  data:\n    a: "1"\nwarnings: null', "Vault's response"],
+])('names the program that wrote %j', (text, advice) => {
+  expect(() => read(text)).toThrow(advice);
+});

@@ -10,6 +10,8 @@ import {
   type Settings,
   settingList,
 } from '../../../api/tenant-settings.ts';
+import { jsonCommentAdvice } from '../../../api/util/pasted-yaml.ts';
+import { decodeText } from '../../../api/util/text.ts';
 import { type Parsed, type Path, parseText } from '../../../transfer/yaml-document.ts';
 
 type Declared = v.InferOutput<typeof declaredSettings>;
@@ -51,7 +53,12 @@ export function readTenantFile(bytes: Uint8Array, source: string): TenantFile {
       origins.set(name, document);
     }
   }
-  if (mistakes.length > 0) throw new Error(listOfMistakes(mistakes, (format) => format()));
+  if (mistakes.length > 0) {
+    // YAML reads such a comment as part of a name or a value.
+    const comment = jsonCommentAdvice(decodeText(bytes) ?? '');
+    if (comment !== null) mistakes.unshift(() => `${source}: ${comment}`);
+    throw new Error(listOfMistakes(mistakes, (format) => format()));
+  }
   // An empty file is more likely a failed download than a request to delete everything.
   const none = 'the file lists no tenants';
   if (tenants.size === 0)
