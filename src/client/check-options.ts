@@ -1,9 +1,9 @@
 /** JavaScript has no compiler to reject an option that is misspelled or has the wrong type. */
 import { tagOf } from './item.ts';
+import type { CheckOptions } from './option-names.ts';
 import { warnOnce } from './warn.ts';
 
-/** `known` is a list of names separated by spaces. */
-export function checkOptions(method: string, options: object, known: string): void {
+export const checkOptions: CheckOptions = (method, options, known) => {
   const accepted = () => `it accepts ${known.replaceAll(' ', ', ')}`;
   if (options !== undefined && tagOf(options) !== 'Object') {
     warnOnce(`${method}() ignores the ${tagOf(options)} in place of an object; ${accepted()}`);
@@ -16,7 +16,7 @@ export function checkOptions(method: string, options: object, known: string): vo
     else if (value && !isUsable(name, value))
       warnOnce(`${method}() cannot use the option "${name}"; check its type`);
   }
-}
+};
 
 /** Finds the mistakes that cause no error, or none until much later. */
 // biome-ignore lint/suspicious/noExplicitAny: it inspects arbitrary input

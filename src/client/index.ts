@@ -36,7 +36,7 @@ import { type Me, me } from './me.ts';
 import { type ConnectOptions, callsTo, type Service } from './options.ts';
 import { defined, type Range, type ReadOptions, type WatchOptions } from './query.ts';
 import { type RememberOptions, remember, type Work } from './remember.ts';
-import type { InputOf, Schema } from './schema.ts';
+import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import { type Change, watch } from './watch.ts';
 
 /** A connection to one store. `connect` creates it. */
@@ -104,6 +104,7 @@ export class Client extends Keys {
    */
   revert(range: Range & RevertOptions, options?: Partial<RevertOptions>): Promise<Reverted> {
     const names = `at dryRun unchangedSince force ${callNames}`;
+    for (const given of [range, options ?? {}]) withoutConditions('revert', given, []);
     return revert(this.calls, merged(this.calls, 'revert', range, options, names));
   }
 
@@ -182,9 +183,13 @@ export class Client extends Keys {
    * const code = await db.remember('invites/ann', createCode, { ttl: '7d', wait: '10s' });
    */
   remember<T>(key: Key, work: Work<T>, options?: RememberOptions<T>): Promise<T>;
-  remember(key: Key, work: Work<unknown>, options: RememberOptions = {}): Promise<unknown> {
+  remember(
+    key: Key,
+    work: Work<unknown>,
+    options: RememberOptions & MaybeTyped = {},
+  ): Promise<unknown> {
     const names = `ttl claimTtl reject wait schema ${callNames}`;
-    this.calls.settings.checkOptions('remember', options, names);
+    this.calls.settings.checkOptions('remember', withoutConditions('remember', options, []), names);
     return remember(this.calls, key, work, options);
   }
 
@@ -243,25 +248,29 @@ export class Client extends Keys {
     prefix: string,
     options: ConfigOptions<T> | CachedConfigOptions<T> = {},
   ): Promise<Config<T> | CachedConfig<T>> {
-    const isCached = 'maxAge' in options && options.maxAge !== undefined;
-    const names = `schema maxAge ${isCached ? 'waitUntil' : 'keep'} ${callNames}`;
-    this.calls.settings.checkOptions('config', options, names);
-    return isCached
-      ? cachedConfig(this.calls, prefix, options)
-      : Config.open(this.calls, prefix, options);
+    const { checkOptions } = this.calls.settings;
+    if ('maxAge' in options && options.maxAge !== undefined) {
+      checkOptions('config', options, `schema maxAge waitUntil ${callNames}`);
+      return cachedConfig(this.calls, prefix, options);
+    }
+    const live: ConfigOptions<T> & { readonly maxAge?: unknown } = options;
+    checkOptions('config', live, `schema maxAge keep ${callNames}`);
+    return Config.open(this.calls, prefix, live);
   }
 }
 
 /** Options may share the range's object, or follow it as they do in `list`. */
-function merged<T extends Range>(
+function merged<T extends Range, Options extends object, List extends string>(
   { settings }: Calls,
   method: string,
   range: T,
-  options: object = {},
-  names: string,
+  options: Options | undefined,
+  names: NamesOf<Options, List>,
 ): T {
-  settings.checkOptions(method, range, `key ${rangeNames} ${names}`);
-  settings.checkOptions(method, options, names);
+  // The caller's type arguments have checked the names.
+  const check = settings.checkOptions as (method: string, options: unknown, known: string) => void;
+  check(method, range, `key ${rangeNames} ${names}`);
+  check(method, options, names);
   const known = Object.entries(defined(options ?? {})).filter(([name]) =>
     names.split(' ').includes(name),
   );
@@ -328,4 +337,8 @@ export type {
   Txn,
   TxnResult,
 } from './txn.ts';
+
+import { withoutConditions } from './conditions.ts';
+import type { NamesOf } from './option-names.ts';
+
 export type { Change, WatchEvent } from './watch.ts';

@@ -7,6 +7,7 @@
 export { cacheOwnerOf } from './cache-owner.ts';
 export { hasDefaults } from './cached-config.ts';
 export { checkOptions } from './check-options.ts';
+export { revisionHeaders, withoutConditions } from './conditions.ts';
 export { startsOver } from './deadline.ts';
 export { invalid } from './errors.ts';
 export { isCreating, isFull } from './failures.ts';

@@ -3,6 +3,14 @@
  * writes are fenced.
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
+import {
+  type Conditions,
+  fenceHeaders,
+  keyless,
+  onceOf,
+  revisionHeaders,
+  withoutConditions,
+} from './conditions.ts';
 import { Conflict } from './conflict.ts';
 import {
   type Counter,
@@ -33,6 +41,7 @@ import {
   readQuery,
   refuseLostBound,
 } from './query.ts';
+import { requestJson } from './request-json.ts';
 import { historyReplaced, SameTenant } from './same-tenant.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import { inSession } from './session-reads.ts';
@@ -230,7 +239,11 @@ export class Keys {
    */
   put(key: Key, value: Value, options?: PutOptions): Promise<PutResult>;
   async put(key: Key, given: unknown, options: PutOptions & MaybeTyped = {}): Promise<PutResult> {
-    this.calls.settings.checkOptions('put', options, `ttl lease schema ${writeNames}`);
+    this.calls.settings.checkOptions(
+      'put',
+      withoutConditions('put', options),
+      `ttl lease schema ${writeNames}`,
+    );
     const { ttl, lease, schema } = options;
     const query = queryOf({
       ttl: ttl && wireTtl(ttl),
@@ -256,7 +269,11 @@ export class Keys {
     key: Key,
     options: WriteOptions & { readonly ttl: Duration },
   ): Promise<PutResult | null> {
-    this.calls.settings.checkOptions('touch', options, `ttl ${writeNames}`);
+    this.calls.settings.checkOptions(
+      'touch',
+      withoutConditions('touch', options),
+      `ttl ${writeNames}`,
+    );
     this.mayWrite(key);
     const request = {
       method: 'POST',
@@ -275,7 +292,11 @@ export class Keys {
    * const { value, exceeded } = await db.increment('rate/ann', { ttl: '1m', max: 100 });
    */
   async increment(key: Key, options: IncrementOptions = {}): Promise<Counter> {
-    this.calls.settings.checkOptions('increment', options, `by ttl min max once ${callNames}`);
+    this.calls.settings.checkOptions(
+      'increment',
+      withoutConditions('increment', options, keyless),
+      `by ttl min max once ${callNames}`,
+    );
     this.mayWrite(key);
     const request = {
       method: 'POST',
@@ -298,7 +319,7 @@ export class Keys {
     what: Key | Exclude<Range, { key: Key }>,
     options: WriteOptions = {},
   ): Promise<{ readonly deleted: number; readonly revision: number }> {
-    this.calls.settings.checkOptions('delete', options, writeNames);
+    this.calls.settings.checkOptions('delete', withoutConditions('delete', options), writeNames);
     if (typeof what !== 'object' || !what || ArrayBuffer.isView(what))
       return this.writeKey(what, options, {
         method: 'DELETE',
@@ -306,7 +327,12 @@ export class Keys {
         shape: deletedShape,
       });
     if (options.ifRevision !== undefined) throw invalid('ifRevision works only with a single key');
-    this.calls.settings.checkOptions('delete', what, `key ${rangeNames}`);
+    withoutConditions('delete', options, keyless);
+    this.calls.settings.checkOptions(
+      'delete',
+      withoutConditions<Range>('delete', what, []),
+      `key ${rangeNames}`,
+    );
     refuseLostBound(what);
     const path = `/v1/kv?${rangeQuery(what)}`;
     return this.write(options, { method: 'DELETE', path, shape: deletedShape });
@@ -334,7 +360,7 @@ export class Keys {
     options?: ListOptions,
   ): Promise<List> & AsyncIterable<Item>;
   list(
-    range: Range,
+    range: Exclude<Range, { key: Key }>,
     options: ListOptions & MaybeTyped = {},
   ): Promise<List<unknown>> & AsyncIterable<Item<unknown>> {
     this.calls.settings.checkOptions('list', range, rangeNames);
@@ -376,8 +402,13 @@ export class Keys {
     options: UpdateOptions & MaybeTyped = {},
   ): Promise<unknown> {
     this.mayWrite(key);
-    this.calls.settings.checkOptions('update', options, `schema as ttl ${callNames}`);
+    this.calls.settings.checkOptions(
+      'update',
+      withoutConditions('update', options, ['kv_fence']),
+      `schema as ttl ${callNames}`,
+    );
     const { as = 'json', schema, timeout, signal, ttl } = options;
+    const fence = fenceHeaders(options as Conditions, this.fence);
     const path = pathOf(
       key,
       queryOf({ ttl: ttl === undefined || ttl === null ? undefined : wireTtl(ttl) }),
@@ -390,7 +421,7 @@ export class Keys {
       get: (onHeaders) => this.read(key, limits, { onHeaders }),
       replace: (item, body, id) => {
         const keys = id ? new Keys(this.calls, { prefer: `tenant-id=${id}` }) : this;
-        const options = { ...limits, ifRevision: item?.revision ?? 0 };
+        const options = { ...limits, ifRevision: item?.revision ?? 0, kv_fence: fence['kv-fence'] };
         return item?.lease && ttl === undefined
           ? putKeepingLease(keys, key, body, options)
           : keys.write(options, { method: 'PUT', path, body, shape: putShape });
@@ -424,7 +455,11 @@ export class Keys {
     txn: AnyTxn,
     options: TxnOptions = {},
   ): Promise<TxnResponse<TxnResult | IncrementResult>> {
-    this.calls.settings.checkOptions('txn', options, `once ${callNames}`);
+    this.calls.settings.checkOptions(
+      'txn',
+      withoutConditions('txn', options, keyless),
+      `once ${callNames}`,
+    );
     if (typeof txn === 'function')
       throw invalid('txn() needs comparisons and operations; pass a function to transaction()');
     const { results, tenant_id: _, ...response } = await this.sendTxn(txn, options);
@@ -444,27 +479,32 @@ export class Keys {
    * });
    */
   transaction<T>(work: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    const { kv_fence } = (options ?? {}) as Conditions;
     const target = {
       calls: this.calls,
       // The service adds two comparisons for a fence.
-      countMax: txnOperationsMax - (this.fence['kv-fence'] ? 2 : 0),
-      send: this.sendTxn.bind(this),
+      countMax: txnOperationsMax - (this.fence['kv-fence'] || kv_fence ? 2 : 0),
+      send: (txn: AnyTxn, limits: TxnOptions) => this.sendTxn(txn, { ...limits, kv_fence }),
       conflict: this.conflict.bind(this),
       mayWrite: (key: Key) => this.mayWrite(key, 'throw'),
     };
     return transact(target, work, options);
   }
 
-  private sendTxn(txn: AnyTxn, options: TxnOptions): Promise<WireTxnResult> {
-    const body = JSON.stringify(wireOf(txn));
+  private sendTxn(txn: AnyTxn, options: TxnOptions & Conditions): Promise<WireTxnResult> {
+    const body = requestJson(wireOf(txn));
     refuseLarge(body, txnBytesMax, 'txn-too-large');
     for (const step of [...(txn.then ?? []), ...(txn.else ?? [])])
       if (step.type === 'put' || step.type === 'increment') this.mayWrite(step.key, 'warn');
+    const conditions: Conditions = options ?? {};
+    const fence = fenceHeaders(conditions, this.fence);
+    const once = onceOf(conditions) ?? (txn.compare ?? []).length > 0;
     return this.calls.json({
       method: 'POST',
       path: '/v1/txn',
       kind: 'read',
-      ...(hasWrites(txn) && asWrite(options.once ?? (txn.compare ?? []).length > 0, this.fence)),
+      // A lock fences only its writes, but an explicit fence always applies.
+      ...(hasWrites(txn) ? asWrite(once, fence) : conditions.kv_fence ? { headers: fence } : {}),
       body,
       shape: txnShape,
       options,
@@ -475,12 +515,10 @@ export class Keys {
   protected mayWrite(_key: Key, _how?: 'throw' | 'warn'): void {}
 
   private write<T>(options: WriteOptions, request: WriteRequest): Promise<T> {
-    const { ifRevision } = options;
     refuseLarge(request.body ?? '', valueBytesMax, 'value-too-large');
-    const headers = { ...this.fence };
-    if (ifRevision === 0) headers['if-none-match'] = '*';
-    else if (ifRevision !== undefined) headers['if-match'] = `"${ifRevision}"`;
-    const once = options.once || ifRevision !== undefined;
+    const condition = revisionHeaders(options);
+    const headers = { ...fenceHeaders(options, this.fence), ...condition };
+    const once = onceOf(options) || Object.keys(condition).length > 0;
     return this.calls.json({ ...request, ...asWrite(once, headers), options });
   }
 

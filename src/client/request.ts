@@ -1,5 +1,6 @@
 /** The types that describe a client's settings and its requests. */
 import type { EventHandler } from './events.ts';
+import type { CheckOptions } from './option-names.ts';
 import type { Shape } from './shape.ts';
 import type { Duration } from './time.ts';
 
@@ -34,8 +35,7 @@ export interface Settings {
   /** Called for each request to an embedded store (ignoring-revision.ts). */
   readonly ignoresRevision?: () => boolean;
   readonly emit: EventHandler;
-  /** Warns if `options` has a field that is not in `known`, a list of names separated by spaces. */
-  readonly checkOptions: (method: string, options: object, known: string) => void;
+  readonly checkOptions: CheckOptions;
 }
 
 export interface ApiRequest {

@@ -3,6 +3,7 @@ import type { Calls } from './calls.ts';
 import { QuorateError } from './errors.ts';
 import type { Range, WatchOptions } from './query.ts';
 import { onOnline } from './reconnect.ts';
+import { requestJson } from './request-json.ts';
 import { parse } from './shape.ts';
 import { connectionLost, type Message } from './stream.ts';
 import { after, onAbort } from './time.ts';
@@ -70,7 +71,7 @@ export async function openSocket(calls: Calls, token?: string): Promise<SharedSo
  */
 function shareSocket(socket: WebSocket): Promise<SharedSocket> {
   const watches: SharedSocket['watches'] = new Map();
-  const send = (message: object) => socket.send(JSON.stringify(message));
+  const send = (message: object) => socket.send(requestJson(message));
   return new Promise((resolve, reject) => {
     let hasResponded = false;
     const onTimer = () => (hasResponded && watches.size > 0 ? ping() : close());

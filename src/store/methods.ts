@@ -1,5 +1,6 @@
 /** A store's methods. Each sends one request of `/v1`. */
-import { encodeOptions, optionsOf, toKey64, valueBody } from './arguments.ts';
+
+import { encodeOptions, optionsOf, requestJson, toKey64, valueBody } from './arguments.ts';
 import {
   type Counter,
   type Deleted,
@@ -54,7 +55,7 @@ export function storeMethods(send: OwnStore['fetch']): Store {
     increment: async (key, given) => {
       const { by, ttl, min, max, ...options } = optionsOf('increment', given);
       const query = { ...options, key64: toKey64(key) };
-      const body = JSON.stringify({ by, ttl, min, max });
+      const body = requestJson({ by, ttl, min, max });
       return (await callJson('POST', '/v1/increment', query, body)) as Counter;
     },
     list: (options) => callJson('GET', '/v1/kv', optionsOf('list', options)) as Promise<Page>,
@@ -63,7 +64,7 @@ export function storeMethods(send: OwnStore['fetch']): Store {
         'POST',
         '/v1/txn',
         optionsOf('txn', options),
-        JSON.stringify(txn),
+        requestJson(txn),
       ) as Promise<TxnAnswer>,
   };
 }

@@ -7,6 +7,7 @@ import type { LocationHint } from '../../src/api/location-hints.ts';
 import type { Tenant } from '../../src/api/responses/tenant.ts';
 import type { V1 } from '../../src/api/responses/v1.ts';
 import type { tenantPatch } from '../../src/api/tenant-settings.ts';
+import { checkOptions } from '../../src/client/check-options.ts';
 import type { WireCounter } from '../../src/client/counter.ts';
 import type { WireLease as ListedLease, WireLock } from '../../src/client/directory.ts';
 import type * as admin from '../../src/client/entries/admin.ts';
@@ -21,6 +22,9 @@ import type { WireTxnResult } from '../../src/client/txn.ts';
 import type { WireChange } from '../../src/client/watch.ts';
 import type { tenantBody } from '../../src/router/admin/tenant-schemas.ts';
 import type { tokenBody } from '../../src/router/rest/access/tokens.ts';
+import type { readKeyQuery } from '../../src/router/rest/keys/read-key.ts';
+import type { listQuery } from '../../src/router/rest/list/list.ts';
+import type * as store from '../../src/store/types.ts';
 
 /** JSON has no `undefined`. */
 type Sent<T> = T extends string ? T : { [Field in keyof T]: Sent<Exclude<T[Field], undefined>> };
@@ -64,3 +68,17 @@ assertType<Fits<LocationHint, admin.Region>>();
 assertType<Fits<V1['item'], { lease: string }>>();
 // @ts-expect-error The server has no such field.
 assertType<Fits<V1['item'], { key: string; lease_id?: string }>>();
+
+type Same<A, B> = [Exclude<A, B> | Exclude<B, A>] extends [never] ? true : false;
+
+// `openStore` passes its options on as parameters. Its types omit only these.
+type Untyped = 'at' | 'contains' | 'count_only' | 'counts' | 'value_bytes';
+assertType<Same<keyof store.ListOptions | Untyped, keyof typeof listQuery>>();
+assertType<Same<keyof store.ReadOptions | 'at' | 'as', keyof typeof readKeyQuery>>();
+
+declare const options: { readonly a?: number; readonly b?: number };
+checkOptions('method', options, 'a b');
+// @ts-expect-error: the client would warn of its own option
+checkOptions('method', options, 'a');
+// @ts-expect-error: the client would silently ignore this option
+checkOptions('method', options, 'a b c');

@@ -6,9 +6,9 @@ import { beginIsolate } from '../support/isolate.ts';
 
 export type Simulated = ReturnType<typeof deploy>;
 
-function deploy() {
+function deploy(vars: Readonly<Record<string, string>>) {
   beginIsolate();
-  const fleet = new Deployment(new Bucket(), { BACKUP_EVERY: '' });
+  const fleet = new Deployment(new Bucket(), { BACKUP_EVERY: '', ...vars });
   const serve = (url: string, init?: RequestInit) => fleet.stream(new Request(url, init));
   const requests: string[] = [];
   const events: ClientEvent[] = [];
@@ -43,8 +43,11 @@ function deploy() {
   return { fleet, serve, api, proxy, requests, events, db, direct };
 }
 
-export async function simulated(run: (deployment: Simulated) => Promise<void>): Promise<void> {
-  const deployment = deploy();
+export async function simulated(
+  run: (deployment: Simulated) => Promise<void>,
+  vars = {},
+): Promise<void> {
+  const deployment = deploy(vars);
   // The client measures its timeouts with this clock.
   performance.now = Date.now;
   try {

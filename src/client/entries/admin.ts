@@ -6,8 +6,17 @@
  *   await admin.tenants.create('acme', { labels: { plan: 'gold' } });
  */
 import type { ApiRequest, Calls } from '../calls.ts';
+import type { Conditions } from '../conditions.ts';
 import type { Binding, CallOptions, ConnectOptions, Duration, Service } from '../index.ts';
-import { callsTo, inPath, invalid, QuorateError, queryOf } from '../internal.ts';
+import {
+  callsTo,
+  inPath,
+  invalid,
+  QuorateError,
+  queryOf,
+  revisionHeaders,
+  withoutConditions,
+} from '../internal.ts';
 
 /** One of Cloudflare's location hints. */
 export type Region =
@@ -216,12 +225,16 @@ function tenantsOf(calls: Calls): ErasableTenants {
   const { checkOptions } = calls.settings;
   const pathOf = (name: string) => `/admin/tenants/${segment(name, 'a tenant name')}`;
 
-  async function change(request: ApiRequest, ifRevision?: number): Promise<Tenant & Deletion> {
+  async function change(
+    request: ApiRequest,
+    { ifRevision, if_match }: Conditions = {},
+  ): Promise<Tenant & Deletion> {
     let pending = false;
     let copies: string[] | undefined;
     const tenant = await calls.json<Tenant>({
       ...request,
-      headers: ifRevision === undefined ? {} : { 'if-match': `"${ifRevision}"` },
+      // A tenant's record never has revision 0, so that condition fails.
+      headers: ifRevision === 0 ? { 'if-match': '"0"' } : revisionHeaders({ ifRevision, if_match }),
       shape: tenantShape,
       onHeaders: (headers, status) => {
         copies = headers.get('kv-copies')?.split(', ');
@@ -247,18 +260,29 @@ function tenantsOf(calls: Calls): ErasableTenants {
     },
     list: (filter = {}) => listTenants(calls, filter),
     async update(name, settings, options = {}) {
-      checkOptions('tenants.update', options, `ifRevision ${callNames}`);
+      checkOptions(
+        'tenants.update',
+        withoutConditions('tenants.update', options, ['if_match']),
+        `ifRevision ${callNames}`,
+      );
       const [path, body] = [pathOf(name), jsonOf(settings)];
-      return change({ method: 'PATCH', path, kind: 'write', body, options }, options.ifRevision);
+      return change({ method: 'PATCH', path, kind: 'write', body, options }, options);
     },
     async delete(name, options = {}) {
       const purge = options.purge === true;
-      checkOptions('tenants.delete', options, `purge ${purge ? 'id ' : ''}ifRevision ${callNames}`);
+      const rest = withoutConditions('tenants.delete', options, ['if_match']);
+      if (purge) checkOptions('tenants.delete', rest, `purge id ifRevision ${callNames}`);
+      else
+        checkOptions(
+          'tenants.delete',
+          rest as Omit<typeof rest, 'id'>,
+          `purge ifRevision ${callNames}`,
+        );
       const id =
         purge && options.id !== undefined ? `&id=${segment(options.id, 'a tenant ID')}` : '';
       const path = `${pathOf(name)}?purge=${purge}${id}`;
       const request = { method: 'DELETE', path, kind: 'write', mayBeEmpty: true, options } as const;
-      const { pending, copies } = await change(request, options.ifRevision);
+      const { pending, copies } = await change(request, options);
       return { pending, ...(copies && { copies }) };
     },
     async erase(customer, options = {}) {

@@ -210,14 +210,17 @@ export function rateLimiter<Name extends string>(
   return {
     consume: async (ids, options) => (await check(ids, known('consume', options), [])).decision,
     peek: async (ids, options) => (await check(ids, known('peek', options), [], true)).decision,
-    reset: (ids, options) => resetAgain(ids, known('reset', options, 'signal'), 0),
+    reset: (ids, options = {}) => {
+      checkOptions('reset', options, 'signal');
+      return resetAgain(ids, options, 0);
+    },
     guard: (ids, options) => guardOf((steps) => check(ids, known('guard', options), steps)),
   };
 }
 
 /** Returns the options, and warns of those that the method ignores. */
-function known(method: string, options: CheckOptions = {}, names = 'cost signal'): CheckOptions {
-  checkOptions(method, options, names);
+function known(method: string, options: CheckOptions = {}): CheckOptions {
+  checkOptions(method, options, 'cost signal');
   return options;
 }
 

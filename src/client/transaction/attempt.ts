@@ -3,6 +3,7 @@ import { Conflict } from '../conflict.ts';
 import type { Increment } from '../counter.ts';
 import { invalid } from '../errors.ts';
 import { encodeValue, type Key, type Value, type WireItem } from '../item.ts';
+import type { NamesOf } from '../option-names.ts';
 import type { MaybeTyped } from '../schema.ts';
 import { encodeForSchema, encodeTyped, itemOf } from '../typed.ts';
 import { keyExists, type Reads, tooLarge } from './commit.ts';
@@ -77,16 +78,16 @@ export class TransactionAttempt {
       );
   }
 
-  private reading<Options extends object, T>(
+  private reading<Options extends object, List extends string, T>(
     options: Options | undefined,
-    known: string,
+    known: NamesOf<Options, List>,
     read: (options: Partial<Options>) => Promise<T>,
   ): Promise<T> {
     this.pendingReads += 1;
     const result = (async () => {
       try {
         this.checkRunning();
-        return await read(onlyKnown(options, known));
+        return await read(onlyKnown<Options, List>(options, known));
       } catch (error) {
         this.errors.push(error);
         throw error;
@@ -99,17 +100,20 @@ export class TransactionAttempt {
     return result;
   }
 
-  private writing<Options extends object>(
+  private writing<Options extends object, List extends string>(
     key: Key,
     options: Options | undefined,
-    known: string,
+    known: NamesOf<Options, List>,
     writeOf: (options: Partial<Options>) => Write,
   ): void {
     try {
       this.checkRunning();
       const id = idOf(key);
       this.mayWrite(keyWithId(id));
-      this.writes.set(id, combined(id, this.writes.get(id), writeOf(onlyKnown(options, known))));
+      this.writes.set(
+        id,
+        combined(id, this.writes.get(id), writeOf(onlyKnown<Options, List>(options, known))),
+      );
     } catch (error) {
       this.errors.push(error);
       throw error;
@@ -185,7 +189,10 @@ export class TransactionAttempt {
 }
 
 /** An ignored option, such as `ifRevision`, would change what a transaction does. */
-export function onlyKnown<T extends object>(options: T | undefined, known: string): Partial<T> {
+export function onlyKnown<T extends object, List extends string>(
+  options: T | undefined,
+  known: NamesOf<T, List>,
+): Partial<T> {
   const accepted = known ? `only ${known.replaceAll(' ', ', ')}` : 'no options';
   if (options !== undefined && Object(options) !== options)
     throw invalid(`the options must be an object, not ${options}; this call accepts ${accepted}`);

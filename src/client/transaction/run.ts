@@ -3,6 +3,7 @@
  * docs/decisions/serializability.md explains why the result is strictly serializable.
  */
 import type { CallOptions, Calls } from '../calls.ts';
+import { withoutConditions } from '../conditions.ts';
 import { busyAdvice } from '../conflict.ts';
 import { abortedBy, deadline, type Limits, within } from '../deadline.ts';
 import { type Failure, invalid, isCode, QuorateError } from '../errors.ts';
@@ -33,7 +34,9 @@ export async function transact<T>(target: Target, work: Work<T>, options: CallOp
   if (typeof work !== 'function')
     throw invalid('transaction() needs a function; pass comparisons and operations to txn()');
   const { calls } = target;
-  const limits = calls.begin(onlyKnown(options, 'timeout signal'));
+  const limits = calls.begin(
+    onlyKnown(withoutConditions('transaction', options, ['kv_fence']), 'timeout signal'),
+  );
   for (let failures = 1; ; failures++) {
     if (limits.signal?.aborted) throw abortedBy(limits.signal, false);
     const startedMs = nowMs();

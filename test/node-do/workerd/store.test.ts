@@ -447,3 +447,10 @@ it('takes the arguments of `map` for no grant, but refuses any other number', as
   for (const grant of [0, null, 'read'])
     expect(() => untyped('/a', grant)).toThrow('invalid grant');
 });
+
+it('rejects an increment by NaN, which JSON would turn into the default', async () => {
+  const increment = openStore(env, 'not-a-number', { create: true }).increment('n', {
+    by: Number.NaN,
+  });
+  await expect(increment).rejects.toMatchObject({ code: 'bad-request' });
+});

@@ -1,0 +1,22 @@
+/** Lets the compiler check a list of option names, separated by spaces, against the options' type. */
+
+type Words<List> = List extends `${infer First} ${infer Rest}`
+  ? First | Words<Rest>
+  : Exclude<List, ''>;
+type Keys<Options> = Options extends unknown ? keyof Options & string : never;
+type Mismatch<Options, List> =
+  | Exclude<Keys<Options>, Words<List>>
+  | Exclude<Words<List>, Keys<Options>>;
+
+/** `List` if it names exactly the fields of `Options`. Otherwise, the error shows the names that differ. */
+export type NamesOf<Options, List extends string> = List &
+  NoInfer<
+    [Mismatch<Options, List>] extends [never] ? unknown : { differs: Mismatch<Options, List> }
+  >;
+
+/** Warns if `options` has a field that is not in `known`. */
+export type CheckOptions = <Options extends object, List extends string>(
+  method: string,
+  options: Options,
+  known: NamesOf<Options, List>,
+) => void;

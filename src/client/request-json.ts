@@ -1,0 +1,15 @@
+const numericFields = /^(by|from|lease|limit|revision|unchanged_since)$/;
+
+/**
+ * Serializes a request. JSON turns NaN and Infinity into null, which the service reads as unset, so
+ * they are sent as strings, which it rejects.
+ */
+export function requestJson(request: object): string {
+  const text: string | undefined = JSON.stringify(request);
+  if (!text?.includes(':null')) return text;
+  return JSON.stringify(request, (name, value) =>
+    typeof value === 'number' && !Number.isFinite(value) && numericFields.test(name)
+      ? String(value)
+      : value,
+  );
+}
