@@ -9,7 +9,9 @@ import { operations } from '../../src/router/openapi/operations.ts';
 import { routes } from '../../src/router/rest/table.ts';
 import { createRouteFinder } from '../../src/router/routing/find.ts';
 import { inProcess } from '../client/in-process.ts';
+import { simulated } from '../client/simulated.ts';
 import { nameOf, sampleOf, setup } from './support/route-samples.ts';
+import { responseErrors } from './support/schema-errors.ts';
 import { Group } from './watch/group.ts';
 
 const app = createRouter();
@@ -84,17 +86,85 @@ describe('responses match their schemas', () => {
       const { path, body, headers = {} } = sampleOf(route);
       const init = { method: route.method, headers, ...(body === undefined ? {} : { body }) };
       const response = await app.request(path, init, env);
-      const operation = document.paths[route.path.replace('{+', '{')]?.[route.method.toLowerCase()];
-      const content = operation?.responses[response.status]?.content as Record<
-        string,
-        { schema?: object }
-      >;
-      const described = content?.[response.headers.get('content-type') ?? ''];
-      expect(described, `${response.status} ${response.headers.get('content-type')}`).toBeDefined();
-      if (!described?.schema) return response.body?.cancel();
-      expect(schemaErrors(described.schema, await response.json())).toEqual([]);
+      expect(await responseErrors(document, route, response)).toEqual([]);
     },
   );
+
+  test(
+    'in a whole deployment, for each example and for errors with additional fields',
+    { tags: ['long'] },
+    () =>
+      simulated(async ({ serve }) => {
+        const send = async (method: string, path: string, body?: string | object, more = {}) => {
+          const headers = { authorization: 'Bearer secret', ...more };
+          const text = typeof body === 'object' ? JSON.stringify(body) : (body ?? null);
+          const request = new Request(`https://quorate${path}`, { method, headers });
+          const found = find(request, path.replace('/t/copy', '').split('?')[0] ?? '');
+          if (found.kind !== 'route') throw new Error(`no route matches ${path}`);
+          const response = await serve(request.url, { method, headers, body: text });
+          expect(await responseErrors(document, found.route, response), path).toEqual([]);
+          return response.status;
+        };
+        await send('PUT', '/admin/tenants/taken');
+        expect(await send('PUT', '/admin/tenants/taken', { size: 3 })).toBe(409);
+        expect(await send('PATCH', '/admin/tenants/taken', {}, { 'if-match': '"999"' })).toBe(412);
+        const succeeded: string[] = [];
+        for (const [name, { path, body, headers }] of Object.entries(operations)) {
+          // This would abandon the tenant's group.
+          if (name === 'POST /v1/recover') continue;
+          if ((await send(name.split(' ')[0] ?? '', path, body, headers)) < 300)
+            succeeded.push(name);
+        }
+        expect(succeeded).toEqual(expect.arrayContaining(['GET /v1/status', 'GET /admin/tenants']));
+        expect(succeeded.length).toBeGreaterThan(55);
+        await send('POST', '/v1/locks/held');
+        expect([
+          await send('POST', '/v1/locks/held'),
+          await send('PUT', '/v1/kv/a', '1', { 'if-match': '*' }),
+          await send('PUT', '/v1/kv/a', '1', { 'kv-fence': 'held=1' }),
+          await send('GET', '/v1/watch?key=a&from=1'),
+          await send('GET', '/v1/kv?prefix=&delimiter=/', undefined, {
+            accept: 'application/x-ndjson',
+          }),
+        ]).toEqual([409, 412, 412, 410, 200]);
+      }),
+  );
+});
+
+describe('code generators', () => {
+  const operationsOf = () => Object.values(document.paths).flatMap((item) => Object.values(item));
+  const required = (path: string) =>
+    document.paths[path]?.get?.parameters.filter((one) => one.required).map(({ name }) => name);
+
+  test('find a schema for every body, and no other format beside JSON', () => {
+    for (const { requestBody, responses } of operationsOf())
+      for (const body of [requestBody, ...Object.values(responses)]) {
+        const content = body?.content ?? {};
+        for (const media of Object.values(content)) expect(media).toHaveProperty('schema');
+        if ('application/json' in Object(content)) expect(Object.keys(content)).toHaveLength(1);
+      }
+  });
+
+  test('send a value as text', () => {
+    for (const path of ['/v1/kv/{key}', '/v1/kv'])
+      expect(document.paths[path]?.put?.requestBody?.content).toEqual({
+        'text/plain': { schema: { type: 'string' }, example: expect.any(String) },
+      });
+  });
+
+  test('have to choose the format of a get and of a watch', () => {
+    expect(['/v1/kv/{key}', '/v1/watch'].map(required)).toEqual([['key', 'as'], ['accept']]);
+  });
+
+  test("find that each parameter's example has its type", () => {
+    for (const { parameters } of operationsOf())
+      for (const { name, schema, example } of parameters.filter((one) => 'example' in one))
+        expect(typeof example, name).toBe(schema.type === 'integer' ? 'number' : schema.type);
+  });
+
+  test('find the token first among the ways to authenticate', () => {
+    expect(document.security).toEqual([{ token: [] }, {}]);
+  });
 });
 
 describe('problem codes are documented', () => {
@@ -193,7 +263,8 @@ describe('the examples', () => {
     const content = route.responses[example.status];
     if (typeof example.response === 'object')
       v.parse(content?.['application/json'] ?? v.never(), example.response);
-    else if (example.response !== undefined) expect(Object.values(content ?? {})).toContain(null);
+    else if (example.response !== undefined)
+      expect(Object.keys(content ?? {}).join()).toMatch(/octet-stream|text\//);
     const operation = document.paths[route.path.replace('{+', '{')]?.[method.toLowerCase()];
     expect(operation?.['x-codeSamples'][0]?.source).toMatch(/^curl /);
   });
@@ -224,47 +295,6 @@ function normalize(text: string): unknown {
     if (name === 'since') return name;
     return name === 'lease' && value !== null ? name : value;
   });
-}
-
-interface Schema {
-  readonly type?: string;
-  readonly const?: unknown;
-  readonly enum?: readonly unknown[];
-  readonly anyOf?: readonly Schema[];
-  readonly oneOf?: readonly Schema[];
-  readonly properties?: Readonly<Record<string, Schema>>;
-  readonly required?: readonly string[];
-  readonly items?: Schema;
-  readonly additionalProperties?: boolean | Schema;
-}
-
-/** Validates against the subset of JSON Schema that the document uses for responses. */
-function schemaErrors(schema: Schema, value: unknown, at = ''): string[] {
-  const choices = schema.anyOf ?? schema.oneOf;
-  if (choices) {
-    const found = choices.map((item) => schemaErrors(item, value, at));
-    return found.some((faults) => faults.length === 0) ? [] : found.flat();
-  }
-  if ('const' in schema && schema.const !== value) return [`${at} is not ${schema.const}`];
-  if (schema.enum && !schema.enum.includes(value)) return [`${at} is none of ${schema.enum}`];
-  const type = value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value;
-  const isInteger = schema.type === 'integer' && Number.isInteger(value);
-  if (schema.type && schema.type !== type && !isInteger) return [`${at} is no ${schema.type}`];
-  if (Array.isArray(value))
-    return value.flatMap((item, index) =>
-      schemaErrors(schema.items ?? {}, item, `${at}[${index}]`),
-    );
-  if (type !== 'object') return [];
-  const fields = value as Record<string, unknown>;
-  const missing = (schema.required ?? []).filter((name) => !(name in fields));
-  const known = schema.properties ?? {};
-  return [
-    ...missing.map((name) => `${at}.${name} is missing`),
-    ...Object.entries(fields).flatMap(([name, item]) => {
-      if (known[name]) return schemaErrors(known[name], item, `${at}.${name}`);
-      return schema.additionalProperties === false ? [`${at}.${name} is not described`] : [];
-    }),
-  ];
 }
 
 test('the page shows every operation, escaped, and loads nothing', async () => {

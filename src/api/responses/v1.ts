@@ -2,6 +2,7 @@
 
 import * as v from 'valibot';
 import type { MemberStatus } from '../member.ts';
+import { memberSchema, migrationSchema } from './member-status.ts';
 import { regionRiskSchema, tenantSchema } from './tenant.ts';
 
 export const ticketScopes = ['watch', 'snapshot'] as const;
@@ -46,17 +47,34 @@ const page = {
   revision,
 };
 
+const putEvent = { type: v.literal('put'), ...item.entries };
+const deleteEvent = { type: v.literal('delete'), ...key, mod_revision: revision };
 /** A change to one key. */
-const event = v.variant('type', [
-  v.strictObject({ type: v.literal('put'), ...item.entries }),
-  v.strictObject({ type: v.literal('delete'), ...key, mod_revision: revision }),
-]);
+const event = v.variant('type', [v.strictObject(putEvent), v.strictObject(deleteEvent)]);
 /** One revision. `time` and `who` are null if it was written before they were recorded. */
 const change = v.strictObject({
   revision,
   time: v.nullable(v.string()),
   who: v.nullable(v.string()),
   events: v.array(event),
+});
+
+/** A message of a watch. Server-sent events have `event` outside the JSON. */
+const watchMessage = v.strictObject({
+  event: v.optional(
+    v.picklist(['change', 'progress', 'compacted', 'denied', 'overflow', 'too-large']),
+  ),
+  revision: v.optional(revision),
+  events: v.optional(
+    v.array(
+      v.variant('type', [
+        v.strictObject({ ...putEvent, previous: v.optional(item) }),
+        v.strictObject({ ...deleteEvent, previous: v.optional(item) }),
+      ]),
+    ),
+  ),
+  compact_revision: v.optional(revision),
+  code: v.optional(v.string()),
 });
 
 /** A range of keys that the caller may read or write. `{"prefix":""}` means all keys. */
@@ -115,6 +133,16 @@ const auditEntry = v.strictObject({
 export const responseSchemas = {
   item,
   listedItem,
+  /** A line of a list as JSON lines. */
+  listLine: v.union([listedItem, folder]),
+  watchMessage,
+  leaderEvent: v.strictObject({
+    revision,
+    token: revision,
+    value: v.nullable(v.string()),
+    lease: v.nullable(lease),
+    blocked_by: v.optional(v.strictObject(key)),
+  }),
   page: v.union([
     v.strictObject({ ...page, count }),
     // Search results are not counted.
@@ -265,40 +293,12 @@ export const responseSchemas = {
     wanted: slots,
     detail: v.string(),
   }),
-  /** Each member reports its full status (api/member.ts), or has `error` if it did not respond. */
   status: v.strictObject({
     tenant: v.string(),
     leader: v.nullable(slot),
     region_risk: v.optional(regionRiskSchema),
-    migration: v.optional(
-      v.strictObject({
-        source: v.string(),
-        clusterId: v.string(),
-        phase: v.picklist(['copying', 'following', 'aborting']),
-      }),
-    ),
-    members: v.array(
-      v.looseObject({
-        place: slot,
-        health: v.picklist([
-          'ok',
-          'lagging',
-          'no-leader',
-          'disk-full',
-          'lost',
-          'unborn',
-          'unreachable',
-        ]),
-        lagEntries: v.optional(v.nullable(count)),
-        lagBytes: v.optional(count),
-        isReplica: v.optional(v.literal(true)),
-        region: v.optional(v.nullable(v.string())),
-        roundTrips: v.optional(v.array(v.strictObject({ place: slot, ms: v.number() }))),
-        commitMs: v.optional(count),
-        slow: v.optional(v.picklist(['disk', 'link'])),
-        error: v.optional(v.string()),
-      }),
-    ),
+    migration: v.optional(migrationSchema),
+    members: v.array(memberSchema),
   }),
   usage: v.strictObject({
     tenant: v.string(),
@@ -328,6 +328,30 @@ export const responseSchemas = {
     expires_in: seconds,
   }),
 };
+
+/** The fields that some error codes add to a problem document. */
+export const problemFields = v.partial(
+  v.object({
+    current_revision: v.nullable(revision),
+    compact_revision: revision,
+    revision,
+    token: revision,
+    lease,
+    holder: v.nullable(
+      v.strictObject({
+        token: revision,
+        owner: v.optional(v.nullable(v.string())),
+        value: v.optional(v.nullable(v.string())),
+        lease: v.nullable(lease),
+        expires_in: v.nullable(seconds),
+        blocked_by: v.optional(v.strictObject(key)),
+      }),
+    ),
+    blocked_by: v.strictObject(key),
+    leader: v.nullable(slot),
+    members: v.array(memberSchema),
+  }),
+);
 
 /** The types of the responses, such as `V1['me']`. */
 export type V1 = {

@@ -88,7 +88,8 @@ function parametersOf(call: Call): Parameter[] {
   };
   const rankOf = ({ in: location, name }: Parameter) =>
     location === 'header' ? 2 : name === 'timeout' ? 1 : 0;
-  return [...call.parameters, ...(mediaTypes.length > 1 ? [accept] : [])].sort(
+  const others = call.parameters.filter(({ name }) => name !== accept.name);
+  return [...others, ...(mediaTypes.length > 1 ? [accept] : [])].sort(
     (a, b) => rankOf(a) - rankOf(b),
   );
 }

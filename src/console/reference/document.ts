@@ -14,12 +14,16 @@ export interface Parameter {
 interface Media {
   readonly schema?: Schema;
   readonly example?: unknown;
+  /** The text of a stream, whose schema describes one message. */
+  readonly 'x-example'?: string;
 }
 
 export interface BodySpec {
   readonly description: string;
   /** By media type. */
   readonly content?: Readonly<Record<string, Media>>;
+  /** The formats besides JSON, which are hidden from code generators. */
+  readonly 'x-otherContent'?: Readonly<Record<string, Media>>;
 }
 
 interface Operation {
@@ -76,6 +80,7 @@ export async function readDescription(signal: AbortSignal): Promise<Description>
   const calls = Object.entries(document.paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, operation]) => ({
       ...operation,
+      responses: withAllFormats(operation.responses),
       path,
       method: method.toUpperCase(),
       words: wordsOf(path, operation),
@@ -92,6 +97,15 @@ export async function readDescription(signal: AbortSignal): Promise<Description>
       })),
     problems: document['x-problems'],
   };
+}
+
+function withAllFormats(responses: Operation['responses']): Operation['responses'] {
+  return Object.fromEntries(
+    Object.entries(responses).map(([status, response]) => [
+      status,
+      { ...response, content: { ...response.content, ...response['x-otherContent'] } },
+    ]),
+  );
 }
 
 function wordsOf(path: string, operation: Operation): string[] {

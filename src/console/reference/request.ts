@@ -27,7 +27,7 @@ export interface Request {
 /** Returns a parameter's key in `Draft.values`. */
 export const parameterKey = (location: string, name: string): string => `${location} ${name}`;
 
-/** Returns the media types of a successful response. The first one is the default. */
+/** Returns the media types of a successful response. */
 export const responseMediaTypes = ({ responses }: Call): string[] => [
   ...new Set(
     Object.entries(responses)

@@ -41,7 +41,14 @@ export function typeOf(schema: Schema): string {
  * Returns limits such as "1 to 1,000" or "at most 64 characters", or an empty string if there are
  * none.
  */
-export function limitsOf({ minimum = 0, maximum, maxLength, ...rest }: Schema): string {
+export function limitsOf(schema: Schema): string {
+  const [first, second] = choicesOf(schema);
+  const {
+    minimum = 0,
+    maximum,
+    maxLength,
+    ...rest
+  } = second?.type === 'null' ? { ...first, ...schema } : schema;
   const limits: string[] = [];
   if (maximum !== undefined && maximum < Number.MAX_SAFE_INTEGER)
     limits.push(`${minimum.toLocaleString('en')} to ${maximum.toLocaleString('en')}`);

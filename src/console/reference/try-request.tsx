@@ -104,7 +104,7 @@ const narrow = (request: Request): Request => ({
 /** Shows the response that a new tenant returns for the example. */
 function ExampleResponse({ call }: { readonly call: Call }): JSX.Element | null {
   for (const [status, { content = {} }] of Object.entries(call.responses))
-    for (const { example } of Object.values(content))
+    for (const { 'x-example': stream, example = stream } of Object.values(content))
       if (example !== undefined)
         return (
           <>

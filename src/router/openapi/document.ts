@@ -2,7 +2,10 @@
  * Generates the OpenAPI 3.1 document from the route tables, so that it cannot differ from what is
  * served. Routes with the same method and path become one operation, as OpenAPI requires.
  */
-import type { GenericSchema } from 'valibot';
+import * as v from 'valibot';
+import type { Candidate } from '../../api/responses/admin.ts';
+import { tenantSchema } from '../../api/responses/tenant.ts';
+import { problemFields } from '../../api/responses/v1.ts';
 import { problems } from '../routing/problems.ts';
 import type { Content, Route } from '../routing/route.ts';
 import { schemaOf } from './fields.ts';
@@ -63,13 +66,19 @@ export function describeRoutes(routes: readonly Route[]): OpenApi {
     },
     // The URL is relative to this document, so it is correct under any mount path or tenant prefix.
     servers: [{ url: '.' }],
-    security: [{}, { token: [] }],
+    // Postman uses only the first entry.
+    security: [{ token: [] }, {}],
     paths,
     'x-tagGroups': groups,
     'x-problems': { everywhere, codes: problems },
     components: {
       securitySchemes: { token: { type: 'http', scheme: 'bearer' } },
-      schemas: { Problem: problemSchema },
+      schemas: {
+        Problem: {
+          ...problemSchema,
+          properties: { ...problemSchema.properties, ...extraFields() },
+        },
+      },
     },
   };
 }
@@ -92,6 +101,24 @@ const problemSchema = {
     creating: { type: 'boolean', description: 'Present if the tenant is still being created' },
   },
 } as const;
+
+const candidateSchema = v.strictObject({
+  deployment: v.string(),
+  started_at: v.string(),
+  backup_at: v.string(),
+  tenants: v.optional(v.number()),
+  restored_from: v.optional(v.string()),
+} satisfies Record<keyof Candidate, v.GenericSchema>);
+
+function extraFields(): Json {
+  const tenant = v.union([v.string(), tenantSchema]);
+  const fields = v.object({
+    ...problemFields.entries,
+    tenant,
+    candidates: v.array(candidateSchema),
+  });
+  return schemaOf(fields, 'output', 'problem').properties as Json;
+}
 
 function operationOf(rows: readonly [Route, ...Route[]]): Operation {
   const [{ method, path, who }] = rows;
@@ -128,6 +155,7 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: OperationDoc)
   const exampleOf = (name: string, { type }: Json) => {
     const value = values.get(name);
     if (value === undefined) return {};
+    if (type === 'boolean') return { example: value === '1' || value === 'true' };
     return { example: type === 'string' ? value : JSON.parse(value) };
   };
   const add = (parameter: Omit<Parameter, 'description'>) =>
@@ -153,11 +181,17 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: OperationDoc)
     for (const [option, { schema }] of Object.entries(query)) {
       // Parameters that other libraries add, and that the service ignores, are not documented.
       if (Object.keys(schema).length === 0) continue;
-      const required = option === 'key64' && when === 'key64' && rows.length === 1;
+      const required =
+        option === example.formatChoice ||
+        (option === 'key64' && when === 'key64' && rows.length === 1);
       add({ name: option, in: 'query', required, schema });
     }
     for (const header of headers)
       add({ name: header, in: 'header', required: false, schema: { type: 'string' } });
+  }
+  if (example.formatChoice === 'accept') {
+    const types = rows.flatMap(({ responses }) => Object.keys(responses[200] ?? {}));
+    add({ name: 'accept', in: 'header', required: true, schema: { type: 'string', enum: types } });
   }
   return [...found.values()];
 }
@@ -175,22 +209,30 @@ function bodyOf(
   example: OperationDoc,
 ): NonNullable<Operation['requestBody']> | null {
   const exampleField = example.body === undefined ? {} : { example: example.body };
-  if (takesBytes) return { required: true, content: { 'application/octet-stream': exampleField } };
+  if (takesBytes) {
+    // A value can be any bytes, but some generators send a body as JSON unless its only type is text.
+    const type = areaOf(path) === 'kv' ? 'text/plain' : 'application/octet-stream';
+    return { required: true, content: { [type]: { schema: rawSchema(type), ...exampleField } } };
+  }
   if (body === undefined) return null;
   const required = body.type !== 'optional';
   const media = { schema: schemaOf(body, 'input', areaOf(path)), ...exampleField };
   return { required, content: { 'application/json': media } };
 }
 
+/** Generators omit a request body that has no schema, and type such a response as `unknown`. */
+const rawSchema = (type: string): Json =>
+  type.startsWith('text/') ? { type: 'string' } : { type: 'string', format: 'binary' };
+
 function responsesOf(
   rows: readonly [Route, ...Route[]],
   example: OperationDoc,
 ): Record<string, Json> {
   const area = areaOf(rows[0].path);
-  const contents = new Map<string, Map<string, (GenericSchema | null)[]>>();
+  const contents = new Map<string, Map<string, (v.GenericSchema | null)[]>>();
   for (const { responses: declared } of rows)
     for (const [status, content] of Object.entries<Content>(declared)) {
-      const types = contents.get(status) ?? new Map<string, (GenericSchema | null)[]>();
+      const types = contents.get(status) ?? new Map<string, (v.GenericSchema | null)[]>();
       contents.set(status, types);
       for (const [type, schema] of Object.entries(content))
         types.set(type, [...(types.get(type) ?? []), schema]);
@@ -199,21 +241,34 @@ function responsesOf(
     const exampleBody = String(example.status) === status ? example.response : undefined;
     const kind = typeof exampleBody === 'string' ? null : 'application/json';
     const exampleType = [...types.keys()].find((type) => type === (kind ?? type));
-    const content = [...types].map(([type, schemas]) => [
-      type,
-      {
-        ...mediaOf(schemas, area),
-        ...(exampleBody !== undefined && type === exampleType && { example: exampleBody }),
-      },
-    ]);
-    const more = content.length === 0 ? {} : { content: Object.fromEntries(content) };
-    return [status, { description: statusTexts[status] ?? 'Success', ...more }];
+    const content = [...types].map(([type, schemas]) => {
+      const schema = unionOf(schemas, area);
+      // The text of a stream is not a valid example of one of its messages.
+      const field = schema && typeof exampleBody === 'string' ? 'x-example' : 'example';
+      const hasExample = exampleBody !== undefined && type === exampleType;
+      return [
+        type,
+        { schema: schema ?? rawSchema(type), ...(hasExample && { [field]: exampleBody }) },
+      ];
+    });
+    const description = statusTexts[status] ?? 'Success';
+    return [status, { description, ...contentFields(Object.fromEntries(content)) }];
   });
   const problem = { schema: { $ref: '#/components/schemas/Problem' } };
   return {
     ...Object.fromEntries(responses),
     default: { description: 'Error', content: { 'application/problem+json': problem } },
   };
+}
+
+/**
+ * Generators cannot choose among the formats of a response. If one is binary or JSON lines, orval
+ * parses no JSON at all. So if there is JSON, the other formats are listed in an extension field.
+ */
+function contentFields(content: Json): Json {
+  const { 'application/json': json, ...others } = content;
+  if (Object.keys(others).length === 0) return json ? { content } : {};
+  return json ? { content: { 'application/json': json }, 'x-otherContent': others } : { content };
 }
 
 const statusTexts: Readonly<Record<string, string>> = {
@@ -224,12 +279,11 @@ const statusTexts: Readonly<Record<string, string>> = {
   304: 'Not modified',
 };
 
-function mediaOf(schemas: readonly (GenericSchema | null)[], area: string): Json {
+function unionOf(schemas: readonly (v.GenericSchema | null)[], area: string): Json | undefined {
   const known = [...new Set(schemas)].flatMap((schema) =>
     schema ? [schemaOf(schema, 'output', area)] : [],
   );
-  if (known.length === 0) return {};
-  return { schema: known.length === 1 ? known[0] : { anyOf: known } };
+  return known.length > 1 ? { anyOf: known } : known[0];
 }
 
 const quoted = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;

@@ -44,7 +44,7 @@ function sectionOf({ method, path, operation }: Section): string {
   const samples = operation['x-codeSamples'].map(({ source }) => `<pre>${escaped(source)}</pre>`);
   const responseSections = Object.entries(responses).map(
     ([status, response]) =>
-      `<p><b>${status}</b> ${escaped(String(response.description))}</p>${contentOf(response.content)}`,
+      `<p><b>${status}</b> ${escaped(String(response.description))}</p>${contentOf(response.content)}${contentOf(response['x-otherContent'])}`,
   );
   return `<details><summary><b>${method.toUpperCase()}</b> <code>${escaped(path)}</code> ${escaped(summary)}</summary>
 <p>${marked(description)}</p>${samples.join('')}${parameters.length > 0 ? tableOf(parameters) : ''}

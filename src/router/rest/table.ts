@@ -70,7 +70,6 @@ import { serveWatchSocket } from './watch/watch-socket.ts';
 
 const json = (schema: Content[string]): Content => ({ 'application/json': schema });
 const bytes: Content = { 'application/octet-stream': null };
-const events: Content = { 'text/event-stream': null };
 const noContent: Content = {};
 
 const key64 = { key64: base64 };
@@ -131,7 +130,7 @@ export const routes: readonly Route[] = [
     query: listQuery,
     headers: ['kv-consistency', 'kv-min-revision'],
     responses: {
-      200: { ...json(responseSchemas.page), 'application/x-ndjson': responseSchemas.listedItem },
+      200: { ...json(responseSchemas.page), 'application/x-ndjson': responseSchemas.listLine },
     },
     serve: ({ call, query }) => list(call, query),
   }),
@@ -221,7 +220,12 @@ export const routes: readonly Route[] = [
   route('GET', '/v1/watch', 'caller', {
     query: watchQuery,
     headers: ['last-event-id'],
-    responses: { 200: { ...events, 'application/x-ndjson': null } },
+    responses: {
+      200: {
+        'text/event-stream': responseSchemas.watchMessage,
+        'application/x-ndjson': responseSchemas.watchMessage,
+      },
+    },
     streams: true,
     takesTicket: 'watch',
     serve: ({ call, query }) => serveWatch(call, query),
@@ -300,7 +304,7 @@ export const routes: readonly Route[] = [
   route('GET', '/v1/elections/{+name}/observe', 'caller', {
     query: { timeout, ...eventSourceQuery },
     headers: ['last-event-id'],
-    responses: { 200: events },
+    responses: { 200: { 'text/event-stream': responseSchemas.leaderEvent } },
     streams: true,
     serve: ({ call, pathParam }) => observe(call, lockName(pathParam)),
   }),

@@ -43,7 +43,7 @@ type RequestHeader =
   | 'last-event-id'
   | 'prefer';
 
-/** The schema of a body, by media type. It is null for raw bytes or a stream. */
+/** The schema of a body, or of each message of a stream, by media type. It is null if the body is not JSON. */
 export type Content = Readonly<Record<string, v.GenericSchema | null>>;
 
 export interface RouteRequest<Query = unknown, Body = unknown> extends RequestRuntime {

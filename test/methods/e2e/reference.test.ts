@@ -50,6 +50,17 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
       await send.click();
       await response.getByText('201 Created').waitFor();
       expect(await accessibilityViolations(page)).toEqual([]);
+
+      // The document lists a get's raw format only in an extension field.
+      await page.keyboard.press('/');
+      await page.keyboard.press('ControlOrMeta+A');
+      await page.keyboard.type('read a key');
+      await page.getByRole('link', { name: 'Read a key' }).click();
+      await page.getByRole('heading', { name: 'Example response (200)' }).waitFor();
+      await page.getByLabel('key', { exact: true }).fill('a b/c');
+      await page.getByLabel('accept').selectOption('application/octet-stream');
+      await send.click();
+      await response.getByText('from the reference').waitFor();
     });
     const headers = { authorization: `Bearer ${env.API_TOKEN}` };
     const kept = await fetch(`${server.url}/v1/kv/a%20b/c`, { headers });

@@ -33,7 +33,7 @@ describe('each route responds as it declares', () => {
     const content = route.responses[response.status];
     expect(Object.keys(content ?? {}), `${response.status}`).toContain(type);
     const schema = content?.[type];
-    if (schema) v.parse(schema, await response.json());
+    if (schema && !route.streams) v.parse(schema, await response.json());
     else await response.body?.cancel();
   });
 });

@@ -8,6 +8,11 @@ export interface OperationDoc {
   readonly problems?: readonly ProblemCode[];
   /** The equivalent call of the client library. `db` is the client. */
   readonly client?: string;
+  /**
+   * The parameter that selects the response's format, if generators assume another one than the
+   * server's default. The document marks it as required, so that generated code has to pass it.
+   */
+  readonly formatChoice?: 'as' | 'accept';
   /** The example's path and query. It defaults to the route's path. */
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;

@@ -15,7 +15,7 @@ const put = { type: 'put', ...written };
 
 export const keyOperations: Operations = {
   'PUT /v1/kv/{+key}': {
-    text: 'Write a key. The request body is the value.',
+    text: 'Write a key. The request body is the value. It can be any bytes, and its content type is ignored.',
     problems: ['space-quota', 'bad-key-encoding', 'lease-not-found', 'value-too-large'],
     client: `await db.put('greeting', 'hello');`,
     path: '/v1/kv/greeting',
@@ -24,7 +24,8 @@ export const keyOperations: Operations = {
     response: { revision: 2, created: true },
   },
   'GET /v1/kv/{+key}': {
-    text: 'Read a key',
+    text: 'Read a key. Returns the raw value by default, and an item with `as=json` or `Accept: application/json`. Only generated clients require `as`.',
+    formatChoice: 'as',
     problems: ['key-not-found', 'bad-key-encoding'],
     client: `const item = await db.get('greeting');
 console.log(item?.text());`,
@@ -32,7 +33,7 @@ console.log(item?.text());`,
     response: 'hello',
   },
   'GET /v1/kv': {
-    text: 'List keys. With `key64`, returns the value of that single key instead.',
+    text: 'List keys. With `key64`, returns the value of that single key instead, or its item with `as=json`.',
     problems: ['key-not-found', 'range-required', 'reply-too-large'],
     client: `const { items } = await db.list({ prefix: 'greet' });
 for (const { key, revision } of items) console.log(key, revision);`,
@@ -59,7 +60,8 @@ for (const { key, revision } of items) console.log(key, revision);`,
     },
   },
   'GET /v1/watch': {
-    text: 'Watch keys. Streams each change exactly once and in order, as server-sent events, as JSON lines or over a WebSocket.',
+    text: 'Watch keys. Streams each change exactly once and in order, as JSON lines by default, as server-sent events with `Accept: text/event-stream`, or over a WebSocket. Only generated clients require `accept`.',
+    formatChoice: 'accept',
     problems: ['range-required', 'compacted'],
     client: `for await (const change of db.watch({ prefix: 'greet', from: 2 }))
   console.log(change.revision, change.events);`,
@@ -131,7 +133,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
     },
   },
   'PUT /v1/kv': {
-    text: 'Write a binary key. Use `key64` for a key that cannot appear in a URL path. The request body is the value.',
+    text: 'Write a binary key. Use `key64` for a key that cannot appear in a URL path. The request body is the value. It can be any bytes, and its content type is ignored.',
     problems: ['space-quota', 'range-required', 'lease-not-found', 'value-too-large'],
     path: '/v1/kv?key64=Li4',
     body: 'the value of the key ..',
