@@ -66,7 +66,7 @@ describe('a lease', () => {
     });
   });
 
-  test.each(['0', '-1', '1.5', '"1.5s"', '"500ms"', '9000000001', 'null', 'true'])(
+  test.each(['0', '-1', '-0.5', '9000000001', 'null', 'true'])(
     'a ttl of %s is refused',
     async (ttl) => {
       expect((await call('POST', '/v1/leases', `{"ttl":${ttl}}`)).status).toBe(400);

@@ -142,7 +142,7 @@ test.each([
   [{ scope: 'write' }],
   [{ scope: 'watch', ttl: 0 }],
   [{ scope: 'watch', ttl: 61 }],
-  [{ scope: 'watch', ttl: 1.5 }],
+  [{ scope: 'watch', ttl: 60.5 }],
   [{ scope: 'watch', ttl: '30' }],
   [{ scope: 'watch', key: 'a' }],
   [[]],

@@ -32,6 +32,7 @@ import type { RequestRuntime } from '../env.ts';
 import { restoreTenant } from '../rest/transfer/snapshot.ts';
 import { type Call, json } from '../routing/call.ts';
 import { problem, Refusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import { openBackup } from './backup-list.ts';
 import { probeBinding, probeBucket, probeSubrequests, probeWake } from './drill-probes.ts';
 import { tenantNameOf } from './tenant-schemas.ts';
@@ -39,7 +40,7 @@ import { tenantNameOf } from './tenant-schemas.ts';
 const noStore = { 'cache-control': 'no-store' };
 
 export const drillBody = v.optional(
-  v.strictObject({ like: v.optional(v.pipe(v.string(), v.regex(tenantPattern, tenantRule))) }),
+  requestObject({ like: v.optional(v.pipe(v.string(), v.regex(tenantPattern, tenantRule))) }),
   {},
 );
 

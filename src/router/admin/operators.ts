@@ -32,6 +32,7 @@ import type { RouterEnv } from '../env.ts';
 import { issueToken, revoke, timesOf, tokenBody } from '../rest/access/tokens.ts';
 import { type Call, json } from '../routing/call.ts';
 import { problem, Refusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import type { AccessLevel, OperatorScope } from '../routing/route.ts';
 
 const scopes = {
@@ -40,7 +41,7 @@ const scopes = {
 } as const satisfies Record<OperatorScope, TokenScope>;
 
 const { name, ttl } = tokenBody.entries;
-export const operatorTokenBody = v.strictObject({ name, scope: v.picklist(operatorScopes), ttl });
+export const operatorTokenBody = requestObject({ name, scope: v.picklist(operatorScopes), ttl });
 
 /** Returns the client's access level below /admin, or null if it has none. Throws RegistryError. */
 export async function operatorAccessOf(

@@ -17,13 +17,14 @@ import { groupSize } from '../../group/env.ts';
 import { validate } from '../routing/body.ts';
 import { type Call, json } from '../routing/call.ts';
 import { codeOfTenantProblem, Refusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import { tenantBody, tenantNameOf } from './tenant-schemas.ts';
 
 const concurrentChecks = 4;
 
 /** The settings are validated for each item, so that one invalid item does not hide the others' problems. */
 const itemSchema = v.pipe(
-  v.strictObject({
+  requestObject({
     name: v.string(),
     create: v.optional(v.looseObject({})),
     update: v.optional(v.looseObject({})),
@@ -32,7 +33,7 @@ const itemSchema = v.pipe(
 );
 type Item = v.InferOutput<typeof itemSchema>;
 
-export const planBody = v.strictObject({
+export const planBody = requestObject({
   items: v.pipe(
     v.array(itemSchema),
     v.maxLength(planItemsMax, `must have at most ${planItemsMax} entries`),

@@ -56,6 +56,7 @@ import type { Call } from '../routing/call.ts';
 import { createRouteFinder } from '../routing/find.ts';
 import type { QueryOf } from '../routing/params.ts';
 import { Refusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import { route } from '../routing/route.ts';
 import { serveTable } from '../routing/serve-table.ts';
 import { openBackup } from './backup-list.ts';
@@ -148,7 +149,7 @@ async function wasUsed(env: RouterEnv, name: string): Promise<boolean> {
   return haveNodesChanged(env) && (await readRow(context, retiredKey(name))) !== null;
 }
 
-export const restoreBody = v.strictObject({
+export const restoreBody = requestObject({
   backup: v.string(),
   /** Also replaces a tenant that has data. That data is kept like a deleted tenant's. */
   replace: v.optional(v.boolean(), false),

@@ -9,10 +9,11 @@ import { percentDecode, utf8Text } from '../http/query.ts';
 import { json } from '../routing/call.ts';
 import { etag } from '../routing/preconditions.ts';
 import { Refusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 
 /** The body of PUT /admin/tenants/{name}. */
 export const tenantBody = v.optional(
-  v.strictObject({
+  requestObject({
     ...creationSettings.entries,
     labels: v.optional(labels, {}),
     /** Registers a tenant that already has data but no record, and keeps that data. */
@@ -22,7 +23,7 @@ export const tenantBody = v.optional(
 );
 
 /** The body of POST /admin/tenants/{name}/clone. */
-export const cloneBody = v.strictObject({
+export const cloneBody = requestObject({
   as: v.string(),
   at: v.optional(v.union([v.string(), v.number()])),
   labels: v.optional(labels, {}),
@@ -37,7 +38,7 @@ export function tenantResponse(tenant: Tenant, status = 200): Response {
 }
 
 /** The body of POST /admin/tenants/{name}/undelete. */
-export const undeleteBody = v.strictObject({
+export const undeleteBody = requestObject({
   id: v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the ID of a deleted tenant')),
   /** Replaces the tenant that has the name now. */
   replace: v.optional(v.boolean(), false),
@@ -45,7 +46,7 @@ export const undeleteBody = v.strictObject({
 export type UndeleteBody = v.InferOutput<typeof undeleteBody>;
 
 /** The body of POST /admin/erasures. */
-export const erasureBody = v.strictObject({
+export const erasureBody = requestObject({
   id: v.pipe(
     tenantId,
     v.check((id) => isTenantId(id), 'must be the ID of a tenant'),
@@ -68,11 +69,11 @@ export const erasureBody = v.strictObject({
 const clusterIdRule = 'must be an unsigned 64-bit number in decimal';
 
 export const replaceBody = v.optional(
-  v.strictObject({
+  requestObject({
     id: v.optional(v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the ID of a tenant'))),
     if_empty: v.optional(v.boolean(), false),
     migration: v.optional(
-      v.strictObject({
+      requestObject({
         cluster_id: v.pipe(
           v.string(),
           v.check((text) => /^\d{1,20}$/.test(text) && BigInt(text) < 2n ** 64n, clusterIdRule),

@@ -14,7 +14,6 @@ import {
   LeaseRevokeResponseSchema,
   LeaseTimeToLiveResponseSchema,
 } from '../../api/gen/rpc_pb.js';
-import { parseDuration } from '../../group/deadline.ts';
 import { leaseIdFrom, randomLeaseId } from '../../group/lease-id.ts';
 import {
   type IdempotencyMark,
@@ -24,8 +23,9 @@ import {
 } from '../../group/prepare.ts';
 import { type Call, type GroupResponse, json, safeNumber, sendRequest } from '../routing/call.ts';
 import { nextLink } from '../routing/next-link.ts';
-import { flag, integer, param, type QueryOf, timeout } from '../routing/params.ts';
+import { flag, integer, param, type QueryOf, timeout, wholeSecondsOf } from '../routing/params.ts';
 import { isRefusal, Refusal, storeRefusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import { idempotencyMarkOf } from './keys/idempotency.ts';
 import { keyText } from './keys/item.ts';
 
@@ -36,20 +36,20 @@ export const ttlMaxSeconds = 9_000_000_000;
 const limitDefault = 100;
 const limitMax = 1_000;
 
-/** A number of whole seconds, or a duration such as "30s" or "5m". */
+/** A number of seconds, or a duration such as "30s" or "5m". */
 export const ttlField = v.pipe(
   v.union([v.number(), v.string()]),
-  v.transform((ttl) => (typeof ttl === 'number' ? ttl : parseDuration(ttl) / 1_000)),
-  v.check(isTtl, 'must be a whole number of seconds, or a duration such as "30s"'),
+  v.transform(wholeSecondsOf),
+  v.check(isTtl, 'must be a positive number of seconds, or a duration such as "30s"'),
 );
 
-export const grantBody = v.strictObject({
+export const grantBody = requestObject({
   ttl: ttlField,
   id: v.optional(v.pipe(v.string(), v.regex(/^-?\d{1,19}$/))),
 });
 
 function isTtl(seconds: number): boolean {
-  return Number.isInteger(seconds) && seconds >= 1 && seconds <= ttlMaxSeconds;
+  return seconds >= 1 && seconds <= ttlMaxSeconds;
 }
 
 const leaseId = 'a nonzero 64-bit integer';

@@ -13,9 +13,11 @@ import { Refusal } from './problems.ts';
 /** In base64 the largest message grows by a third. */
 const bodyBytesMax = 2 * maxMessageBytes;
 
-/** An empty body is validated as `undefined`. */
+/** An empty body is validated as `undefined`, and so is `null` in place of an optional body. */
 export function parseBody<Output>(text: string, schema: v.GenericSchema<unknown, Output>): Output {
-  return text.trim() === '' ? validate(undefined, schema) : parseJson(text, schema);
+  const trimmed = text.trim();
+  const isUnset = trimmed === '' || (trimmed === 'null' && schema.type === 'optional');
+  return isUnset ? validate(undefined, schema) : parseJson(text, schema);
 }
 
 export function parseJson<Output>(text: string, schema: v.GenericSchema<unknown, Output>): Output {

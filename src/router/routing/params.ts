@@ -69,15 +69,15 @@ export const base64: Param<Uint8Array | null> = {
   },
 };
 
-/** `x`, `x=1` and `x=true` all mean true. */
+/** `x`, `x=1` and `x=true` all mean true, in any letter case. */
 export const flag: Param<boolean> = {
   ...param({ type: 'boolean' }, readFlag, '1, true, 0 or false'),
   absent: false,
 } as Param<boolean>;
 
 function readFlag(text: string): boolean | null {
-  if (['', '1', 'true'].includes(text)) return true;
-  return ['0', 'false'].includes(text) ? false : null;
+  if (/^(1|true)?$/i.test(text)) return true;
+  return /^(0|false)$/i.test(text) ? false : null;
 }
 
 /** A whole number from `minimum` to `maximum`. */
@@ -97,14 +97,37 @@ export function choice<T extends string>(...allowed: readonly T[]): Param<T | nu
   return param({ type: 'string', enum: allowed }, read, `one of ${allowed.join(', ')}`);
 }
 
-/** Milliseconds, written like `5s`, `500ms`, `2m`, or as whole seconds. */
+/** A larger number is probably a Unix time. */
+const secondsMax = 1e9;
+
+/**
+ * Returns the milliseconds of a duration, or NaN. A bare number means seconds, and may be written as
+ * languages print a float, such as `60.0` or `2.592e+06`.
+ */
+export function millisecondsOf(text: string): number {
+  const isSeconds = /^\d{1,9}(\.\d+)?(e[+-]?\d+)?$/i.test(text) && Number(text) < secondsMax;
+  return isSeconds ? Math.round(Number(text) * 1_000) : parseDuration(text);
+}
+
+/** Returns the seconds of a field that is a number of seconds or a duration, or NaN. */
+export function secondsOf(given: number | string): number {
+  return typeof given === 'number' ? given : millisecondsOf(given) / 1_000;
+}
+
+/** Leases and tokens last whole seconds. Rounding up keeps them from expiring early. */
+export const wholeSecondsOf = (given: number | string): number => Math.ceil(secondsOf(given));
+
+/** Milliseconds, written like `5s`, `500ms`, `2m`, or as seconds. */
 export function duration(maximumMs: number): Param<number | null> {
   const read = (text: string) => {
-    const ms = parseDuration(text);
+    const ms = millisecondsOf(text);
     return ms >= 1 && ms <= maximumMs ? ms : null;
   };
-  const schema = { type: 'string', pattern: '^\\d{1,9}(ms|s|m)?$' };
-  return param(schema, read, `a duration such as 5s or 500ms, up to ${maximumMs / 1_000}s`);
+  return param(
+    { type: 'string' },
+    read,
+    `a duration such as 5s or 500ms, up to ${maximumMs / 1_000}s`,
+  );
 }
 
 export const timeout = duration(maxRequestTimeoutMs);

@@ -58,6 +58,7 @@ export async function serveTable(
   try {
     refuseHeaders(request, route);
     if ((route.body || route.takesBytes) && isEncoded(request)) return encodingRefused();
+    if (pathParam === '' && route.path.endsWith('{+key}')) refuseTrailingSlash(site);
     const query = readQuery(site.query, route.query);
     const timeoutMs = (query.timeout as number | null | undefined) ?? route.timeoutMs ?? null;
     const started = startCall(request, env, tenant, site, timeoutMs, runtime);
@@ -97,6 +98,15 @@ function errorResponse(error: unknown): Response {
   if (!(error instanceof RegistryError)) throw error;
   const { error: name, outcomeUnknown } = error.refused;
   return storeRefusal(name, outcomeUnknown, error.message).toResponse();
+}
+
+/** The parameters of a range, or `key64`, belong to the path without the slash. */
+function refuseTrailingSlash({ path, query }: Site): void {
+  if (/(^|&)(prefix|start|end|key64)(=|&|$)/.test(query))
+    throw new Refusal(
+      'bad-request',
+      `the key after ${path} is empty; to select keys in the query, remove the trailing slash`,
+    );
 }
 
 function refuseHeaders({ headers }: Request, route: Route): void {

@@ -93,7 +93,7 @@ test.each(['API_TOKEN', 'an API token'])(
 );
 
 test.each([
-  ['tokens', { scope: 'read' }, 'ttl', [1, '3650d'], [0, 1.5, '3651d', 'soon']],
+  ['tokens', { scope: 'read' }, 'ttl', [1, 1.5, '3650d'], [0, '3651d', 'soon']],
   ['tokens', { scope: 'admin' }, 'prefixes', [undefined], [[], ['a']]],
   ['tickets', { scope: 'watch' }, 'ttl', [1, 60], [0, 61]],
   ['leases', {}, 'ttl', [1, '2m', 9e9], [0, 9e9 + 1]],

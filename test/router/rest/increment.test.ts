@@ -54,7 +54,7 @@ test.each([
   { value: '9007199254740991', by: 1, code: 'counter-overflow' },
   { value: '-9007199254740991', by: -1, code: 'counter-overflow' },
   { value: '9223372036854775807', by: -1, code: 'counter-overflow' },
-  ...[1.5, '1', null, 2 ** 53].map((by) => ({ value: '1', by, code: 'bad-request' })),
+  ...[1.5, '1', 2 ** 53].map((by) => ({ value: '1', by, code: 'bad-request' })),
 ])('rejects %j', async ({ value, by, code }) => {
   await call('PUT', 'kv/n', value);
   expect(await increment('n', { by })).toMatchObject({ code, outcome: 'not-applied' });

@@ -20,10 +20,11 @@ import { remainingMs } from '../../../group/deadline.ts';
 import { type Call, json } from '../../routing/call.ts';
 import { param, type QueryOf, timeout } from '../../routing/params.ts';
 import { type ProblemCode, Refusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 
 const pageSize = 1_000;
 
-export const restoreAllBody = v.strictObject({
+export const restoreAllBody = requestObject({
   deployment: v.optional(v.string()),
   at: v.optional(v.string()),
   dry_run: v.optional(v.boolean(), false),

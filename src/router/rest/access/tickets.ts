@@ -29,6 +29,7 @@ import type { RouterEnv } from '../../env.ts';
 import { decodeBase64 } from '../../etcd/base64.ts';
 import { type Call, checkCaller, json } from '../../routing/call.ts';
 import { problem, storeRefusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 import type { TicketScope } from '../../routing/route.ts';
 import { hashOf } from '../keys/idempotency.ts';
 
@@ -42,10 +43,10 @@ const nonceBytes = 16;
 const randomBytes = 8;
 const encoder = new TextEncoder();
 
-export const ticketBody = v.strictObject({
+export const ticketBody = requestObject({
   scope: v.picklist(ticketScopes),
   ttl: v.optional(
-    v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(ttlMaxSeconds)),
+    v.pipe(v.number(), v.gtValue(0), v.maxValue(ttlMaxSeconds), v.transform(Math.ceil)),
     ttlMaxSeconds,
   ),
 });

@@ -14,12 +14,13 @@ import {
 } from '../../../api/gen/tenant_pb.js';
 import { toHex } from '../../../api/util/bytes.ts';
 import { agreedTime } from '../../../control/agreed-time.ts';
-import { parseDuration } from '../../../group/deadline.ts';
 import { prepareTenantChange, prepareTenantQuery } from '../../../group/prepare.ts';
 import { hashOfToken, signToken } from '../../auth/token-format.ts';
 import { signingKey } from '../../auth/token-keys.ts';
 import { type Call, json, sendRequest } from '../../routing/call.ts';
+import { wholeSecondsOf } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 
 const day = 86_400;
 const ttlDefaultSeconds = 90 * day;
@@ -31,7 +32,7 @@ const prefixLengthMax = 256;
 const scopes = { read: TokenScope.READ, write: TokenScope.WRITE, admin: TokenScope.ADMIN } as const;
 const scopeNames = Object.keys(scopes) as (keyof typeof scopes)[];
 
-export const tokenBody = v.strictObject({
+export const tokenBody = requestObject({
   name: v.optional(v.pipe(v.string(), v.maxLength(nameLengthMax)), ''),
   scope: v.picklist(scopeNames),
   /** If true, the token only signs in to the console, once (sign-in.ts). */
@@ -47,10 +48,10 @@ export const tokenBody = v.strictObject({
   ttl: v.optional(
     v.pipe(
       v.union([v.number(), v.string()]),
-      v.transform(secondsOf),
+      v.transform(wholeSecondsOf),
       v.check(
-        (ttl) => Number.isInteger(ttl) && ttl >= 1 && ttl <= ttlMaxSeconds,
-        'must be a duration such as "30d" or "12h", or a whole number of seconds, up to ten years',
+        (ttl) => ttl >= 1 && ttl <= ttlMaxSeconds,
+        'must be a duration such as "30d" or "12h", or a positive number of seconds, up to ten years',
       ),
     ),
     ttlDefaultSeconds,
@@ -168,9 +169,4 @@ export function timesOf({ createdMs, expiresMs }: ApiToken) {
     created_at: new Date(Number(createdMs)).toISOString(),
     expires_at: new Date(Number(expiresMs)).toISOString(),
   };
-}
-
-/** Returns NaN if `ttl` is not a valid duration. */
-function secondsOf(ttl: number | string): number {
-  return typeof ttl === 'number' ? ttl : parseDuration(ttl) / 1_000;
 }

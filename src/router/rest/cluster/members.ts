@@ -19,18 +19,19 @@ import { platformFault } from '../../../group/platform-errors.ts';
 import { memberStub } from '../../../group/post.ts';
 import { type Call, json, sendRequest } from '../../routing/call.ts';
 import { problem, storeRefusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 
 /** Long enough for a new learner to receive the whole log. */
 export const memberTimeoutMs = 30_000;
 
 const slot = v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(slotMax));
 const slots = v.pipe(v.array(slot), v.maxLength(16));
-export const membersBody = v.strictObject({
+export const membersBody = requestObject({
   voters: v.pipe(slots, v.minLength(1, 'must list at least one member')),
   learners: v.optional(slots, []),
 });
-export const leaderBody = v.strictObject({ to: slot });
-export const recoverBody = v.strictObject({
+export const leaderBody = requestObject({ to: slot });
+export const recoverBody = requestObject({
   place: slot,
   group: v.pipe(
     v.string(),

@@ -3,8 +3,9 @@ import * as v from 'valibot';
 import { CompactionResponseSchema } from '../../../api/gen/rpc_pb.js';
 import { prepareWrite } from '../../../group/prepare.ts';
 import { type Call, json, sendRequest } from '../../routing/call.ts';
+import { requestObject } from '../../routing/request-object.ts';
 
-export const compactBody = v.strictObject({
+export const compactBody = requestObject({
   revision: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
   physical: v.optional(v.boolean(), false),
 });

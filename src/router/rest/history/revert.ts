@@ -18,6 +18,7 @@ import {
 } from '../../routing/call.ts';
 import { requirePointInTime } from '../../routing/point-in-time.ts';
 import { Refusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 import { keyText } from '../keys/item.ts';
 import { keysOf } from '../keys/txn.ts';
 import { encoding, key, range, revision } from '../keys/txn-schema.ts';
@@ -30,7 +31,7 @@ import {
 import { sourceRevisionOf } from './at.ts';
 import { coversMove, harmsMove } from './revert-guard.ts';
 
-export const revertBody = v.strictObject({
+export const revertBody = requestObject({
   at: v.union([v.string(), revision]),
   key: v.optional(key),
   ...range,

@@ -22,6 +22,7 @@ import { type IdempotencyMark, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, type GroupResponse, json, sendRequest } from '../../routing/call.ts';
 import { etag } from '../../routing/preconditions.ts';
 import { Refusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 import { fenceFor } from './fence.ts';
 import { idempotencyMarkOf } from './idempotency.ts';
 import { leaseSecondsOf, mayBeUnsupported, ttlMsField } from './ttl.ts';
@@ -35,7 +36,7 @@ export const incrementFields = {
   max: v.optional(amount),
 };
 
-export const incrementBody = v.optional(v.strictObject(incrementFields), {});
+export const incrementBody = v.optional(requestObject(incrementFields), {});
 type IncrementBody = v.InferOutput<typeof incrementBody>;
 
 /** `text` is the raw request body. */

@@ -14,7 +14,7 @@ const waitMaxSeconds = 60;
  * is ignored (RFC 7240).
  */
 export function preferredWait(request: Request): number | null {
-  const pattern = /(?:^|[,;\s])wait\s*=\s*"?(\d{1,6})"?(?:$|[,;\s])/i;
+  const pattern = /(?:^|[,;\s])wait\s*=\s*"?(\d{1,6}(?:\.\d+)?)"?(?:$|[,;\s])/i;
   const seconds = Number(pattern.exec(request.headers.get('prefer') ?? '')?.[1] ?? 0);
   return seconds > 0 ? Math.min(seconds, waitMaxSeconds) : null;
 }

@@ -1,8 +1,7 @@
 /** The TTL of a key, which is a deadline once all members support rules version 17. */
 import * as v from 'valibot';
 import { minTtlMs } from '../../../api/fixed-leases.ts';
-import { parseDuration } from '../../../group/deadline.ts';
-import { param } from '../../routing/params.ts';
+import { millisecondsOf, param } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { ttlMaxSeconds } from '../leases.ts';
 
@@ -10,7 +9,7 @@ const expected = 'a positive duration such as 500ms or 30s, or a number of secon
 
 /** Returns NaN if the TTL is invalid. */
 function ttlMsOf(ttl: string | number): number {
-  const ms = typeof ttl === 'number' ? Math.round(ttl * 1_000) : parseDuration(ttl);
+  const ms = typeof ttl === 'number' ? Math.round(ttl * 1_000) : millisecondsOf(ttl);
   return ms > 0 && ms <= ttlMaxSeconds * 1_000 ? Math.max(ms, minTtlMs) : Number.NaN;
 }
 

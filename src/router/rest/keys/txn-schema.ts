@@ -4,6 +4,7 @@
  */
 import * as v from 'valibot';
 import { maxTxnOps } from '../../../api/limits.ts';
+import { requestObject } from '../../routing/request-object.ts';
 import { incrementFields } from './increment.ts';
 import { ttlMsField } from './ttl.ts';
 
@@ -23,9 +24,9 @@ export const range = {
 const compared = { key: v.optional(key), ...range, encoding, op: comparator };
 
 const compare = v.variant('target', [
-  v.strictObject({ target: v.literal('value'), ...compared, value: v.string() }),
-  v.strictObject({ target: v.literal('lease'), ...compared, value: leaseId }),
-  v.strictObject({
+  requestObject({ target: v.literal('value'), ...compared, value: v.string() }),
+  requestObject({ target: v.literal('lease'), ...compared, value: leaseId }),
+  requestObject({
     target: v.picklist(['version', 'create_revision', 'mod_revision']),
     ...compared,
     value: revision,
@@ -33,8 +34,8 @@ const compare = v.variant('target', [
 ]);
 
 const operation = v.variant('type', [
-  v.strictObject({ type: v.literal('get'), key, encoding, revision: v.optional(revision) }),
-  v.strictObject({
+  requestObject({ type: v.literal('get'), key, encoding, revision: v.optional(revision) }),
+  requestObject({
     type: v.literal('list'),
     ...range,
     encoding,
@@ -43,7 +44,7 @@ const operation = v.variant('type', [
     count_only: v.optional(v.boolean(), false),
     revision: v.optional(revision),
   }),
-  v.strictObject({
+  requestObject({
     type: v.literal('put'),
     key,
     value: v.string(),
@@ -53,9 +54,9 @@ const operation = v.variant('type', [
     ttl: v.optional(ttlMsField),
     prev: v.optional(v.boolean(), false),
   }),
-  v.strictObject({ type: v.literal('touch'), key, encoding, ttl: ttlMsField }),
-  v.strictObject({ type: v.literal('increment'), key, encoding, ...incrementFields }),
-  v.strictObject({
+  requestObject({ type: v.literal('touch'), key, encoding, ttl: ttlMsField }),
+  requestObject({ type: v.literal('increment'), key, encoding, ...incrementFields }),
+  requestObject({
     type: v.literal('delete'),
     key: v.optional(key),
     ...range,
@@ -74,7 +75,7 @@ const operations = v.optional(v.pipe(v.array(operation), v.maxLength(listMax)), 
 /** valibot accepts an array as an object without fields. */
 const noArray = v.check((body: unknown) => !Array.isArray(body), 'must be an object');
 
-const txnObject = v.strictObject({
+const txnObject = requestObject({
   compare: v.optional(v.pipe(v.array(compare), v.maxLength(listMax)), []),
   // biome-ignore lint/suspicious/noThenProperty: the field's name in the API; nobody awaits this.
   then: operations,

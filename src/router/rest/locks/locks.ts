@@ -8,7 +8,7 @@ import * as v from 'valibot';
 import { steadyMs } from '../../../api/clock.ts';
 import type { KeyValue } from '../../../api/gen/mvcc_pb.js';
 import { LeaseTimeToLiveResponseSchema, RangeResponseSchema } from '../../../api/gen/rpc_pb.js';
-import { parseDuration, startDeadline } from '../../../group/deadline.ts';
+import { startDeadline } from '../../../group/deadline.ts';
 import { prepareRange, prepareRead } from '../../../group/prepare.ts';
 import { percentDecode, utf8Text } from '../../http/query.ts';
 import { type Caller, RequestFailed, WaitOver } from '../../locks/caller.ts';
@@ -24,8 +24,10 @@ import {
   safeNumber,
   sendRequest,
 } from '../../routing/call.ts';
+import { secondsOf } from '../../routing/params.ts';
 import { matches, readCondition } from '../../routing/preconditions.ts';
 import { Refusal, storeRefusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 import { grantBody, ttlField } from '../leases.ts';
 import { blockedText, blockerOf } from './blockers.ts';
 import { preferredLease } from './preferences.ts';
@@ -42,7 +44,7 @@ const encoder = new TextEncoder();
 
 const waitField = v.pipe(
   v.union([v.number(), v.string()]),
-  v.transform((wait) => (typeof wait === 'number' ? wait : parseDuration(wait) / 1_000)),
+  v.transform(secondsOf),
   v.check(
     (seconds) => seconds >= 0 && seconds <= waitMaxSeconds,
     `must be a number of seconds up to ${waitMaxSeconds}, or a duration such as "30s"`,
@@ -57,8 +59,8 @@ const common = {
 };
 const optionalValue = v.optional(valueField, '');
 
-export const lockBody = v.optional(v.strictObject({ ...common, owner: optionalValue }), {});
-export const campaignBody = v.optional(v.strictObject({ ...common, value: optionalValue }), {});
+export const lockBody = v.optional(requestObject({ ...common, owner: optionalValue }), {});
+export const campaignBody = v.optional(requestObject({ ...common, value: optionalValue }), {});
 
 /** `value` is stored in the holder's key. */
 export interface AcquireOptions {

@@ -19,6 +19,7 @@ import { upgradeResponse } from '../../http/web-socket.ts';
 import { parseJson } from '../../routing/body.ts';
 import { type Call, safeNumber } from '../../routing/call.ts';
 import { problemOf, Refusal } from '../../routing/problems.ts';
+import { requestObject } from '../../routing/request-object.ts';
 import { type Interval, requireNonEmpty } from '../keys/interval.ts';
 import { keysOf } from '../keys/txn.ts';
 import { changesOf, filtersOf, jsonFields } from './watch-events.ts';
@@ -36,7 +37,7 @@ const probePrefix = 'kv.revision.';
 const id = v.union([v.pipe(v.string(), v.maxLength(64)), v.pipe(v.number(), v.safeInteger())]);
 const revision = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
 
-const watchMessage = v.strictObject({
+const watchMessage = requestObject({
   op: v.literal('watch'),
   id,
   key: v.optional(v.string()),
@@ -50,10 +51,10 @@ const watchMessage = v.strictObject({
 });
 const clientMessage = v.variant('op', [
   watchMessage,
-  v.strictObject({ op: v.literal('cancel'), id }),
-  v.strictObject({ op: v.literal('progress') }),
+  requestObject({ op: v.literal('cancel'), id }),
+  requestObject({ op: v.literal('progress') }),
   // Released clients send `ack` without a receipt; it has no effect.
-  v.strictObject({ op: v.literal('ack'), receipt: v.optional(v.string()) }),
+  requestObject({ op: v.literal('ack'), receipt: v.optional(v.string()) }),
 ]);
 
 type Id = string | number;
