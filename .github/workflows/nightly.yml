@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, programs, releases, workerd, simulations, year, mutants, seeds]
+        part: [tests, programs, languages, releases, workerd, simulations, year, mutants, seeds]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -27,6 +27,6 @@ jobs:
           node-version: 20
           cache: npm
       - uses: mamba-org/setup-micromamba@v3
-        if: matrix.part == 'programs'
+        if: matrix.part == 'programs' || matrix.part == 'languages'
       - run: npm ci
       - run: .ci/nightly --minutes 120 ${{ matrix.part }}
