@@ -8,6 +8,7 @@
  */
 import { type CachedConfig, type CachedConfigOptions, cachedConfig } from './cached-config.ts';
 import type { CallOptions, Calls } from './calls.ts';
+import { withoutConditions } from './conditions.ts';
 import { Config, type ConfigOptions } from './config.ts';
 import { type HeldLock, locks } from './directory.ts';
 import {
@@ -33,6 +34,7 @@ import {
   type ManualLock,
 } from './lock.ts';
 import { type Me, me } from './me.ts';
+import type { NamesOf } from './option-names.ts';
 import { type ConnectOptions, callsTo, type Service } from './options.ts';
 import { defined, type Range, type ReadOptions, type WatchOptions } from './query.ts';
 import { type RememberOptions, remember, type Work } from './remember.ts';
@@ -337,8 +339,4 @@ export type {
   Txn,
   TxnResult,
 } from './txn.ts';
-
-import { withoutConditions } from './conditions.ts';
-import type { NamesOf } from './option-names.ts';
-
 export type { Change, WatchEvent } from './watch.ts';
