@@ -14,7 +14,6 @@
  * - On any other machine, an administrator may set the clock back. A Durable Object's clock then stands
  *   still until it has caught up, and its new timers fire that much later. Only restarting the object helps.
  */
-import type { PlatformName } from './config.ts';
 
 /**
  * A smaller backward step is not worth restarting the members for. The steady clock pauses instead.
@@ -24,11 +23,7 @@ const toleratedStepMs = 1_000;
 let isOnCloudflare = false;
 
 /** Each entry point of the Worker calls this first. */
-export function configureClock({
-  platform = 'cloudflare',
-}: {
-  readonly platform?: PlatformName;
-}): void {
+export function configureClock({ platform = 'cloudflare' }: { readonly platform?: string }): void {
   isOnCloudflare = platform === 'cloudflare';
 }
 

@@ -102,7 +102,7 @@ export function readSettings(env: Env) {
  * Where the Worker runs. `dev` is `npm start`, which takes Cloudflare's branches except where one process on a laptop
  * behaves differently (docs/decisions/host.md).
  */
-export type PlatformName = 'cloudflare' | 'dev' | 'self-hosted';
+type PlatformName = 'cloudflare' | 'dev' | 'self-hosted';
 
 function platformOf(server: ServerVariables): PlatformName {
   if (!server.SERVING_SINCE) return 'cloudflare';

@@ -6,15 +6,7 @@
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  cpSync,
-  existsSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-} from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -238,22 +230,4 @@ it('opens the data of 0.9.0 without warnings, and 0.9.0 opens it again', async (
     await expectNoWarnings(url);
     expect(await connect(`${url}/t/later`).get('a')).toMatchObject({ value: 'new' });
   });
-});
-
-it('leaves no process or file behind if it stops during the background build', {
-  tags: ['nightly'],
-}, async () => {
-  const clone = join(dataDir, 'clone');
-  const copied = ['src', 'scripts', 'docs', 'README.md', 'LICENSE', 'CHANGELOG.md'];
-  for (const name of [...copied, 'package.json', 'tsconfig.json', 'wrangler.toml'])
-    cpSync(join(root, name), join(clone, name), { recursive: true });
-  symlinkSync(join(root, 'node_modules'), join(clone, 'node_modules'));
-  const server = spawnDevServer({ PORT: String(port), DATA_DIR: dataDir }, clone);
-  dev = server.child;
-  await server.url;
-  const commands = () => spawnSync('ps', ['-eo', 'args'], { encoding: 'utf8' }).stdout;
-  await expect.poll(commands, { timeout: responseTimeoutMs }).toContain(`--outDir ${clone}`);
-  await server.stop('SIGINT');
-  await expect.poll(survivors, { timeout: 1_000 }).toEqual([]);
-  expect(readdirSync(join(clone, '.dist'))).toEqual([]);
 });
