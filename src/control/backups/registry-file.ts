@@ -11,9 +11,11 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
+import { dateMs } from '../../api/clock.ts';
 import type { Jurisdiction } from '../../api/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
 import { BadSnapshot, framesOf } from '../../backup/format.ts';
+import { orderOf } from '../../backup/order.ts';
 import { contentOf } from '../../backup/parts.ts';
 import { type Backup, backupsIn } from '../../backup/saved.ts';
 import type { BackupEntry, BackupSelector } from '../rows/backup-entry.ts';
@@ -69,12 +71,13 @@ export function isSelected({ group = 'none', atMs }: Backup, selectors: readonly
 export const encodeFrame = (value: RegistryHeader | RegistryBatch) =>
   new TextEncoder().encode(JSON.stringify(value));
 
-/** The registry backups of all deployments, newest first. Throws StorageError. */
+/** The registry backups of all deployments, with the newest data first. Throws StorageError. */
 export async function listRegistryBackups(
   files: Files,
   jurisdiction: Jurisdiction | null = null,
 ): Promise<Backup[]> {
-  return backupsIn(await listWithin(listMs, () => files.list(registryFolder(jurisdiction))));
+  const all = backupsIn(await listWithin(listMs, () => files.list(registryFolder(jurisdiction))));
+  return all.toSorted(orderOf(all, dateMs()));
 }
 
 type Readable = Pick<Files, 'read'>;

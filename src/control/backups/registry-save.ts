@@ -8,10 +8,10 @@ import { dateMs } from '../../api/clock.ts';
 import { type Jurisdiction, jurisdictionNames } from '../../api/jurisdiction.ts';
 import { systemTenant } from '../../api/member.ts';
 import type { Rule } from '../../api/settings.ts';
-import { type Files, reasonOf } from '../../backup/files.ts';
+import { type File, type Files, reasonOf } from '../../backup/files.ts';
 import { noSavedParts, type SavedParts, savePart } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
-import { assertListed, isRestorable, nameOf } from '../../backup/saved.ts';
+import { assertListed, backupsIn, isRestorable, nameOf } from '../../backup/saved.ts';
 import { isExpired, withTimeout } from '../../group/deadline.ts';
 import { hasTime, withDeadlinePerCall, withOwnDeadline } from '../jobs/budget.ts';
 import { parseRow } from '../parse-row.ts';
@@ -56,6 +56,8 @@ export interface LastRegistryBackup extends Pick<RegistrySummary, 'records' | 'e
   /** The number in all files. Versions up to 0.8.1 do not record it. */
   readonly tenants?: number | undefined;
   readonly hasSecrets: boolean;
+  /** The date of a misdated backup. Once it has passed, a recovery would prefer that backup to this one. */
+  readonly outdatedMs?: number | undefined;
 }
 
 const lastSchema = v.object({ place: v.string(), name: v.string(), atMs: v.number() });
@@ -162,6 +164,7 @@ class RegistrySaver {
       records,
       everything,
       hasSecrets,
+      outdatedMs: nextDateIn(listing, file.deployment, atMs),
     };
     const put = [
       [lastKey(jurisdiction), JSON.stringify(last satisfies LastRegistryBackup)],
@@ -175,12 +178,16 @@ class RegistrySaver {
     const { context, task } = this;
     const { own, survey: summary } = await this.summary();
     const last = await lastRegistryBackup(withOwnDeadline(context), jurisdiction);
-    const isUnchanged = last?.[task.ifChanged] === summary[task.ifChanged];
+    const isUnchanged =
+      last?.[task.ifChanged] === summary[task.ifChanged] &&
+      dateMs() < (last.outdatedMs ?? Infinity);
     if (isUnchanged && !task.isAudit) return 'unchanged';
     // Pruning first makes room in a destination that is full.
     const listing = await this.list(files, jurisdiction);
     await this.prune(files, listing);
-    if (isUnchanged && isRestorable(listing, last.name, last.bytes)) return 'unchanged';
+    const isIntact = isUnchanged && isRestorable(listing, last.name, last.bytes);
+    // Versions up to 0.9.0 do not record `outdatedMs`.
+    if (isIntact && nextDateIn(listing, own.id, last.atMs) === last.outdatedMs) return 'unchanged';
     const { rows, revision } = await readPage(withOwnDeadline(context), restoreKey, '', 1);
     // A half-restored registry must never be offered as a deployment to restore.
     if (rows[0] && isRunning(parseRestore(rows[0]))) return 'unchanged';
@@ -254,6 +261,9 @@ class RegistrySaver {
     if (error) console.error(`old backups of the registry were not deleted: ${error}`);
   }
 }
+
+const nextDateIn = (listing: readonly File[], deployment: string, afterMs: number) =>
+  backupsIn(listing).findLast(({ group, atMs }) => group === deployment && atMs > afterMs)?.atMs;
 
 const nameOfFile = ({ jurisdiction, atMs, deployment: group, revision }: ExportSpec) =>
   nameOf(registryFolder(jurisdiction), { atMs, group, revision, since: null });

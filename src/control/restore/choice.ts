@@ -2,6 +2,7 @@
 import { dateMs } from '../../api/clock.ts';
 import { jurisdictionOf } from '../../api/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
+import { type BackupOrder, orderOf, orderWarning } from '../../backup/order.ts';
 import { futureWarning, isFromFuture } from '../../backup/rule.ts';
 import { type Backup, backupsIn, brokenChain, chainOf, folderOf } from '../../backup/saved.ts';
 import { isSelected } from '../backups/registry-file.ts';
@@ -31,13 +32,16 @@ type Rejected = Readonly<Record<string, string>>;
 export class TenantBackups {
   private readonly source: RestoreSource;
   private readonly entry: BackupEntry;
-  /** Newest first. */
+  private readonly order: BackupOrder;
+  /** The newest data comes first. */
   private readonly stored: readonly StoredBackup[];
 
   private constructor(source: RestoreSource, entry: BackupEntry, stored: readonly StoredBackup[]) {
     this.source = source;
     this.entry = entry;
-    this.stored = stored;
+    const byDate = stored.map(({ backup }) => backup).sort((a, b) => b.atMs - a.atMs);
+    this.order = orderOf(byDate, dateMs(), parseBackupName(entry.newest ?? ''));
+    this.stored = stored.toSorted((a, b) => this.order(a.backup, b.backup));
   }
 
   /** Throws StorageError. */
@@ -53,8 +57,7 @@ export class TenantBackups {
       const own = all.filter((backup) => isSelected(backup, entry.selectors));
       found.push(...own.map((backup) => ({ files, backup, chain: chainOf(all, backup) })));
     }
-    const newestFirst = found.sort((a, b) => b.backup.atMs - a.backup.atMs);
-    return new TenantBackups(source, entry, newestFirst);
+    return new TenantBackups(source, entry, found);
   }
 
   /** The newest backup that has all its files and is not known to be corrupt. */
@@ -74,15 +77,23 @@ export class TenantBackups {
   /** Whether a tenant that was restored from `origin` already has the best data that is available. */
   isSatisfiedBy({ backup }: RestoreOrigin, rejected: Rejected = {}): boolean {
     const [restored, best] = [parseBackupName(backup), this.newest(rejected)?.backup];
-    return restored.atMs <= this.source.untilMs && (best === undefined || !isNewer(best, restored));
+    return (
+      restored.atMs <= this.source.untilMs && (best === undefined || !this.isNewer(best, restored))
+    );
   }
 
   /** Describes what the tenant lacks if it is restored from this backup. */
   noteFor(name: string, rejected: Rejected = {}): RestoreNote | undefined {
-    const fault = this.faultAfter(parseBackupName(name), rejected);
+    const used = parseBackupName(name);
+    const fault = this.faultAfter(used, rejected);
+    const doubt = orderWarning(
+      used,
+      this.stored.map(({ backup }) => backup),
+    );
     return joinNotes(
       fault !== undefined && lossNote(`an older backup was used, because ${fault}`),
-      isFromFuture(parseBackupName(name), dateMs()) && infoNote(futureWarning(name)),
+      isFromFuture(used, dateMs()) && infoNote(futureWarning(name)),
+      doubt !== undefined && infoNote(doubt),
       this.entry.isUnlisted &&
         lossNote(
           `the registry's backup does not list it, so it has default settings${isDeletedEntry(this.entry) ? '' : ', and is active even if it had been deleted or suspended'}`,
@@ -108,12 +119,12 @@ export class TenantBackups {
   }
 
   /** Explains why the newest backup that is known to have existed after `used` is not used. */
-  private faultAfter(used: Age | undefined, rejected: Rejected): string | undefined {
+  private faultAfter(used: Backup | undefined, rejected: Rejected): string | undefined {
     const { newest: recorded, usage } = this.entry;
     const [first] = this.stored;
-    const isSkipped = (backup: Age) => used === undefined || isNewer(backup, used);
+    const isSkipped = (backup: Backup) => used === undefined || this.isNewer(backup, used);
     if (recorded && isSkipped(parseBackupName(recorded)))
-      if (first === undefined || isNewer(parseBackupName(recorded), first.backup))
+      if (first === undefined || this.isNewer(parseBackupName(recorded), first.backup))
         return `${recorded} is missing from the destination`;
     if (first && isSkipped(first.backup)) {
       const { name } = first.backup;
@@ -126,10 +137,10 @@ export class TenantBackups {
       return `no backup has revision ${usage.revision}, which the tenant had reached`;
     return undefined;
   }
+
+  private isNewer(a: Backup, b: Backup): boolean {
+    return this.order(a, b) < 0;
+  }
 }
-
-type Age = Pick<Backup, 'atMs' | 'revision'>;
-
-const isNewer = (a: Age, b: Age) => (a.atMs - b.atMs || a.revision - b.revision) > 0;
 
 export const parseBackupName = (name: string) => backupsIn([{ name, bytes: 0 }])[0] as Backup;

@@ -1,0 +1,141 @@
+/** A recovery must find the newest data, even if a clock was wrong or an earlier recovery has failed. */
+import { expect, test } from 'vitest';
+import { orderOf } from '../../src/backup/order.ts';
+import { type Deployment, hour, minute } from '../sim/disaster.ts';
+import { beginIsolate } from '../support/isolate.ts';
+import { after, captureLog, create, deployed, open, put, read } from './recovery.ts';
+
+captureLog();
+
+const nowMs = 100 * hour;
+
+/** Each backup is its date in hours and its revision. The time is 100. */
+test.for([
+  ['a future date with a lower revision', '109:5 99:9 98:7', '', '99:9 98:7 109:5'],
+  ['a future date with the highest revision', '109:9 99:5', '', '109:9 99:5'],
+  ['equal revisions', '109:5 99:5', '', '109:5 99:5'],
+  ['a past date, if the registry names the other', '99:5 98:9 97:2', '98:9', '98:9 99:5 97:2'],
+  ['a rolled-back directory', '99:5 98:9', '99:5', '99:5 98:9'],
+  ['a rollback, and then a fast clock', '109:6 99:5 98:9', '', '109:6 99:5 98:9'],
+  ['a slow clock during the recovery', '103:9 102:7 99:5', '', '103:9 102:7 99:5'],
+] as const)('the order of backups: %s', ([, byDate, recorded, expected]) => {
+  const parse = (name: string) => {
+    const [hours = 0, revision = 0] = name.split(':').map(Number);
+    return { name, group: 'a', atMs: hours * hour, revision };
+  };
+  const all = byDate.split(' ').map(parse);
+  const order = orderOf(all, nowMs, recorded ? parse(recorded) : undefined);
+  expect(all.toSorted(order).map(({ name }) => name)).toEqual(expected.split(' '));
+});
+
+async function runRound(site: Deployment): Promise<void> {
+  await site.must('POST', '/admin/backups');
+  await site.world.pass(minute);
+}
+
+/** The first backups are nine hours fast. After the correction, a write and a suspension are saved. */
+async function withMisdatedBackups() {
+  const lost = await deployed(['acme', 'leaver']);
+  await lost.backUp();
+  const setClock = async (aheadMs: number) => {
+    Date.now = () => Math.floor(lost.world.now) + aheadMs;
+    for (const group of lost.groups.values()) {
+      group.skew(1, aheadMs);
+      group.evictIdle();
+    }
+    beginIsolate();
+    await lost.backUp();
+  };
+  await setClock(9 * hour);
+  await runRound(lost);
+  await setClock(0);
+  await put(lost, 'acme', 'later');
+  await lost.must('PATCH', '/admin/tenants/leaver', { state: 'suspended' });
+  await runRound(lost);
+  return lost;
+}
+
+async function stateOf(site: Deployment) {
+  return [await read(site, 'acme'), (await site.must('GET', '/admin/tenants/leaver')).state];
+}
+
+test.for([0, 10])(
+  'a recovery prefers newer data to a misdated backup, after the server has been idle for %i hours',
+  { tags: 'long' },
+  async (hours) => {
+    const lost = await withMisdatedBackups();
+    const files = lost.bucket.names('');
+    await lost.world.pass(hours * hour);
+    const next = after(lost);
+    expect(await next.restore()).toMatchObject({ incomplete: false });
+    expect(await stateOf(next)).toEqual(['later', 'suspended']);
+    expect(next.bucket.names('')).toEqual(expect.arrayContaining(files));
+  },
+);
+
+test('a recovery warns if it cannot tell a fast clock from a rollback', {
+  tags: 'long',
+}, async () => {
+  const lost = await withMisdatedBackups();
+  const at = new Date(lost.world.now).toISOString();
+  lost.world.now += 10 * hour;
+  const next = after(lost);
+  const { warnings } = await next.must('POST', '/admin/restore', { dry_run: true });
+  expect(warnings).toEqual([expect.stringContaining('has a higher revision')]);
+  await next.restore({ at });
+  expect(await stateOf(next)).toEqual(['later', 'suspended']);
+});
+
+test('a misdated backup is used if all newer ones are damaged', { tags: 'long' }, async () => {
+  const lost = await withMisdatedBackups();
+  const names = lost.bucket.names('acme/');
+  for (const name of names.slice(0, -1)) lost.bucket.corrupt(name);
+  const next = after(lost);
+  expect(await next.restore()).toMatchObject({ incomplete: true, counts: { failed: 0 } });
+  expect(await read(next, 'acme')).toBe('acme');
+});
+
+/** A read has created the group, and an unreachable slot keeps the recovery from removing it. */
+async function withFailedTenant(hasGeneratedId = false) {
+  const vars = { ...open, MEMBERS: '3' };
+  const lost = await deployed(['acme'], vars);
+  if (hasGeneratedId) {
+    await lost.must('DELETE', '/admin/tenants/acme?purge=1');
+    await create(lost, 'acme');
+  }
+  await lost.backUp();
+  const failed = after(lost, vars);
+  expect(await read(failed, 'acme')).toBe(404);
+  failed.group('acme').refuse = ({ to }) => to === 5;
+  expect(await failed.restore()).toMatchObject({ counts: { restored: 0, skipped: 0 } });
+  return { failed, files: lost.bucket.names('acme'), vars };
+}
+
+test.for([false, true])(
+  'a failed tenant that accepts writes is backed up (generated ID: %s)',
+  { tags: 'long' },
+  async (hasGeneratedId) => {
+    const { failed, files, vars } = await withFailedTenant(hasGeneratedId);
+    await put(failed, 'acme', 'later');
+    await failed.world.pass(3 * hour);
+    const { deployment } = await failed.must('GET', '/admin/backups/status');
+    const next = after(failed, vars);
+    await next.restore({ deployment });
+    expect(await read(next, 'acme')).toBe('later');
+    expect(next.bucket.names('acme')).toEqual(expect.arrayContaining(files));
+  },
+);
+
+test.for([false, true])(
+  'the empty group of a failed tenant is not backed up (generated ID: %s)',
+  { tags: 'long' },
+  async (hasGeneratedId) => {
+    const { failed, files, vars } = await withFailedTenant(hasGeneratedId);
+    await failed.world.pass(3 * hour);
+    expect(failed.bucket.names('acme')).toEqual(files);
+    const { deployment } = await failed.must('GET', '/admin/backups/status');
+    const next = after(failed, vars);
+    await next.restore({ deployment });
+    expect(await read(next, 'acme')).toBe('acme');
+  },
+);
