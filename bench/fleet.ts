@@ -1,6 +1,7 @@
 /** Emulates the backups and the recovery of many small stores (docs/reference/benchmarks.md). */
 import { parseArgs } from 'node:util';
 import { transformSync } from 'esbuild';
+import { backupKey } from '../test/support/backup-keys.ts';
 import { releasedScript } from '../test/support/released-worker.ts';
 import { bundleFile, compile } from './app/bundle.ts';
 import { type Counting, countings, Stores } from './app/stores.ts';
@@ -21,11 +22,16 @@ if (
   process.exit(2);
 }
 
-async function measure(count: number, calls: Counting, release?: string): Promise<void> {
+async function measure(
+  count: number,
+  calls: Counting,
+  release?: string,
+  hasKey = false,
+): Promise<void> {
   const bundle = release
     ? compile(transformSync(releasedScript(`worker-${release}.js`), { format: 'cjs' }).code)
     : await bundleFile('src/index.ts');
-  let site = new Stores(bundle, calls);
+  let site = new Stores(bundle, calls, hasKey ? { QUORATE_BACKUP_KEYS: backupKey(1).text } : {});
   await site.populate(count);
   await site.backUp();
   // Like every night's round, the second one also deletes a backup of each store.
@@ -37,7 +43,13 @@ async function measure(count: number, calls: Counting, release?: string): Promis
   if (saved !== count) throw new Error(`the round has saved ${saved} of ${count} stores`);
   site = site.lose();
   const rates = [roundSeconds, await site.recover()].map((time) => (count / time).toFixed(1));
-  const cells = [release ?? 'This one', calls, count, ...rates, await site.verify(count)];
+  const cells = [
+    release ?? `This one${hasKey ? ', with a key' : ''}`,
+    calls,
+    count,
+    ...rates,
+    await site.verify(count),
+  ];
   console.log(`| ${cells.join(' | ')} |`);
   site.close();
 }
@@ -46,7 +58,8 @@ console.log(
   '| Version | Calls to objects | Stores | Backups a second | Recoveries a second | On another continent |\n|---|---|---|---|---|---|',
 );
 for (const count of counts.length > 0 ? counts : [200, 2_000])
-  await measure(count, counting, values.release);
+  for (const hasKey of values.release ? [false] : [false, true])
+    await measure(count, counting, values.release, hasKey);
 if (process.argv.length === 2) {
   await measure(60, 'per-object');
   for (const release of [undefined, '0.8.1']) await measure(60, 'per-request', release);

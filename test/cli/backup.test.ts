@@ -1,15 +1,28 @@
 /** `quorate tenants backup` into a directory, against a service that only serves snapshots. */
 
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import type { Tenant } from '../../src/api/responses/tenant.ts';
 import { encodePart } from '../../src/backup/format.ts';
 import { backUp, keepRule } from '../../src/cli/client/backup.ts';
+import { ProgressLine } from '../../src/cli/client/snapshots/progress.ts';
+import { openSource } from '../../src/cli/client/snapshots/source.ts';
+import { backupKey, keyIdOfFile } from '../support/backup-keys.ts';
 import { noIdleTimeout } from '../support/stub-service.ts';
 
 const service = createServer(noIdleTimeout, async ({ url = '' }, response) => {
@@ -92,4 +105,51 @@ it('saves a tenant with a jurisdiction only where the operator allows it', async
 
 it('refuses an unknown scheme', async () => {
   await expect(run([], 'r2://bucket')).rejects.toThrow('not a supported backup destination');
+});
+
+const [first, second] = [backupKey(1), backupKey(2)];
+const useKeys = (list: string) => vi.stubEnv('QUORATE_BACKUP_KEYS', list);
+const newestPath = () => join(root, 'acme', filesOf('acme').at(-1) as string);
+const restore = async (path: string) =>
+  buffer((await openSource(path, new ProgressLine())) as AsyncIterable<Uint8Array>);
+
+it('saves an idle tenant again under a new key, and stops if the key is lost', async () => {
+  const idle = { ...tenant('acme'), usage: { revision: 200, reported_at: '2020-01-01' } } as Tenant;
+  for (const [list, keyId] of [
+    ['', 'none'],
+    [first.text, first.id],
+    [`${second.text},${first.text}`, second.id],
+    ['none', 'none'],
+  ] as const) {
+    useKeys(list);
+    expect([await run([idle]), keyIdOfFile(readFileSync(newestPath()))]).toEqual([0, keyId]);
+  }
+  useKeys(first.text);
+  await run([idle]);
+  useKeys('');
+  expect(await run([tenant('acme')])).toBe(4);
+  expect(errors).toEqual([expect.stringContaining(first.id)]);
+  expect(keyIdOfFile(readFileSync(newestPath()))).toBe(first.id);
+  useKeys('hunter2');
+  await expect(run([idle])).rejects.toThrow('QUORATE_BACKUP_KEYS is invalid');
+});
+
+it('`quorate restore` decrypts a backup only with its key and its name', {
+  tags: 'posix',
+}, async () => {
+  const plain = Buffer.from(await encodePart([], new Uint8Array(), true));
+  useKeys(first.text);
+  await run([tenant('acme')]);
+  const path = newestPath();
+  const [link, copy, download] = [join(root, 'latest'), join(root, 'copy'), join(root, 'download')];
+  symlinkSync(path, link);
+  copyFileSync(path, copy);
+  writeFileSync(download, plain);
+  for (const file of [path, link, download]) expect(await restore(file)).toEqual(plain);
+  await expect(restore(copy)).rejects.toThrow('was written as acme/');
+  useKeys('');
+  await expect(restore(path)).rejects.toThrow(first.id);
+  useKeys(first.text);
+  writeFileSync(path, plain);
+  await expect(restore(path)).rejects.toThrow('is not encrypted');
 });

@@ -2,7 +2,17 @@
 import { setImmediate } from 'node:timers/promises';
 import { Random } from '../support/random.ts';
 
-const operations = ['digest', 'importKey', 'deriveBits', 'sign', 'verify', 'encrypt', 'decrypt'];
+const operations = [
+  'digest',
+  'importKey',
+  'deriveBits',
+  'sign',
+  'verify',
+  'encrypt',
+  'decrypt',
+  'wrapKey',
+  'unwrapKey',
+];
 
 /** Resolves when the caller of the latest operation has its result. Null if none is running. */
 let running: Promise<void> | null = null;

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fastPlanCursor } from '../../api/limits.ts';
 import type { Admin } from '../../api/responses/admin.ts';
+import { noKey } from '../../backup/keys.ts';
 import type { Connection } from './connection.ts';
 import { warn } from './flags.ts';
 import { print, table } from './output.ts';
@@ -183,17 +184,23 @@ export function reportChecked(backups: readonly Json[]): number {
   const unread = unverified.filter(({ check }) => check === undefined).length;
   const failed = unverified.length - unread;
   if (failed > 0) console.error(`${failed} of ${backups.length} backups failed the check.`);
+  const plain = backups.filter(({ key_id }) => key_id === noKey).length;
+  if (plain > 0) console.error(`${plain} of ${backups.length} backups are not encrypted.`);
   if (unread > 0) console.error(`${unread} of ${backups.length} backups were not read in time.`);
   return backups[0]?.check === 'ok' && failed === 0 ? 0 : 4;
 }
 
-/** Prints the warnings that the list of backups cannot show. Version 0.1.0 has no backup status. */
-export async function warnOfBackups(connection: Connection): Promise<void> {
-  const status = await requestJson<Admin['backupStatus']>(
+/** Returns null on any error. Version 0.1.0 has no backup status. */
+export const backupStatusOf = (connection: Connection) =>
+  requestJson<Admin['backupStatus']>(
     adminEndpoint(connection),
     'GET',
     '/admin/backups/status',
   ).catch(() => null);
+
+/** Prints the key and the warnings, which the list of backups cannot show. */
+export function reportStatus(status: Admin['backupStatus'] | null): void {
+  if (status?.key_id) console.error(`New backups are encrypted with the key ${status.key_id}.`);
   for (const warning of status?.warnings ?? []) warn(warning);
   if (status?.scheduled === false)
     warn('Scheduled backups are off. To turn them on, set BACKUP_EVERY on every server.');

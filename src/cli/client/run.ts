@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { StorageError } from '../../backup/files.ts';
+import { KeyError } from '../../backup/keys.ts';
 import { QuorateError } from '../../client/index.ts';
 import { type Connection, connectionOf, flagsOf, withConnection } from './connection.ts';
 import { isDiskFault, outputLostExitCode } from './output.ts';
@@ -28,7 +29,7 @@ const negativeResultCodes = new Set([
 
 export function exitCodeOf(error: unknown): number {
   if (isDiskFault(error)) return outputLostExitCode;
-  if (error instanceof StorageError) return 4;
+  if (error instanceof StorageError && !(error instanceof KeyError)) return 4;
   if (!(error instanceof QuorateError)) return 2;
   if (error.outcome === 'unknown') return 5;
   if (negativeResultCodes.has(error.code)) return 1;

@@ -7,6 +7,7 @@ import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
 import { type Files, StorageError } from '../../backup/files.ts';
 import { BadSnapshot } from '../../backup/format.ts';
+import { KeyError } from '../../backup/keys.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
 import { randomId } from '../../group/snapshot/write.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
@@ -122,17 +123,18 @@ export const wasEmpty = ({ header }: OtherDeployment) => header?.tenants === 0;
 
 /**
  * Whether the file is damaged or the destination refuses to serve it. A retry would not help in
- * either case.
+ * either case. A file whose key is missing does not count, so that no older one takes its place.
  */
 export const isUnreadable = (error: unknown): error is Error =>
-  error instanceof BadSnapshot || (error instanceof StorageError && !error.isTransient);
+  error instanceof BadSnapshot ||
+  (error instanceof StorageError && !error.isTransient && !(error instanceof KeyError));
 
 async function headerOf(files: Files, backup: Backup): Promise<RegistryHeader | undefined> {
   try {
     const header = await readHeader(files, backup);
     return header.tenants === 0 ? await verifiedHeader(files, backup) : header;
   } catch (error) {
-    if (!isUnreadable(error)) throw error;
+    if (!isUnreadable(error) && !(error instanceof KeyError)) throw error;
     return undefined;
   }
 }

@@ -9,7 +9,7 @@ import { type Jurisdiction, jurisdictionNames } from '../../api/jurisdiction.ts'
 import { systemTenant } from '../../api/member.ts';
 import type { Rule } from '../../api/settings.ts';
 import { type File, type Files, reasonOf } from '../../backup/files.ts';
-import { noSavedParts, type SavedParts, savePart } from '../../backup/parts.ts';
+import { noSavedParts, partBytes, type SavedParts, savePart } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
 import { assertListed, backupsIn, isRestorable, nameOf } from '../../backup/saved.ts';
 import { isExpired, withTimeout } from '../../group/deadline.ts';
@@ -32,10 +32,9 @@ import {
   registryFormat,
 } from './registry-file.ts';
 import { clearFailure } from './status.ts';
-import { configuredDestination, type Destination, listWithin } from './storage.ts';
+import { configuredDestination, currentKeyId, type Destination, listWithin } from './storage.ts';
 import { reportFailure } from './tenant.ts';
 
-const partBytes = 2 * 1024 * 1024;
 const frameBytes = 1024 * 1024;
 /** A restore records its progress only between frames. */
 const frameItems = 100;
@@ -56,6 +55,8 @@ export interface LastRegistryBackup extends Pick<RegistrySummary, 'records' | 'e
   /** The number in all files. Versions up to 0.8.1 do not record it. */
   readonly tenants?: number | undefined;
   readonly hasSecrets: boolean;
+  /** The key that encrypts it. */
+  readonly keyId?: string | undefined;
   /** The date of a misdated backup. Once it has passed, a recovery would prefer that backup to this one. */
   readonly outdatedMs?: number | undefined;
 }
@@ -164,6 +165,7 @@ class RegistrySaver {
       records,
       everything,
       hasSecrets,
+      keyId: currentKeyId(this.context.env),
       outdatedMs: nextDateIn(listing, file.deployment, atMs),
     };
     const put = [
@@ -180,6 +182,7 @@ class RegistrySaver {
     const last = await lastRegistryBackup(withOwnDeadline(context), jurisdiction);
     const isUnchanged =
       last?.[task.ifChanged] === summary[task.ifChanged] &&
+      last.keyId === currentKeyId(context.env) &&
       dateMs() < (last.outdatedMs ?? Infinity);
     if (isUnchanged && !task.isAudit) return 'unchanged';
     // Pruning first makes room in a destination that is full.

@@ -14,7 +14,13 @@ import {
 import { type TenantId, withHistory } from '../../api/member.ts';
 import { inTurn } from '../../api/subrequests.ts';
 import type { Files } from '../../backup/files.ts';
-import { discardParts, noSavedParts, type SavedParts, savePart } from '../../backup/parts.ts';
+import {
+  discardParts,
+  noSavedParts,
+  partBytes,
+  type SavedParts,
+  savePart,
+} from '../../backup/parts.ts';
 import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
 import { operator } from '../../group/credentials.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
@@ -68,8 +74,6 @@ class SnapshotUnavailable extends Error {
 
 /** The time to read a part, write it and read it back. */
 const partMs = 20_000;
-/** Several parts may be in memory at once, each in more than one copy. */
-const partBytes = 2 * 1024 * 1024;
 /** A smaller tenant always gets a full backup. */
 const largeBytes = 16 * 1024 * 1024;
 /** A restore keeps some of an incremental backup in memory, so more changes lead to a full backup. */

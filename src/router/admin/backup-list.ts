@@ -1,11 +1,14 @@
 /** GET /admin/backups: the newest backup of each tenant, or all backups of one. It wakes no tenant. */
 
+import { configOf } from '../../api/config.ts';
 import { type Jurisdiction, jurisdictionNames, jurisdictionOf } from '../../api/jurisdiction.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
 import type { Admin } from '../../api/responses/admin.ts';
 import { framesOfChain } from '../../backup/chain.ts';
+import type { EncryptedFiles } from '../../backup/encryption.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
 import { framesOf } from '../../backup/format.ts';
+import { KeyError, noKey } from '../../backup/keys.ts';
 import { contentOf } from '../../backup/parts.ts';
 import {
   type Backup,
@@ -247,25 +250,36 @@ async function listForTenant(call: Call, tenant: string, isChecked: boolean) {
     .sort((a, b) => isCurrent(b) - isCurrent(a) || newestMs(b) - newestMs(a));
   const isFormer = await formerOwnerPredicate(call, [tenant]);
   const items = new Map<string, Item>();
+  const hasKeys = configOf(call.env).backupKeys !== '';
+  // The older backups of a large tenant cannot be verified in time, but their keys matter most.
+  const keysMs = hasKeys ? leftMs() / 4 : 0;
   for (const { files, all } of listings)
     for (const backup of all.filter(({ name }) => !items.has(name))) {
       const chain = chainOf(all, backup);
       let check = chain === 'broken' ? brokenChain : undefined;
-      if (chain !== 'broken' && isChecked && leftMs() > 0)
-        check = await checkChain(files, chain, checksums, leftMs());
-      items.set(backup.name, { ...itemOf(backup, isFormer), ...(check && { check }) });
+      if (chain !== 'broken' && isChecked && leftMs() > keysMs)
+        check = await checkChain(files, chain, checksums, leftMs() - keysMs);
+      const readKeyId = () => files.keyIdIn(backup.parts[0] as string);
+      const needsKeyId =
+        isChecked && (hasKeys || (chain !== 'broken' && check !== 'ok')) && leftMs() > 0;
+      const keyId = needsKeyId && (await withTimeout(leftMs(), readKeyId).catch(() => undefined));
+      items.set(backup.name, {
+        ...itemOf(backup, isFormer),
+        ...(check && { check }),
+        ...(keyId && (hasKeys || keyId !== noKey) && { key_id: keyId }),
+      });
     }
   return { items: [...items.values()], next_cursor: null };
 }
 
 interface Listing {
-  readonly files: Files;
+  readonly files: EncryptedFiles;
   readonly folder: string;
   readonly all: readonly Backup[];
 }
 
 /** The backups of each tenant that has or had this name. */
-async function listFolders(files: Files, name: string, ms: number): Promise<Listing[]> {
+async function listFolders(files: EncryptedFiles, name: string, ms: number): Promise<Listing[]> {
   const backups = backupsIn(await listWithin(ms, () => listForName(files, name)));
   const folders = Map.groupBy(backups, (backup) => backup.name.split('/')[0] as string);
   return [...folders].map(([folder, all]) => ({ files, folder, all }));
@@ -313,6 +327,14 @@ interface StoredBackup {
   readonly jurisdiction: Jurisdiction | null;
 }
 
+async function* framesOrRefusal(files: Files, chain: readonly Backup[]) {
+  try {
+    yield* framesOfChain(files, chain);
+  } catch (error) {
+    throw error instanceof KeyError ? new Refusal('bad-request', error.message) : error;
+  }
+}
+
 /** Opens a backup by the name that GET /admin/backups lists. Throws Refusal or StorageError. */
 export async function openBackup(env: RouterEnv, name: string): Promise<StoredBackup> {
   const [, folder = ''] = /^([a-z0-9-]+(?:\.[a-z0-9_-]+)?)\/[\w.-]+$/.exec(name) ?? [];
@@ -326,7 +348,7 @@ export async function openBackup(env: RouterEnv, name: string): Promise<StoredBa
     const chain = chainOf(all, backup);
     if (chain === 'broken')
       throw new Refusal('bad-snapshot', `the backup cannot be restored: ${brokenChain}`);
-    return { frames: framesOfChain(files, chain), jurisdiction: jurisdictionOfFolder(folder) };
+    return { frames: framesOrRefusal(files, chain), jurisdiction: jurisdictionOfFolder(folder) };
   }
   const quoted = JSON.stringify(name.slice(0, 200));
   throw new Refusal('backup-not-found', `the backup ${quoted} does not exist`);

@@ -41,6 +41,8 @@ export interface RequestOptions {
 export interface Deployment {
   /** The router's URL. Its requests have no origin. */
   readonly url: string;
+  /** The directory that receives the backups if BACKUP_EVERY is set. */
+  readonly backups: string;
   /** A body that is neither a string nor bytes is sent as JSON. */
   fetch(method: string, path: string, body?: unknown, options?: RequestOptions): Promise<Response>;
   /** Like `fetch`, but reads the response. */
@@ -123,6 +125,7 @@ async function start(directory: string, options: DeploymentOptions): Promise<Dep
     (await fetch(`${urls.members}/platform/objects`)).json();
   return {
     url: urls.router,
+    backups: join(directory, 'backups'),
     fetch: send,
     async call(...request) {
       const response = await send(...request);

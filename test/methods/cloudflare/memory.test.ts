@@ -1,6 +1,8 @@
 /** Live memory of an isolate that holds the router and 201 busy members, measured after full collections. */
+import { cpSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
+import { backupKey } from '../../support/backup-keys.ts';
 import { type Deployment, deploy } from './deployment.ts';
 
 const ceilingMiB = 96;
@@ -118,4 +120,41 @@ it('workerd restarts an isolate that exceeds 128 MB', { tags: 'long' }, async ()
   const deployment = await deploy({ sharesIsolate: true });
   for (const _ of upTo(16)) await deployment.call('GET', '/platform/hold-16-mib');
   await expect.poll(deployment.log).toContain(outOfMemory);
+});
+
+it('backs up and recovers eight large tenants with encryption', {
+  tags: 'nightly',
+  timeout: 600_000,
+}, async () => {
+  const vars = { MEMBERS: '1', BACKUP_EVERY: '1d', QUORATE_BACKUP_KEYS: backupKey(1).text };
+  const options = { vars, sharesIsolate: true, latencyMs: 0, creationMs: 0 };
+  const names = upTo(8).map((n) => `tenant-${n}`);
+  const polling = { timeout: 300_000, interval: 500 };
+  const lost = await deploy(options);
+  await forEachConcurrently(names, 2, async (name) => {
+    await expectOk(lost, 'PUT', `/admin/tenants/${name}`, {});
+    for (const n of upTo(20))
+      await expectOk(lost, 'PUT', `/t/${name}/v1/kv/${n}?${longTimeout}`, filled(1_500_000));
+  });
+  const nextRound = async () =>
+    (await lost.call('GET', '/admin/backups/status')).json.schedule?.next_round_at;
+  await expect.poll(nextRound, polling).toBeTruthy();
+  await expectOk(lost, 'POST', '/admin/backups');
+  await expect.poll(nextRound, polling).toBeTruthy();
+
+  const next = await deploy(options);
+  cpSync(lost.backups, next.backups, { recursive: true });
+  await expectOk(next, 'POST', '/admin/restore', {});
+  let peak = 0;
+  const report = async () => {
+    peak = Math.max(peak, (await next.liveMemory()).members);
+    return (await next.call('GET', '/admin/restore')).json;
+  };
+  await expect.poll(report, polling).toMatchObject({ state: 'done' });
+  console.log(`Peak live memory of the recovery in MiB: ${Math.round(peak)}`);
+  expect(await report()).toMatchObject({ incomplete: false, counts: { restored: 8 } });
+  for (const name of names)
+    expect((await next.call('GET', `/t/${name}/v1/kv/19`)).json).toHaveLength(1_500_000);
+  expect(peak).toBeLessThan(ceilingMiB);
+  expect(lost.log() + next.log()).not.toContain(outOfMemory);
 });

@@ -17,11 +17,12 @@ import {
   warnOfImplicitTenants,
 } from '../requests.ts';
 import {
+  backupStatusOf,
   type RestoreFlags,
   reportChecked,
   reportRestored,
+  reportStatus,
   restoreAll,
-  warnOfBackups,
   warnOfTokens,
 } from '../restore-all.ts';
 import { defineAction } from '../run.ts';
@@ -36,7 +37,7 @@ export function defineBackup(tenants: Command): void {
       )
       .addHelpText(
         'after',
-        '\nThe destination is a directory, or s3://bucket/prefix with the AWS_* variables.',
+        '\nThe destination is a directory, or s3://bucket/prefix with the AWS_* variables.\nTo encrypt the backups, set QUORATE_BACKUP_KEYS.',
       )
       .option(
         '--keep <rule>',
@@ -62,7 +63,10 @@ export function defineBackups(tenants: Command): void {
     tenants
       .command('backups [name]')
       .description('list the latest scheduled backup of each tenant, or all backups of one tenant')
-      .option('--check', 'verify the backups by reading them (requires a tenant name)'),
+      .option(
+        '--check',
+        'verify the backups by reading them, and show their keys (requires a tenant name)',
+      ),
     'quorate tenants backups acme --check',
     async (connection, name: string | undefined, { check }: { check?: true }) => {
       if (name === '') warn('the name is empty, so all tenants are listed');
@@ -77,13 +81,15 @@ export function defineBackups(tenants: Command): void {
         'fault',
         'check',
         'owner',
+        'key_id',
       ];
-      print(connection.isJson, { items }, table(items, fields));
+      const status = await backupStatusOf(connection);
+      print(connection.isJson, { items, key_id: status?.key_id }, table(items, fields));
       if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
       for (const { backup, taken_at } of items)
         if (isFromFuture({ atMs: Date.parse(String(taken_at)) }, dateMs()))
           warn(futureWarning(String(backup)));
-      await warnOfBackups(connection);
+      reportStatus(status);
       return check ? reportChecked(items) : 0;
     },
   );

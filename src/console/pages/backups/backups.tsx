@@ -92,7 +92,11 @@ function AllBackups({
       </p>
       <Stale fault={fault} />
       {status?.schedule && (
-        <Schedule schedule={status.schedule} onStarted={onRestore && (() => setInRound(true))} />
+        <Schedule
+          schedule={status.schedule}
+          keyId={status.key_id}
+          onStarted={onRestore && (() => setInRound(true))}
+        />
       )}
       <BackupWarnings status={status} />
       {status && <DeploymentRestore status={status} mayRestore={isOperator} />}
@@ -187,7 +191,7 @@ function TenantBackups({
                 <Cells
                   item={item}
                   problem={item.check === 'ok' ? undefined : item.check}
-                  good={item.check ? 'verified' : 'not verified'}
+                  good={`${item.check ? 'verified' : 'not verified'}${keyNote(item.key_id)}`}
                   onRestore={item.check === undefined || item.check === 'ok' ? onRestore : null}
                 />
               </tr>
@@ -198,6 +202,9 @@ function TenantBackups({
     </>
   );
 }
+
+const keyNote = (keyId: string | undefined) =>
+  keyId === undefined ? '' : keyId === 'none' ? ', not encrypted' : `, key ${keyId}`;
 
 interface CellsProps extends ListProps {
   readonly item: Newest;

@@ -9,11 +9,12 @@ import type { BackupSchedule } from './status.tsx';
 
 interface ScheduleProps {
   readonly schedule: BackupSchedule;
+  readonly keyId: string | undefined;
   /** Null if the user may not start a round. */
   readonly onStarted: (() => void) | null;
 }
 
-export function Schedule({ schedule, onStarted }: ScheduleProps): JSX.Element {
+export function Schedule({ schedule, keyId, onStarted }: ScheduleProps): JSX.Element {
   const { every, keep, destination, next_round_at: nextAt } = schedule;
   const start = async () => {
     try {
@@ -34,6 +35,7 @@ export function Schedule({ schedule, onStarted }: ScheduleProps): JSX.Element {
     'Next round': nextAt === null ? 'In progress' : clockTime(Date.parse(nextAt)),
     Retention: keep ?? 'All backups are kept',
     Destination: destination ?? 'None',
+    ...(keyId && { 'Encryption key': keyId }),
   };
   return (
     <section class="card backups-schedule" aria-label="Schedule">

@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { dateMs } from '../../../api/clock.ts';
 import { tenantPattern, tenantRule } from '../../../api/member.ts';
 import { endOfRange, parsePointInTime } from '../../../api/util/parse-time.ts';
+import { KeyError } from '../../../backup/keys.ts';
 import { readDeployment, updateDeployment } from '../../../control/backups/deployment.ts';
 import { withDeadlinePerCall } from '../../../control/jobs/budget.ts';
 import { failureKey, parseFailure } from '../../../control/jobs/job.ts';
@@ -55,6 +56,7 @@ const codes: Readonly<Record<RestoreError['problem'], ProblemCode>> = {
 };
 
 function refuse(error: unknown): never {
+  if (error instanceof KeyError) throw new Refusal('bad-request', error.message);
   if (!(error instanceof RestoreError)) throw error;
   const { problem, message, candidates } = error;
   throw new Refusal(
