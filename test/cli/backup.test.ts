@@ -16,13 +16,14 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { Tenant } from '../../src/api/responses/tenant.ts';
 import { encodePart } from '../../src/backup/format.ts';
 import { backUp, keepRule } from '../../src/cli/client/backup.ts';
 import { ProgressLine } from '../../src/cli/client/snapshots/progress.ts';
 import { openSource } from '../../src/cli/client/snapshots/source.ts';
 import { backupKey, keyIdOfFile } from '../support/backup-keys.ts';
+import { startS3 } from '../support/s3-server.ts';
 import { noIdleTimeout } from '../support/stub-service.ts';
 
 const service = createServer(noIdleTimeout, async ({ url = '' }, response) => {
@@ -152,4 +153,16 @@ it('`quorate restore` decrypts a backup only with its key and its name', {
   useKeys(first.text);
   writeFileSync(path, plain);
   await expect(restore(path)).rejects.toThrow('is not encrypted');
+});
+
+it('encrypts a backup in a bucket, and restores it by its URL', { tags: 'long' }, async () => {
+  const s3 = await startS3();
+  onTestFinished(() => void s3.close());
+  for (const [name, value] of Object.entries(s3.env)) vi.stubEnv(name, value);
+  useKeys(first.text);
+  expect(await run([tenant('acme')], 's3://bucket/prefix')).toBe(0);
+  const [[name = '', file = Buffer.of()] = []] = s3.objects;
+  expect(keyIdOfFile(file)).toBe(first.id);
+  const url = `s3://bucket/${name.slice(name.indexOf('prefix/'))}`;
+  expect(await restore(url)).toEqual(Buffer.from(await encodePart([], new Uint8Array(), true)));
 });

@@ -7,7 +7,8 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { backupKey } from '../../support/backup-keys.ts';
 import {
   checkPage,
   isBrowserMissing,
@@ -217,5 +218,25 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
       await page.getByText('Scheduled backups are paused').waitFor({ state: 'detached' });
     });
     expect((await callApi('GET', '/t/shop/v1/kv/orders/7')).value).toBe('7');
+  });
+
+  it('show the current encryption key, and the key of each verified backup', async () => {
+    const key = backupKey(1);
+    const keys = { QUORATE_BACKUP_KEYS: `${key.text},none` };
+    // workerd gets the keys from the environment.
+    vi.stubEnv('QUORATE_BACKUP_KEYS', keys.QUORATE_BACKUP_KEYS);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    await restart('empty', { ...backups, ...keys });
+    const newest = async () =>
+      (await callApi('GET', '/admin/backups?tenant=shop&check=1')).items[0];
+    await expect.poll(newest, slow).toMatchObject({ key_id: key.id });
+    await open('deployment/', async (page) => {
+      await page.keyboard.press('9');
+      await card(page, 'Schedule').getByText(key.id).waitFor();
+      await page.getByRole('row', { name: /^shop/ }).getByRole('link').first().click();
+      await press(page, 'Verify backups');
+      for (const name of [`verified, key ${key.id}`, 'verified, not encrypted'])
+        await page.getByRole('cell', { name }).first().waitFor();
+    });
   });
 });
