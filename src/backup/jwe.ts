@@ -10,7 +10,6 @@
  * or as a newer one. No byte is returned before the whole file has been authenticated.
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import * as v from 'valibot';
 import { bytesEqual, joinBytes } from '../api/util/bytes.ts';
 import { BadSnapshot, encryptedStart } from './format.ts';
 import { type Key, KeyError, keysName } from './keys.ts';
@@ -24,15 +23,6 @@ const algorithms = { alg: 'A256KW', enc: 'A256GCM' } as const;
 
 /** The lengths are those of a wrapped key, an IV and a tag. The unused bits of a last character must be zero. */
 const envelopePattern = /^([\w-]+)\.([\w-]{53}[AQgw])\.([\w-]{16})\.\.([\w-]{21}[AQgw])\n/;
-/** RFC 7516 requires a reader to reject extensions and compression that it does not support. */
-const headerSchema = v.object({
-  alg: v.literal(algorithms.alg),
-  enc: v.literal(algorithms.enc),
-  kid: v.pipe(v.string(), v.regex(/^[\da-f]{16}$/)),
-  file: v.string(),
-  crit: v.optional(v.never()),
-  zip: v.optional(v.never()),
-});
 
 export const isEncrypted = (head: Uint8Array) =>
   bytesEqual(head.subarray(0, encryptedStart.length), encryptedStart);
@@ -52,12 +42,17 @@ export async function encrypt(key: Key, name: string, part: Uint8Array): Promise
 
 /** Parses the second line of an encrypted file, or returns null. The result is not authenticated. */
 export function envelopeIn(head: Uint8Array) {
-  const decoder = new TextDecoder('utf-8', { fatal: false, ignoreBOM: true });
+  const decoder = new TextDecoder();
   const text = decoder.decode(head.subarray(encryptedStart.length, headBytesMax));
   const [line = '', header = '', wrapped = '', iv = '', tag = ''] =
     envelopePattern.exec(text) ?? [];
   try {
-    const { kid, file } = v.parse(headerSchema, JSON.parse(decoder.decode(bytesOf(header))));
+    const fields = JSON.parse(decoder.decode(bytesOf(header))) as Record<string, unknown>;
+    const { alg, enc, kid, file, crit, zip } = fields;
+    // RFC 7516 requires a reader to reject extensions and compression that it does not support.
+    if (alg !== algorithms.alg || enc !== algorithms.enc || crit !== undefined || zip !== undefined)
+      return null;
+    if (typeof kid !== 'string' || !/^[\da-f]{16}$/.test(kid)) return null;
     return { kid, file, header, wrapped, iv, tag, end: encryptedStart.length + line.length };
   } catch {
     return null;
