@@ -60,7 +60,10 @@ test.for([1, 2, 3])('seed %i: alerts agree with the faults', async (seed) => {
   expect((await check(seed, 'alerts')).size).toBe(Object.keys(alertFaults).length);
 });
 
-test('backups and recoveries follow their keys', { tags: 'nightly', timeout: 300_000 }, async () => {
+test('backups and recoveries follow their keys', {
+  tags: 'nightly',
+  timeout: 300_000,
+}, async () => {
   const events = new Set<string>();
   for (const seed of [1, 2, 3]) for (const event of await check(seed, 'keys')) events.add(event);
   const required = ['turned on', 'key rotated', 'key lost', 'key lost during a recovery'];

@@ -115,7 +115,7 @@ async function backUp(run: Run, view: OperatorView): Promise<void> {
   };
   for (let count = 2; count < 8; count += 1) {
     const { revision } = await run.insist('PUT', '/t/acme/v1/kv/k', count);
-    if (run.chance(0.3)) run.inBackground(faults['member crash'].run(run, 'acme'));
+    if (run.chance(0.3)) run.inBackground(faults['member crash'].run(run));
     await interrupt(run, () => run.insist('POST', '/admin/backups'));
     const change = current === 'none' ? 'turned on' : random.pick(keyChanges);
     run.log(`== ${change}`);
