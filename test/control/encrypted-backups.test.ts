@@ -147,3 +147,18 @@ test.for([false, true])(
     expect(log.join()).not.toContain(a.text);
   },
 );
+
+test('a drill takes no backup on a server that has lost its key', async () => {
+  const site = await deployed(['acme'], keys(a.text));
+  await site.backUp();
+  const drill = async () => {
+    const { name } = await site.must('POST', '/admin/drills', {});
+    return site.call('POST', `/admin/drills/${name}/restore`);
+  };
+  expect((await drill()).status).toBeLessThan(300);
+  await redeploy(site, keys());
+  expect(await drill()).toMatchObject({
+    status: 400,
+    json: { detail: expect.stringContaining(a.id) },
+  });
+});

@@ -4,9 +4,11 @@ import { asScratchId, scratchLifetimeMs, scratchNameOf } from '../../api/drill.t
 import type { TenantId } from '../../api/member.ts';
 import type { SomeSettings } from '../../api/tenant-settings.ts';
 import { reasonOf } from '../../backup/files.ts';
+import { keyProblem } from '../../backup/keys.ts';
 import { folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
+import { lastRegistryBackup } from '../backups/registry-save.ts';
 import { beginBackup, saveNextPart, type TenantRef } from '../backups/save.ts';
 import { destinationFor, noDestinationReason } from '../backups/storage.ts';
 import { callMs } from '../jobs/budget.ts';
@@ -84,6 +86,9 @@ export async function backUpScratch(context: ControlContext, tenant: TenantRef):
   const destination = destinationFor(context.env, tenant.id);
   if (destination === 'none')
     throw new TenantError('invalid', noDestinationReason(context.env, tenant.id));
+  const last = await lastRegistryBackup(context);
+  const problem = keyProblem(configOf(context.env).backupKeys, last?.keyId);
+  if (problem) throw new TenantError('invalid', problem);
   const files = destination.open();
   let backup = await beginBackup(context, tenant);
   while (backup.cursor !== null) backup = await saveNextPart(context, files, backup);

@@ -218,6 +218,8 @@ export const fieldTexts: Readonly<Record<string, string>> = {
   'backups.destination': 'Where backups are stored, except those of tenants with a jurisdiction',
   'backups.every': 'The value of `BACKUP_EVERY`',
   'backups.keep': 'The value of `BACKUP_KEEP`, or `null` if all backups are kept',
+  'backups.key_id':
+    'The key that encrypts new backups or, with `check`, this backup: the first 16 hex digits of its SHA-256, or `none` for an unencrypted backup. Absent unless encryption is in use',
   'backups.newest_backup_at':
     'The time of the newest backup that the deployment found when it started',
   'backups.next_round_at': 'When the next round starts, or `null` while a round is in progress',
