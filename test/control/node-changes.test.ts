@@ -9,7 +9,7 @@ import { vacate } from '../../src/control/restore/vacate.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
-import { addNode } from '../sim/deployment/nodes.ts';
+import { addNode, joinNode } from '../sim/deployment/nodes.ts';
 import { type Block, runningMemberOf } from '../sim/deployment/sites.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -480,4 +480,18 @@ test('repeating an interrupted member add adds the node', async () => {
   expect([(await members()).length, urls()?.length]).toEqual([4, 3]);
   expect((await member('add', { peerURLs }))?.json.message).toContain('already exists');
   expect(urls()).toEqual(['http://n1', 'http://n2', 'http://n3', ...peerURLs]);
+});
+
+scenario('a peer URL with capital letters leaves no unstarted member', 3, async (run) => {
+  const typed = 'http://N4:2380';
+  await run.ok('POST', '/v3/cluster/member/add', { peerURLs: [typed] });
+  const list = async () =>
+    (await run.ok('POST', '/v3/cluster/member/list', { linearizable: true })).members;
+  expect(await list()).toHaveLength(4);
+  await joinNode(run, 4);
+  await run.expectSettled();
+  expect(await list()).toHaveLength(4);
+  expect(await list()).toContainEqual(expect.objectContaining({ name: 'n4', peerURLs: [typed] }));
+  expect(await run.remove(4)).toBe('removed');
+  expect(await list()).toHaveLength(3);
 });

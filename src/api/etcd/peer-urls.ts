@@ -35,6 +35,11 @@ export function parsePeerUrls(given: readonly string[]): PeerUrls | null {
   return { urls, place: first?.place ?? null, hint: first?.hint ?? null };
 }
 
+/** Whether a member has this node's URL. The list of nodes stores origins, and a member keeps the URLs as they were typed. */
+export function hasNodeUrl(peerUrls: readonly string[], nodeUrl: string): boolean {
+  return peerUrls.some((url) => URL.canParse(url) && new URL(url).origin === nodeUrl);
+}
+
 /** The default peer URL of a slot. */
 export function urlOfSlot(slot: number): string {
   return `http://place-${slot}:2380`;

@@ -7,7 +7,7 @@ import {
   slotOfJoined,
   stayingNodes,
 } from '../../api/cluster/node-list.ts';
-import { parsePeerUrls, slotOfName, urlOfSlot } from '../../api/etcd/peer-urls.ts';
+import { hasNodeUrl, parsePeerUrls, slotOfName, urlOfSlot } from '../../api/etcd/peer-urls.ts';
 import {
   type Member,
   MemberListRequestSchema,
@@ -56,7 +56,7 @@ export function dropDepartedMembers(context: ControlContext, tenant: TenantId) {
 }
 
 function hasNoNode({ env }: ControlContext, { peerURLs }: Member): boolean {
-  return (nodeList(env) as NodeList).nodes.every(({ url }) => !peerURLs.includes(url));
+  return (nodeList(env) as NodeList).nodes.every(({ url }) => !hasNodeUrl(peerURLs, url));
 }
 
 /** No move removes an unstarted member, and one without a node blocks `member add`. Throws Unfinished. */
@@ -81,13 +81,14 @@ export async function startMembers(context: ControlContext, tenant: TenantId) {
   const result = { hasChanged: false, hasUnstarted: false };
   for (const { number, url } of stayingNodes(nodeList(env) as NodeList)) {
     const slotUrl = urlOfSlot(slotOfJoined(number));
-    const member = members.find(({ name, peerURLs }) => name === '' && peerURLs.includes(url));
+    const member = members.find(({ name, peerURLs }) => name === '' && hasNodeUrl(peerURLs, url));
     result.hasUnstarted ||= member !== undefined;
     if (!member || member.peerURLs.includes(slotUrl)) continue;
+    const typed = member.peerURLs.find((peerUrl) => hasNodeUrl([peerUrl], url)) ?? url;
     // The group may have moved onto this node while it was deleted.
     const change: Change = served.includes(number)
       ? { request: { case: 'remove', value: { ID: member.ID } } }
-      : { request: { case: 'update', value: { ID: member.ID, peerURLs: [url, slotUrl] } } };
+      : { request: { case: 'update', value: { ID: member.ID, peerURLs: [typed, slotUrl] } } };
     const op = { case: 'cluster', value: create(ClusterSchema, change) } as const;
     await submit(context, tenant, { kind: 'write', op });
     result.hasChanged = true;

@@ -16,6 +16,7 @@ import {
 } from '../../api/cluster/node-list.ts';
 import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
+import { hasNodeUrl } from '../../api/etcd/peer-urls.ts';
 import { isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
 import { inParallel } from '../../api/util/in-parallel.ts';
 import { type Deadline, isExpired, startDeadline } from '../../group/deadline.ts';
@@ -145,7 +146,7 @@ export async function clusterHealthOf(env: ControlEnv, only?: TenantId): Promise
   };
 }
 
-function sizesIfAvailable(env: ControlEnv, deadline: Deadline): Promise<Sizes | null> {
+export function sizesIfAvailable(env: ControlEnv, deadline: Deadline): Promise<Sizes | null> {
   return readSizes({ env, deadline }).catch((error) => {
     if (error instanceof RegistryError) return null;
     throw error;
@@ -176,12 +177,16 @@ async function nodesAwaitingVoter(
   const members = await listedMembers({ env, tenant, deadline });
   if (members === null) return null;
   const added = members.filter(({ name }) => name === '').flatMap(({ peerURLs }) => peerURLs);
-  const started = joinedNodes(nodeList(env) as NodeList).filter(({ url }) => added.includes(url));
+  // If the URL was typed in another form, versions up to 0.9.0 left that member beside the node's real one.
+  const hasVoter = (node: number) => newest.voters.some((at) => nodeOf(env, tenant, at) === node);
+  const started = joinedNodes(nodeList(env) as NodeList).filter(
+    ({ number, url }) => added.includes(url) || (hasNodeUrl(added, url) && !hasVoter(number)),
+  );
   return [...awaited, ...started.map(({ number }) => number)];
 }
 
 /** A tenant with one member depends on its node by design, but the whole cluster needs these two groups. */
-function survivesAnyNode(env: ControlEnv, tenant: TenantId, status: GroupStatus): boolean {
+export function survivesAnyNode(env: ControlEnv, tenant: TenantId, status: GroupStatus): boolean {
   const newest = newestOf(status);
   if (!newest) return true;
   if (newest.voters.length === 1)

@@ -19,7 +19,7 @@ import {
 } from '../../api/cluster/node-list.ts';
 import { skipUnreachableNodes, tenantsOnNode } from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
-import { parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
+import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
 import {
   type Member,
   MemberListResponseSchema,
@@ -83,7 +83,7 @@ async function addNode(call: GroupRequest, urls: readonly string[]): Promise<Clu
     !result.ok &&
     ['PeerURLExist', 'MemberNotEnoughStarted', 'Unhealthy'].includes(result.error) &&
     !taken &&
-    members?.some(({ name, peerURLs }) => name === '' && peerURLs.includes(url));
+    members?.some(({ name, peerURLs }) => name === '' && hasNodeUrl(peerURLs, url));
   if (!result.ok && !isUnfinished) return result;
   if (await refusalOf(changeNodes(context, withExpectedNode(url))))
     return explained(
@@ -232,6 +232,6 @@ function nodeOfMember(
 ): ListedNode | undefined {
   const number = name === '' ? null : nodeOf(env, tenant, slotOfName(name));
   return nodeList(env)?.nodes.find((node) =>
-    name === '' ? peerURLs.includes(node.url) : node.number === number,
+    name === '' ? hasNodeUrl(peerURLs, node.url) : node.number === number,
   );
 }

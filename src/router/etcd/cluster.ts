@@ -14,7 +14,7 @@ import {
 import { steadyMs } from '../../api/clock.ts';
 import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
 import { clientUrlOf } from '../../api/cluster/nodes.ts';
-import { parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
+import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
 import { Cluster as ClusterService, type Member } from '../../api/gen/cluster_pb.js';
 import { type Cluster, ClusterSchema } from '../../api/gen/member_pb.js';
 import { maxRequestBytes } from '../../api/limits.ts';
@@ -112,8 +112,9 @@ function nameAfterNode({ env, tenant }: GatewayCall, member: Member): void {
   const node = nodeList(env)?.nodes.find((candidate) => candidate.number === number);
   if (node === undefined) return;
   member.name = node.name || member.name;
-  const others = member.peerURLs.filter((url) => url !== node.url && !parsePeerUrls([url])?.place);
-  member.peerURLs = [node.url, ...others];
+  const own = member.peerURLs.find((url) => hasNodeUrl([url], node.url)) ?? node.url;
+  const others = member.peerURLs.filter((url) => url !== own && !parsePeerUrls([url])?.place);
+  member.peerURLs = [own, ...others];
 }
 
 /** Each node of a cluster has its own URL. Otherwise all members share the URL of this request. */
