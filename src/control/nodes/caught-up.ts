@@ -1,53 +1,119 @@
-/** Determines whether this node's members have received what they missed while the node was down. */
+/** Determines whether this node has received the data and the members that it missed while it was down. */
 
 import { steadyMs } from '../../api/clock.ts';
 import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
-import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
-import { isAcceptedByMajority, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
+import { joinedNodes, nodeList, nodeOf } from '../../api/cluster/node-list.ts';
+import {
+  isAcceptedByMajority,
+  isSilent,
+  skipUnreachableNodes,
+  tenantsOnNode,
+} from '../../api/cluster/nodes.ts';
 import { configOf } from '../../api/config.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import type { TenantId } from '../../api/member.ts';
 import { inParallel } from '../../api/util/in-parallel.ts';
-import { isExpired, startDeadline } from '../../group/deadline.ts';
+import { isExpired, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { lagsOf } from '../../group/lag.ts';
 import { hasLeader } from '../../group/leader.ts';
-import { groupStatus, isInitialized, newestOf } from '../../group/status.ts';
+import { type GroupStatus, groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
+import { sizesIfAvailable, survivesAnyNode } from './health.ts';
+import type { Sizes } from './sizes.ts';
 
 const concurrentTenantsMax = 32;
 /** With the calls that are in progress by then, a check fits into a probe's timeout of 10 seconds. */
 const checkMs = 3_000;
 const leaderSearchMs = 2_000;
+const listingMs = 2_000;
+/** A tenant that cannot get its voter must not keep the node from serving the others for longer. */
+const voterWaitMs = 5 * 60_000;
 
-/** Each tenant passes once in a process, so that probes do not keep idle tenants awake. */
-const passed = new Set<TenantId>();
-let havePassedAll = false;
+const memory = perIsolate(() => ({
+  /** Each tenant passes once in a process, so that probes do not keep idle tenants awake. */
+  tenants: new Map<TenantId, 'passed' | 'awaits-voter'>(),
+  havePassedAll: false,
+  waitUntilMs: steadyMs() + voterWaitMs,
+}));
 
 export async function hasCaughtUp(routerEnv: ControlEnv): Promise<boolean> {
-  if (havePassedAll || nodeList(routerEnv) === null) return true;
+  const [known, list] = [memory(), nodeList(routerEnv)];
+  if (known.havePassedAll || list === null) return true;
   // To a node that is cut off, every tenant seems to have no quorum, and would pass for good.
   if (!(await isAcceptedByMajority(routerEnv))) return false;
   const env = await skipUnreachableNodes(routerEnv);
   const deadline = startDeadline(checkMs, steadyMs());
-  const open = (await listLocalTenants(env)).filter((tenant) => !passed.has(tenant));
+  const isWaitOver = steadyMs() >= known.waitUntilMs;
+  const others = joinedNodes(list).filter(({ number }) => number !== configOf(env).node);
+  // While another node is down, the clients need this one. The wait resumes if that node returns in time.
+  const mayWait = !isWaitOver && !others.some(({ number }) => isSilent(number));
+  // A tenant that was created while this node was down has no member here yet.
+  const listings = await Promise.all([
+    listLocalTenants(env),
+    ...(isWaitOver ? [] : others).map(({ number }) =>
+      withTimeout(listingMs, () => tenantsOnNode(env, number)).catch(() => null),
+    ),
+  ]);
+  const isOpen = (tenant: TenantId) =>
+    mayWait ? known.tenants.get(tenant) !== 'passed' : !known.tenants.has(tenant);
+  const open = [...new Set(listings.flatMap((tenants) => tenants ?? []))].filter(isOpen);
+  let sizes: Promise<Sizes | null> | undefined;
+  const readSizes = async () => {
+    if (mayWait) sizes ??= sizesIfAvailable(env, deadline);
+    return sizes ?? null;
+  };
   await inParallel(open, concurrentTenantsMax, async (tenant) => {
-    if (!isExpired(deadline) && !(await isCatchingUp(env, tenant))) passed.add(tenant);
+    if (isExpired(deadline)) return;
+    const status = await groupStatus(env, tenant);
+    if (await isCatchingUp(env, status)) return;
+    const isAwaited =
+      (await awaitsVoter(env, status, readSizes)) && (hasQuorum(status) || !mayWait);
+    known.tenants.set(tenant, isAwaited ? 'awaits-voter' : 'passed');
   });
-  havePassedAll ||= open.every((tenant) => passed.has(tenant));
-  return havePassedAll;
+  if (open.some(isOpen) || (mayWait && listings.includes(null))) return false;
+  known.havePassedAll ||= mayWait || isWaitOver;
+  return true;
 }
 
-/** A member that is damaged or has no quorum cannot catch up, and must not keep the node from serving other tenants. */
-async function isCatchingUp(env: ControlEnv, tenant: TenantId): Promise<boolean> {
-  const isHere = ({ place }: { place: number }) =>
-    nodeOf(env, tenant, place) === configOf(env).node;
-  const status = await groupStatus(env, tenant);
-  const newest = newestOf(status);
-  const sound = status.members.filter(isInitialized);
-  const voting = sound.filter(({ place }) => newest?.voters.includes(place));
-  if (!newest || 2 * voting.length <= newest.voters.length) return false;
-  if (!sound.filter(isHere).some(({ lastIndex }) => lastIndex < newest.commitIndex)) return false;
+const isHere = (env: ControlEnv, { tenant }: GroupStatus, slot: number) =>
+  nodeOf(env, tenant, slot) === configOf(env).node;
+
+/** A tenant without a quorum makes no progress, and must not keep the node from serving other tenants. */
+function hasQuorum(status: GroupStatus): boolean {
+  const { voters = [] } = newestOf(status) ?? {};
+  const voting = status.members.filter(isInitialized).filter(({ place }) => voters.includes(place));
+  return 2 * voting.length > voters.length;
+}
+
+async function isCatchingUp(env: ControlEnv, status: GroupStatus): Promise<boolean> {
+  const { tenant } = status;
+  const { commitIndex = 0 } = newestOf(status) ?? {};
+  const own = status.members.filter(isInitialized).filter((one) => isHere(env, status, one.place));
+  if (!hasQuorum(status) || !own.some(({ lastIndex }) => lastIndex < commitIndex)) return false;
   // An idle leader would not resume the copy before its repair alarm.
   if (!(await hasLeader(env, tenant, leaderSearchMs)) && status.leader === null) return true;
   const lags = await lagsOf(env, await groupStatus(env, tenant));
-  return lags.some((lag) => lag.isBehind && isHere(lag));
+  return lags.some((lag) => lag.isBehind && isHere(env, status, lag.place));
+}
+
+/** Whether the tenant cannot spare a node until it has a working voter on this one. */
+async function awaitsVoter(
+  env: ControlEnv,
+  status: GroupStatus,
+  readSizes: () => Promise<Sizes | null>,
+): Promise<boolean> {
+  const newest = newestOf(status);
+  if (!newest) return false;
+  const slots = newest.voters.filter((slot) => isHere(env, status, slot));
+  // The promotion is complete only when the former voters no longer need a majority of their own.
+  if (slots.length > 0 && newest.jointVoters) return true;
+  if (survivesAnyNode(env, status.tenant, status)) return false;
+  const sound = status.members.filter(isInitialized);
+  if (slots.length > 0)
+    return !sound.some(({ place, voters }) => slots.includes(place) && voters.includes(place));
+  if (newest.voters.length % 2 === 1) return false;
+  // An even number of voters can also be an operator's choice, and then no job will add one.
+  const sizes = await readSizes();
+  const record = sizes?.get(status.tenant)?.record;
+  return sizes === null || (!!record?.due && record.tenant.size > newest.voters.length);
 }
