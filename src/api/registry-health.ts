@@ -7,3 +7,11 @@ export interface RegistryHealth {
   /** The registry's own backups fail, or a round is stalled. Members do not know this. */
   readonly isUnsaved?: boolean;
 }
+
+/** The nodes that `quorate serve` has not reached for a while. */
+export interface NodeOutage {
+  readonly down: readonly string[];
+  readonly hasQuorum: boolean;
+  /** The `webhook-id` and timestamp, if this node has yet to announce this state. */
+  readonly alert?: { readonly id: string; readonly atMs: number };
+}

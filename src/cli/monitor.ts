@@ -1,10 +1,12 @@
 /**
  * Monitors the other nodes and the certificates for `quorate serve`, and logs each change that may
- * need an operator's attention once, in one line.
+ * need an operator's attention once, in one line. Lost nodes also cause alerts (serve/outage-alerts.ts).
  */
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { decodeList, isRemoved, type NodeList } from '../api/cluster/node-list.ts';
 import { misdirectedStatus, nodeHeaders, pingStatus } from '../api/cluster/nodes.ts';
+import type { NodeOutage } from '../api/registry-health.ts';
 import { dayMs } from '../api/util/parse-time.ts';
 import {
   type Certificates,
@@ -16,6 +18,7 @@ import {
 import {
   type Cluster,
   listOf,
+  notesIn,
   numberOf,
   removedError,
   saveRemoval,
@@ -23,6 +26,7 @@ import {
 } from '../serving/cluster-file.ts';
 import { isListOf } from '../serving/joining.ts';
 import { peersOf, post, tlsFault } from '../serving/peer-http.ts';
+import { OutageAlerts } from './serve/outage-alerts.ts';
 
 function log(line: string): void {
   console.log(`${new Date().toISOString()} ${line}`);
@@ -43,13 +47,18 @@ export async function monitorNodes(
   dataDirectory: string,
   cluster: Cluster,
   loadedTls: () => Certificates | null,
+  report: (outage: NodeOutage) => Promise<boolean>,
 ): Promise<Error> {
   const own = numberOf(cluster);
   const outages = new Outages();
+  const alerts = new OutageAlerts(own, join(notesIn(dataDirectory), 'outage.json'), report);
   for (;;) {
     await sleep(probeEveryMs, undefined, { ref: false });
-    let wasRemoved = isRemoved(listOf(withSavedNodeList(dataDirectory, cluster)), own);
-    const probes = peersOf(dataDirectory, cluster).map(async ({ name, url, headers }) => {
+    const startedMs = performance.now();
+    const known = listOf(withSavedNodeList(dataDirectory, cluster));
+    let wasRemoved = isRemoved(known, own);
+    const peers = peersOf(dataDirectory, cluster);
+    const probes = peers.map(async ({ name, url, headers }) => {
       // This node may have been cut off during its removal.
       const onList = (list: NodeList) => {
         if (!isListOf({ name, url }, list) || !isRemoved(list, own)) return;
@@ -61,6 +70,11 @@ export async function monitorNodes(
     const results = await Promise.all(probes);
     if (wasRemoved) return removedError(cluster);
     for (const line of outages.record(results)) log(line);
+    const probed = peers.map(({ name, number }, at) => {
+      const isLeaving = known.nodes.some((node) => node.number === number && node.leaving);
+      return { name, number, isLeaving, isThere: results[at]?.[1] === true };
+    });
+    void alerts.record(probed, startedMs, performance.now());
   }
 }
 

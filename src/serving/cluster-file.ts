@@ -24,6 +24,8 @@ export interface Node {
   readonly url: string;
   /** Defaults to the node's position in the list, starting at 1. */
   readonly number?: number;
+  /** Set while the node is being removed. */
+  readonly leaving?: string;
 }
 
 export interface Cluster {

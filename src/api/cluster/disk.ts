@@ -18,6 +18,8 @@ export const diskPaths = {
   files: '/files',
   /** POST wakes every member on this node, because alarms may have been lost. */
   resume: '/resume',
+  /** POST with a NodeOutage as JSON (registry-health.ts). Returns 503 until its alert is delivered. */
+  outage: '/outage',
   /** POST says whether the node is stopping (serving/stop-notice.ts). */
   stopping: '/stopping',
 } as const;

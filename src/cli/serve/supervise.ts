@@ -1,4 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { diskPaths } from '../../api/cluster/disk.ts';
+import { sendToWorker } from '../../serving/disk-space.ts';
 import { rebuildCluster } from '../../serving/force-new-cluster.ts';
 import { serveMetricsUrls } from '../../serving/metrics-urls.ts';
 import { filesMaxOf } from '../../serving/open-files.ts';
@@ -47,7 +49,11 @@ export async function supervise(
   announce(plan, started, metricsUrls);
   const { NOTIFY_SOCKET: manager } = process.env;
   if (manager) await notifyReady(manager).catch((error: Error) => console.error(error.message));
-  const removed = cluster ? [monitorNodes(settings.dataDirectory, cluster, peerTls)] : [];
+  const report = async (outage: object) => {
+    const door = service.frameDoor();
+    return !!door && !door.stopping.aborted && sendToWorker(door.path, diskPaths.outage, outage);
+  };
+  const removed = cluster ? [monitorNodes(settings.dataDirectory, cluster, peerTls, report)] : [];
   if (cluster) void keepDeletingUnusedCopies(settings.dataDirectory, cluster, peerTls, console.log);
   void monitorCertificates('--', () => service.loaded().client ?? currentCertificates());
   void monitorCertificates('--peer-', peerTls);

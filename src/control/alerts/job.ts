@@ -8,6 +8,7 @@ import * as v from 'valibot';
 import { isBuiltIn } from '../../api/auth/expiring-tokens.ts';
 import { dateMs } from '../../api/clock.ts';
 import { configOf } from '../../api/config.ts';
+import { perIsolate } from '../../api/isolate.ts';
 import { systemTenant } from '../../api/member.ts';
 import { attentionReasons } from '../../api/responses/tenant.ts';
 import { dayMs } from '../../api/util/parse-time.ts';
@@ -48,7 +49,12 @@ const registryTexts: typeof reasonTexts = {
   unfinished: 'its background jobs, including backups and alerts, cannot run',
   full: 'it is full, so new tenants and usage reports are rejected',
   unsaved: 'it is not being backed up, and tenants may not be either',
+  'silent-member': 'a node is unreachable',
+  'no-leader': 'it has lost its quorum',
 };
+
+/** The reasons that follow from lost nodes (nodes.ts). Every alert for the registry lists them, or it would clear them. */
+export const nodeOutage = perIsolate(() => ({ reasons: [] as Reason[] }));
 
 export const alertReconciler: Reconciler = {
   isExclusive: true,
@@ -83,7 +89,9 @@ export function bodyOf(
   subject: Subject,
   label?: string,
 ): string {
-  const { before = [], after = [] } = alert;
+  const { before = [] } = alert;
+  const lostNodes = subject.id === systemTenant ? nodeOutage().reasons : [];
+  const after = [...(alert.after ?? []), ...lostNodes];
   // The tenant may have changed again since the event.
   const attention = attentionReasons.filter(
     (reason) =>
@@ -122,14 +130,29 @@ export async function send(
   body: string,
   atMs: number,
 ): Promise<JobOutcome> {
+  const untilMs = await pausedUntilMs(context);
+  return untilMs === null ? sendUnpaused(context.env, message, body, atMs) : paused(untilMs);
+}
+
+/** Returns null unless alerts are dropped at present. */
+export async function pausedUntilMs(context: ControlContext): Promise<number | null> {
   const row = await readRow(context, pauseKey);
   const pause = parseOrLog(row, (pauseRow) => parseRow(pauseSchema, pauseRow));
-  if (pause && dateMs() < pause.untilMs && pause.url === (await urlHash(context.env)))
-    return paused(pause.untilMs);
-  const delivery = await deliver(context.env, message, body);
+  const isPaused = pause && dateMs() < pause.untilMs && pause.url === (await urlHash(context.env));
+  return isPaused ? pause.untilMs : null;
+}
+
+/** Makes no call to the registry. */
+export async function sendUnpaused(
+  env: ControlEnv,
+  message: string,
+  body: string,
+  atMs: number,
+): Promise<JobOutcome> {
+  const delivery = await deliver(env, message, body);
   if (delivery.status === 'gone') {
     const untilMs = dateMs() + gonePauseMs;
-    const put = [[pauseKey, JSON.stringify({ url: await urlHash(context.env), untilMs })]] as const;
+    const put = [[pauseKey, JSON.stringify({ url: await urlHash(env), untilMs })]] as const;
     return { ...paused(untilMs), writes: { put, drop: [] } };
   }
   if (delivery.status === 'retry' && dateMs() - atMs >= retryWindowMs)

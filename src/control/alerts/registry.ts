@@ -21,7 +21,7 @@ import { deliver } from './webhook.ts';
 
 const alertedKey = 'alerts/registry';
 const alertedSchema = v.array(openEnum<Reason>());
-const registry = { id: systemTenant, name: systemTenant };
+export const registry = { id: systemTenant, name: systemTenant };
 /** Compaction makes the size vary, so a reason ends only this far below its threshold. */
 const marginShare = 0.05;
 /**
@@ -69,10 +69,15 @@ async function alertOfStall(env: ControlEnv, health: RegistryHealth): Promise<vo
   else memory().stallId = id;
 }
 
+/** The reasons about the registry's storage that were last announced. */
+export async function alertedStorageReasons(context: ControlContext): Promise<Reason[]> {
+  const row = await readRow(context, alertedKey);
+  return parseOrLog(row, (stored) => parseRow(alertedSchema, stored)) ?? [];
+}
+
 /** If the delivery fails, the next run repeats it. */
 async function alertOfChange(context: ControlContext, { usedShare }: RegistryHealth) {
-  const row = await readRow(context, alertedKey);
-  const before = parseOrLog(row, (stored) => parseRow(alertedSchema, stored)) ?? [];
+  const before = await alertedStorageReasons(context);
   const isSameAt = (share: number) => storageReasonsOf(share).join() === before.join();
   const isSame = usedShare === null || isSameAt(usedShare) || isSameAt(usedShare + marginShare);
   if (isSame && memory().stallId === '') return;
