@@ -6,7 +6,9 @@
  *   --connections 8000  the most requests in flight; further ones count as unsent
  *   --only list         or put
  *   --factors 0.5,1,2,5 the multiples of the capacity
- *   --max-connections N use the shared port with this limit, instead of the HTTP-only port
+ *   --shared-port       use the shared port, instead of the HTTP-only port
+ *   --max-connections N use the shared port with this limit
+ *   --timeout 5         the seconds after which a client gives up
  *   --tenants N         spread the load over this many tenants, and leave out etcd
  *   --no-etcd
  *   --checkout DIR      whose code the nodes run
@@ -29,6 +31,8 @@ const { values } = parseArgs({
     connections: { type: 'string', default: '8000' },
     factors: { type: 'string', default: '0.5,1,2,5' },
     'max-connections': { type: 'string' },
+    'shared-port': { type: 'boolean' },
+    timeout: { type: 'string', default: '5' },
     'no-etcd': { type: 'boolean' },
     tenants: { type: 'string' },
     only: { type: 'string' },
@@ -37,7 +41,7 @@ const { values } = parseArgs({
 });
 const seconds = Number(values.seconds);
 const factors = values.factors.split(',').map(Number);
-const timeoutMs = 5_000;
+const timeoutMs = 1_000 * Number(values.timeout);
 const connectionsMax = Number(values.connections);
 const tenantPaths = values.tenants
   ? Array.from({ length: Number(values.tenants) }, (_, n) => `/t/flood-${n}`)
@@ -130,7 +134,8 @@ async function measure(service: Service): Promise<void> {
 
 const directory = workDirectory();
 const limit = values['max-connections'];
-const sharedFlags = limit === undefined ? undefined : ['--max-connections', limit];
+const limitFlags = limit === undefined ? [] : ['--max-connections', limit];
+const sharedFlags = values['shared-port'] || limit ? limitFlags : undefined;
 const variables: Record<string, string> = values.tenants ? { OPEN_TENANTS: 'true' } : {};
 const starters = {
   nodes: (at: string) => startNodes(at, resolve(values.checkout), variables, sharedFlags),

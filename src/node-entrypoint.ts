@@ -4,11 +4,13 @@
  * the two.
  */
 
+import { diskPaths } from './api/cluster/disk.ts';
 import { nodeList } from './api/cluster/node-list.ts';
 import { type CopyVerdict, rebuildPaths } from './api/cluster/nodes.ts';
 import { ownEnv } from './api/config.ts';
 import type { TenantId } from './api/member.ts';
-import { framesPath } from './api/wire/relay-frames.ts';
+import { backlogPath, framesPath } from './api/wire/relay-frames.ts';
+import { recordOutage } from './control/alerts/nodes.ts';
 import { copyVerdictOf } from './control/nodes/copies.ts';
 import { beginRebuild, finishRebuild, rebuildState } from './control/rebuild/cluster.ts';
 import { PeerDoorBase } from './node-do/peers/peer-entrypoint.ts';
@@ -17,6 +19,7 @@ import { admitNode } from './router/admin/admit-node.ts';
 import { fetchHandlerAt } from './router/entry.ts';
 import type { RouterEnv } from './router/env.ts';
 import { serveFrames } from './router/http/frames.ts';
+import { recordBacklog } from './router/http/relay-refusals.ts';
 
 export class PeerDoor extends PeerDoorBase<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {
@@ -40,8 +43,16 @@ let serve: ReturnType<typeof fetchHandlerAt> | undefined;
 /** Only `quorate serve` can reach this entry point, so it also takes the relay's frames. */
 export class DiskDoor extends DiskDoorBase {
   override async fetch(request: Request): Promise<Response> {
+    const env = ownEnv(this.env as RouterEnv);
+    if (request.url.endsWith(diskPaths.outage)) {
+      const isDone = await recordOutage(env, await request.json());
+      return new Response(null, { status: isDone ? 204 : 503 });
+    }
+    if (request.url.endsWith(backlogPath)) {
+      await recordBacklog(env, await request.json());
+      return new Response(null, { status: 204 });
+    }
     if (!request.url.endsWith(framesPath)) return super.fetch(request);
-    const env = ownEnv(this.env);
     return serveFrames(request, this.ctx, (framed, ctx) => {
       serve ??= fetchHandlerAt('');
       return serve(framed, env, ctx);

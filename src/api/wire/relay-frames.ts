@@ -6,9 +6,24 @@
 /** On the private socket of `quorate serve`. */
 export const framesPath = '/frames';
 
-export type RequestHead = [method: string, target: string, headers: Record<string, string>];
+/** POST with a BacklogReport as JSON, on the same socket. */
+export const backlogPath = '/backlog';
+
+/** `waitedMs` is the time that the request has spent in the relay's queue, which counts against its timeout. */
+export type RequestHead = [
+  method: string,
+  target: string,
+  headers: Record<string, string>,
+  waitedMs?: number,
+];
 /** The headers are lines of HTTP. `length` is given if the body follows in pieces. */
 export type ResponseHead = [status: number, headers: string, length?: number];
+
+export interface BacklogReport {
+  waiting: number;
+  /** The refusals since the last report. Each head stands for the requests of one caller. */
+  readonly refusals: [head: RequestHead, count: number][];
+}
 
 type Message<Head> = [id: number, head: Head, body: string | Uint8Array];
 /** `pull` requests the next piece of a large response. */

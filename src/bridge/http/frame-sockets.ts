@@ -2,14 +2,18 @@
 import { connect } from 'node:net';
 import { WebSocket } from 'ws';
 import {
+  backlogPath,
   decodeFrame,
   encodeFrame,
   framesPath,
   type ToRelay,
   type ToRouter,
 } from '../../api/wire/relay-frames.ts';
+import { sendToWorker } from '../../serving/disk-space.ts';
 import { admittedBy, type OpenFiles } from '../../serving/open-files.ts';
 import type { FrameDoor } from '../../serving/workerd-process.ts';
+import { Backlog, type Entry } from './backlog.ts';
+import { refusalOf } from './full-node.ts';
 import type { SmallRequest } from './small-request.ts';
 
 /** A workerd that alone gets SIGTERM waits for its sockets, so each is replaced after this time. */
@@ -17,16 +21,22 @@ const lifetimeMs = 5_000;
 /** The requests of a socket are one invocation, which may have only 10,000 timers. */
 const pendingMax = 1_000;
 const messagesMax = 64;
+const overloaded = 'the node is overloaded; retry later';
 
 /** Gets `unsent` only if the socket never opened. After `broken`, the outcome is unknown. */
 export type OnMessage = (head: ToRelay[1] | 'unsent', body: ToRelay[2]) => void;
-export type Control = (action: 'cancel' | 'pull') => void;
+/** `end` means that the client has closed its side. It may still read the response. */
+export type Control = (action: 'cancel' | 'pull' | 'end') => void;
+type SocketControl = (action: 'cancel' | 'pull') => void;
 
 export class FrameSockets {
   readonly door: FrameDoor;
   /** These are called when workerd begins to stop. */
   readonly onStop = new Set<() => void>();
   private readonly files: OpenFiles;
+  private readonly backlog = new Backlog(
+    (report) => void sendToWorker(this.door.path, backlogPath, report),
+  );
   private current: FrameSocket | null = null;
 
   constructor(door: FrameDoor, files: OpenFiles) {
@@ -42,10 +52,35 @@ export class FrameSockets {
     return this.door.stopping.aborted;
   }
 
-  send(request: SmallRequest, onMessage: OnMessage): Control {
-    if (!this.current || this.current.isRetired)
-      this.current = new FrameSocket(this.door.path, this.files);
-    return this.current.send(request, onMessage);
+  send(request: SmallRequest, address: Entry['address'], onMessage: OnMessage): Control {
+    let control: SocketControl | undefined;
+    let hasResponse = false;
+    const receive: OnMessage = (head, body) => {
+      if (!hasResponse) this.backlog.leave(entry, typeof head === 'string' ? 0 : head[0]);
+      hasResponse = true;
+      onMessage(head, body);
+    };
+    const refuse = () => {
+      hasResponse = true;
+      const { status, headers, body } = refusalOf(request.head[1], overloaded);
+      const lines = `Content-Type: ${headers['content-type']}\r\nCache-Control: no-store\r\nRetry-After: 1\r\n`;
+      // The client's next request must not enter the backlog during this call.
+      queueMicrotask(() => onMessage([status, lines], body));
+    };
+    const send = (waitedMs: number) => {
+      if (waitedMs > 0) request.head[3] = waitedMs;
+      // workerd may have begun to stop during the wait.
+      if (this.isStopping) return queueMicrotask(() => receive('unsent', ''));
+      if (!this.current || this.current.isRetired)
+        this.current = new FrameSocket(this.door.path, this.files);
+      control = this.current.send(request, receive);
+    };
+    const entry: Entry = { request, sinceMs: performance.now(), address, send, refuse };
+    this.backlog.enter(entry);
+    return (action) => {
+      if (!hasResponse) this.backlog.recordGivingUp(entry, action === 'cancel');
+      if (action !== 'end') control?.(action);
+    };
   }
 }
 
@@ -83,7 +118,7 @@ class FrameSocket {
     });
   }
 
-  send({ head, body }: SmallRequest, onMessage: OnMessage): Control {
+  send({ head, body }: SmallRequest, onMessage: OnMessage): SocketControl {
     const id = ++this.lastId;
     this.pending.set(id, onMessage);
     this.enqueue([id, head, body]);

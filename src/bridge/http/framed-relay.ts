@@ -37,6 +37,8 @@ export function relayFramed(
 class FramedClient {
   private readonly client: Socket;
   private readonly sockets: FrameSockets;
+  /** A closed socket no longer reports it. */
+  private readonly address: string | undefined;
   private readonly keepOpen: () => void;
   private readonly relayBytes: ByteRelay;
   private readonly idle = setTimeout(
@@ -54,6 +56,7 @@ class FramedClient {
   constructor(client: Socket, sockets: FrameSockets, keepOpen: () => void, relayBytes: ByteRelay) {
     this.client = client;
     this.sockets = sockets;
+    this.address = client.remoteAddress;
     this.keepOpen = keepOpen;
     this.relayBytes = relayBytes;
     sockets.onStop.add(this.next);
@@ -61,7 +64,7 @@ class FramedClient {
     client
       .setKeepAlive(true, probeMs)
       .on('data', this.onData)
-      .on('end', this.next)
+      .on('end', this.onEnd)
       .on('close', this.onClose);
   }
 
@@ -69,6 +72,11 @@ class FramedClient {
     this.received = this.received.length === 0 ? data : Buffer.concat([this.received, data]);
     if (this.control) this.client.pause();
     else this.next();
+  };
+
+  private readonly onEnd = (): void => {
+    this.control?.('end');
+    this.next();
   };
 
   private readonly onClose = (): void => {
@@ -97,7 +105,7 @@ class FramedClient {
     if (this.client instanceof TLSSocket)
       request.head[2] = { ...request.head[2], 'quorate-scheme': 'https' };
     this.requestBytes = request.bytes;
-    this.control = this.sockets.send(request, this.onMessage);
+    this.control = this.sockets.send(request, this.address, this.onMessage);
   }
 
   private readonly onMessage: OnMessage = (head, body) => {
@@ -141,7 +149,7 @@ class FramedClient {
     this.sockets.onStop.delete(this.next);
     clearTimeout(this.idle);
     clearTimeout(this.bodyTimer);
-    this.client.off('data', this.onData).off('end', this.next).off('close', this.onClose);
+    this.client.off('data', this.onData).off('end', this.onEnd).off('close', this.onClose);
   }
 }
 

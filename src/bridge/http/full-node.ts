@@ -71,7 +71,7 @@ function readSmall(body: Readable, then: (whole: Readable | null) => void): void
 }
 
 /** Has the format of the API that the request is for. */
-export function refusalOf(target: string) {
+export function refusalOf(target: string, detail = new NoFiles().message) {
   const response = (status: number, type: string, document: object) => {
     const body = JSON.stringify(document);
     const caching = { 'retry-after': '1', 'cache-control': 'no-store' };
@@ -87,7 +87,7 @@ export function refusalOf(target: string) {
     title: 'The service is overloaded',
     status: 503,
     code: 'overloaded',
-    detail: new NoFiles().message,
+    detail,
     instance: `urn:uuid:${crypto.randomUUID()}`,
     retryable: true,
     outcome: 'not-applied',

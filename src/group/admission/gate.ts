@@ -115,6 +115,8 @@ class Flow {
 }
 
 class Gate {
+  /** The requests that the shared port's relay is holding back. */
+  waitingInRelay = 0;
   private readonly lanes = new Map<number, Lane>();
   private readonly tenants = new RecentMap<TenantId, Record<Urgency, Flow>>(tenantsMax);
   private readonly seats = new Set<Seat>();
@@ -158,7 +160,15 @@ class Gate {
   }
 
   get waiting(): number {
-    return [...this.queue.keys()].reduce((sum, { waiters }) => sum + waiters.size, 0);
+    return [...this.queue.keys()].reduce(
+      (sum, { waiters }) => sum + waiters.size,
+      this.waitingInRelay,
+    );
+  }
+
+  /** Adds the relay's refusals. */
+  countRefusals(tenant: TenantId, count: number): void {
+    this.flowsOf(tenant).ordinary.refusals += count;
   }
 
   /** The number of refused requests of each tenant that has had any. */

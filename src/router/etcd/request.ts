@@ -15,7 +15,7 @@ import type { RequestTimer } from '../../group/request-timer.ts';
 import type { sendToLeader } from '../../group/send.ts';
 import type { RouterEnv } from '../env.ts';
 import { loginBytesMax, readBody } from '../http/body.ts';
-import { responseTo } from '../http/framed-request.ts';
+import { arrivalMsOf, responseTo } from '../http/framed-request.ts';
 import type { NamedSite } from '../http/path.ts';
 import { RequestMemory } from '../http/request-memory.ts';
 import { BadMessage } from './bad-message.ts';
@@ -53,11 +53,11 @@ const jsonBytesMax = 4 * maxMessageBytes;
 export function deadlineOf(request: Request, isLong = false): Deadline | Response {
   const header = request.headers.get('grpc-timeout');
   if (header === null || header === '') {
-    const deadline = startDeadline(null, steadyMs());
+    const deadline = startDeadline(null, arrivalMsOf(request));
     return isLong ? { ...deadline, atMs: steadyMs() + maxRequestTimeoutMs } : deadline;
   }
   const timeoutMs = parseGrpcTimeout(header);
-  if (!Number.isNaN(timeoutMs)) return startDeadline(timeoutMs, steadyMs());
+  if (!Number.isNaN(timeoutMs)) return startDeadline(timeoutMs, arrivalMsOf(request));
   return gatewayError(GrpcCode.InvalidArgument, `invalid grpc-timeout: ${header}`);
 }
 

@@ -1,4 +1,5 @@
 /** A request that has arrived as a frame (frames.ts). It has only those parts of a Request that its routes use. */
+import { steadyMs } from '../../api/clock.ts';
 import type { RequestHead } from '../../api/wire/relay-frames.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 
@@ -27,13 +28,14 @@ export class FramedRequest {
   readonly content: Uint8Array;
   readonly cf: unknown;
   readonly timer: RequestTimer;
+  readonly waitedMs: number;
   isCanceled = false;
   /** The last result of `responseTo`. */
   known: { readonly response: Response; readonly body: Body } | null = null;
   private controller: AbortController | null = null;
 
   constructor(
-    [method, url, headers]: RequestHead,
+    [method, url, headers, waitedMs = 0]: RequestHead,
     content: Uint8Array,
     cf: unknown,
     timer: RequestTimer,
@@ -44,6 +46,7 @@ export class FramedRequest {
     this.content = content;
     this.cf = cf;
     this.timer = timer;
+    this.waitedMs = waitedMs;
   }
 
   get signal(): AbortSignal {
@@ -70,6 +73,9 @@ export class FramedRequest {
 }
 
 export const framedOf = (request: object) => (request instanceof FramedRequest ? request : null);
+
+/** The time from which a request's timeout runs. It includes any wait in the relay's queue. */
+export const arrivalMsOf = (request: Request) => steadyMs() - (framedOf(request)?.waitedMs ?? 0);
 
 /** The requests of a socket share its timer. */
 export const timerOf = (request: Request) => framedOf(request)?.timer ?? new RequestTimer();

@@ -133,3 +133,27 @@ it('the history stays linearizable while sockets break, nodes pause and the load
   for (const { program } of nodes)
     expect(program.printed()).not.toMatch(/exited|uncaught|different request\./i);
 });
+
+it("a flood's excess is refused, not applied, and counted for its tenant", {
+  tags: 'nightly',
+}, async () => {
+  const [{ url, program }] = await serveNodes(1);
+  const workerd = processTree(program.pid).slice(1);
+  const signal = (name: NodeJS.Signals) => workerd.map((pid) => process.kill(pid, name));
+  const put = (key: string) =>
+    fetch(`${url}/v1/kv/${key}?timeout=2s`, { method: 'PUT', body: '1' });
+  await put('first');
+  signal('SIGSTOP');
+  const puts = Array.from({ length: 2_000 }, (_, n) => put(`flood/${n}`));
+  const refusal = await Promise.race(puts).finally(() => signal('SIGCONT'));
+  expect(refusal.headers.get('retry-after')).toBe('1');
+  expect(await refusal.json()).toMatchObject({ code: 'overloaded', outcome: 'not-applied' });
+  const refused = (await Promise.all(puts)).filter(({ status }) => status === 503);
+  for (const { url: key } of refused)
+    expect((await fetch(key.split('?')[0] ?? '')).status).toBe(404);
+  const counted = async () => {
+    const metrics = await (await fetch(`${url}/metrics?place=node`)).text();
+    return Number(/refused_total\{tenant="default".*\} (\d+)/.exec(metrics)?.[1]);
+  };
+  await expect.poll(counted).toBeGreaterThan(refused.length / 2);
+});

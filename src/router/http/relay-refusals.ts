@@ -1,0 +1,26 @@
+/** Counts the requests that the shared port's relay has refused. The relay knows a request's head, but not its tenant. */
+import { configOf } from '../../api/config.ts';
+import type { BacklogReport } from '../../api/wire/relay-frames.ts';
+import { gate } from '../../group/admission/gate.ts';
+import { admit, type Serve } from '../admission.ts';
+import { presentedCredentials } from '../auth/token-format.ts';
+import type { RouterEnv } from '../env.ts';
+import { restCalls } from '../surfaces.ts';
+import { siteOf } from './path.ts';
+
+export async function recordBacklog(env: RouterEnv, report: BacklogReport): Promise<void> {
+  gate().waitingInRelay = report.waiting;
+  const counting = report.refusals.map(async ([[, target, headers], count]) => {
+    // The query is dropped, so that no ticket is redeemed.
+    const request = new Request(`http://${headers.host}${target.split('?')[0]}`, { headers });
+    const site = siteOf(request.url, '', configOf(env).tenantHost);
+    const presented = presentedCredentials(request);
+    const record: Serve = (_, tenant) => {
+      gate().countRefusals(tenant, count);
+      return new Response();
+    };
+    await admit(restCalls, record, { request, env, options: {}, site, presented, ctx: undefined });
+  });
+  // A request with an invalid host or token belongs to no tenant.
+  await Promise.allSettled(counting);
+}
