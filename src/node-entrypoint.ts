@@ -18,8 +18,8 @@ import { DiskDoorBase } from './node-do/storage/disk-entrypoint.ts';
 import { admitNode } from './router/admin/admit-node.ts';
 import { fetchHandlerAt } from './router/entry.ts';
 import type { RouterEnv } from './router/env.ts';
+import { recordBacklog } from './router/handlers/relay-refusals.ts';
 import { serveFrames } from './router/http/frames.ts';
-import { recordBacklog } from './router/http/relay-refusals.ts';
 
 export class PeerDoor extends PeerDoorBase<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {

@@ -135,7 +135,7 @@ it('the history stays linearizable while sockets break, nodes pause and the load
 });
 
 it("a flood's excess is refused, not applied, and counted for its tenant", {
-  tags: 'nightly',
+  tags: ['linux', 'nightly'],
 }, async () => {
   const [{ url, program }] = await serveNodes(1);
   const workerd = processTree(program.pid).slice(1);

@@ -5,8 +5,8 @@ import { gate } from '../../group/admission/gate.ts';
 import { admit, type Serve } from '../admission.ts';
 import { presentedCredentials } from '../auth/token-format.ts';
 import type { RouterEnv } from '../env.ts';
+import { siteOf } from '../http/path.ts';
 import { restCalls } from '../surfaces.ts';
-import { siteOf } from './path.ts';
 
 export async function recordBacklog(env: RouterEnv, report: BacklogReport): Promise<void> {
   gate().waitingInRelay = report.waiting;
