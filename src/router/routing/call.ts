@@ -24,6 +24,7 @@ import type { RequestTimer } from '../../group/request-timer.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { credentialsOf } from '../auth/credentials.ts';
 import type { RequestRuntime, RouterEnv } from '../env.ts';
+import { arrivalMsOf } from '../http/framed-request.ts';
 import { textResponse } from '../http/in-memory.ts';
 import type { Site } from '../http/path.ts';
 import { RequestMemory } from '../http/request-memory.ts';
@@ -68,7 +69,7 @@ export function startCall(
   { options, keepBatch }: RequestRuntime,
 ): Call {
   const startedMs = steadyMs();
-  const deadline = startDeadline(timeoutMs, startedMs);
+  const deadline = startDeadline(timeoutMs, arrivalMsOf(request));
   const credentials = credentialsOf(request, env, site);
   const memory = new RequestMemory(request, deadline);
   return {
