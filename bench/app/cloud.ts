@@ -29,6 +29,9 @@ export interface Deployment {
 /** Sends a request to one isolate of a Worker. */
 export type Isolate = (path: string, init?: RequestInit) => Promise<Response>;
 
+/** A call that waits for a connection has taken its place in a chain before that. */
+export type CallInit = RequestInit & { readonly chain?: { depth: number } };
+
 interface Handler {
   fetch(request: Request, env: object, ctx: object): Promise<Response>;
 }
@@ -133,6 +136,16 @@ export class Cloud {
     return { ...vars, ...backups, ...Object.fromEntries(bindings) };
   }
 
+  /** workerd gives a call to the caller's newest event only when the output gate opens, so `depth` is set then. */
+  protected chainOf(caller: EmulatedObject | null): { depth: number } {
+    const chain = { depth: 1 };
+    caller?.whenConfirmed(() => {
+      chain.depth = caller.depth + 1;
+      this.deepestCall = Math.max(this.deepestCall, chain.depth);
+    });
+    return chain;
+  }
+
   private waitForBucket(caller: EmulatedObject | null): Promise<void> {
     const { bucketMs } = this.delays;
     return new Promise<void>((resolve) => {
@@ -162,28 +175,22 @@ export class Cloud {
     from: Region,
     target: EmulatedObject,
     url: string,
-    { signal, ...init }: RequestInit = {},
+    { signal, chain = this.chainOf(caller), ...init }: CallInit = {},
   ): Promise<Response> {
     this.onCall(caller?.name ?? '', target.name);
     const oneWayMs = roundTripMs(from, target.region) / 2;
     const request = new Request(url, init);
     const response = new Promise<Response>((resolve, reject) => {
       signal?.addEventListener('abort', () => reject(signal.reason));
-      // workerd gives a call to the caller's newest event only when the output gate opens.
-      let depth = 1;
-      caller?.whenConfirmed(() => {
-        depth = caller.depth + 1;
-        this.deepestCall = Math.max(this.deepestCall, depth);
-        if (depth > depthMax) reject(new Error(tooDeep));
-      });
-      const arrive = () =>
-        depth <= depthMax &&
-        target
-          .serve((instance) => instance.fetch(request), depth)
+      const arrive = () => {
+        if (chain.depth > depthMax) return reject(new Error(tooDeep));
+        return target
+          .serve((instance) => instance.fetch(request), chain.depth)
           .then(
             (reply) => target.afterWork(oneWayMs, () => resolve(reply)),
             (error) => target.afterWork(oneWayMs, () => reject(error)),
           );
+      };
       if (caller) caller.afterWork(oneWayMs, arrive);
       else this.world.schedule(oneWayMs, arrive);
     });

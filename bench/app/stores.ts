@@ -5,7 +5,7 @@ import { Bucket } from '../../test/sim/disaster.ts';
 import { seedRandomValues } from '../../test/sim/virtual-crypto.ts';
 import { ConnectionPool } from '../../test/support/platform-limits.ts';
 import type { Bundle } from './bundle.ts';
-import { Cloud, type Origin, origins } from './cloud.ts';
+import { type CallInit, Cloud, type Origin, origins } from './cloud.ts';
 import type { EmulatedObject } from './object.ts';
 import { send } from './send.ts';
 
@@ -133,10 +133,11 @@ export class Stores extends Cloud {
       };
     const get = (name: string, options?: object) => ({
       fetch: (url: string, init?: RequestInit) => {
+        const sent: CallInit = { ...init, chain: this.chainOf(caller) };
         const call = () =>
           this.hangs(name)
             ? new Promise<Response>((_, reject) => init?.signal?.addEventListener('abort', reject))
-            : env.RAFT_NODE.get(name, options).fetch(url, init);
+            : env.RAFT_NODE.get(name, options).fetch(url, sent);
         const isFree =
           counting === 'uncounted' || (counting === 'except-own' && name === caller.name);
         return isFree ? call() : pool.run(call, init?.signal);

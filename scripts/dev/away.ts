@@ -38,6 +38,8 @@ export async function takeAway(
     serve(new Request(`http://127.0.0.1/t/${name}/v1/${path}`, { method, headers }));
 
   const caller = await send('me');
+  if (caller.status === 503)
+    return problem('no-leader', `${name} has no quorum already; wait until a member is back`);
   if (!caller.ok) return caller;
   if (((await caller.json()) as V1['me']).scope !== 'operator')
     return problem('permission-denied', 'only the operator may take a member away');

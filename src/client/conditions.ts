@@ -25,7 +25,7 @@ export function withoutConditions<Options extends object>(
   options: Options,
   applicable: readonly StoreName[] = storeNames,
 ): Options {
-  const given = storeNames.filter((name) => isSet((options as Conditions | null)?.[name]));
+  const given = storeNames.filter((name) => isSet(name, options));
   if (given.length === 0) return options;
   const rest: Partial<Record<StoreName, unknown>> = { ...options };
   for (const name of given) {
@@ -76,7 +76,11 @@ export function onceOf(options: Conditions): Conditions['once'] {
   return key;
 }
 
-const isSet = (value: unknown) => value !== undefined && value !== null;
+/** As with `once`, `false` and an empty idempotency key request no condition. */
+function isSet(name: StoreName, options: Conditions | null): boolean {
+  const value = options?.[name] ?? false;
+  return value !== false && !(name === 'idempotency_key' && value === '');
+}
 
 function tagIn(options: Conditions, name: StoreName): string | undefined {
   return textIn(options, name)?.replace(/^\d+$/, '"$&"');
@@ -84,7 +88,7 @@ function tagIn(options: Conditions, name: StoreName): string | undefined {
 
 function textIn(options: Conditions, name: StoreName): string | undefined {
   const value = options[name];
-  if (!isSet(value)) return undefined;
+  if (!isSet(name, options)) return undefined;
   const text = tagOf(value) === 'Boolean' ? '' : String(value).trim();
   if (text === '' || text.startsWith('[object'))
     throw invalid(`the condition "${name}" must be a number or a string that is not empty`);

@@ -3,7 +3,6 @@
 import type { CallOptions, Calls } from './calls.ts';
 import { type Key, keyOf } from './item.ts';
 import { type Moment, queryOf, type Range, rangeQuery, refuseLostBound } from './query.ts';
-import { requestJson } from './request-json.ts';
 import { historyReplaced, SameTenant } from './same-tenant.ts';
 import { tenantIdOf } from './session.ts';
 import { dateOf } from './time.ts';
@@ -132,7 +131,7 @@ export async function revert(calls: Calls, request: Range & RevertOptions): Prom
     path: '/v1/revert',
     kind: dryRun ? 'read' : 'write',
     single: true,
-    body: requestJson({
+    body: JSON.stringify({
       ...wirePart(range),
       at,
       dry_run: dryRun,

@@ -133,7 +133,11 @@ export class Client extends Keys {
     work: (lock: Lock) => T | Promise<T>,
     options: LockOptions = {},
   ): Promise<T> {
-    this.calls.settings.checkOptions('withLock', options, 'ttl wait owner signal');
+    this.calls.settings.checkOptions(
+      'withLock',
+      withoutConditions('withLock', options, []),
+      'ttl wait owner signal',
+    );
     const lock = await acquire(this.calls, 'locks', name, options);
     try {
       return await work(lock);
@@ -150,8 +154,12 @@ export class Client extends Keys {
    * const handle = await db.acquireLock('locks/import', { ttl: '5m' });
    * await db.put('jobs/import', { handle });
    */
-  acquireLock(name: string, options: LockOptions = {}): Promise<LockHandle> {
-    this.calls.settings.checkOptions('acquireLock', options, 'ttl wait owner signal');
+  async acquireLock(name: string, options: LockOptions = {}): Promise<LockHandle> {
+    this.calls.settings.checkOptions(
+      'acquireLock',
+      withoutConditions('acquireLock', options, []),
+      'ttl wait owner signal',
+    );
     return acquireHandle(this.calls, name, options);
   }
 
@@ -217,7 +225,11 @@ export class Client extends Keys {
    * }
    */
   elect(name: string, value: string, options: ElectOptions = {}): Election {
-    this.calls.settings.checkOptions('elect', options, 'ttl signal');
+    this.calls.settings.checkOptions(
+      'elect',
+      withoutConditions('elect', options, []),
+      'ttl signal',
+    );
     return new Election(this.calls, name, value, options);
   }
 

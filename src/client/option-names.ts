@@ -8,9 +8,12 @@ type Mismatch<Options, List> =
   | Exclude<Keys<Options>, Words<List>>
   | Exclude<Words<List>, Keys<Options>>;
 
+/** TypeScript has `NoInfer` only since version 5.4. */
+type Uninferred<T> = [T][T extends unknown ? 0 : never];
+
 /** `List` if it names exactly the fields of `Options`. Otherwise, the error shows the names that differ. */
 export type NamesOf<Options, List extends string> = List &
-  NoInfer<
+  Uninferred<
     [Mismatch<Options, List>] extends [never] ? unknown : { differs: Mismatch<Options, List> }
   >;
 

@@ -1,4 +1,4 @@
-const numericFields = /^(by|from|lease|limit|revision|unchanged_since)$/;
+const numericFields = /^(by|from|lease|limit|revision)$/;
 
 /**
  * Serializes a request. JSON turns NaN and Infinity into null, which the service reads as unset, so

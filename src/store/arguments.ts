@@ -75,17 +75,6 @@ function optionText(name: string, value: unknown): string {
   return String(value);
 }
 
-/** JSON turns NaN and Infinity into null, which `/v1` reads as unset. As strings, they are rejected. */
-export function requestJson(request: object): string {
-  const text: string | undefined = JSON.stringify(request);
-  if (!text?.includes(':null')) return text;
-  return JSON.stringify(request, (name, value) =>
-    typeof value === 'number' && !Number.isFinite(value) && /^(by|lease|limit|revision)$/.test(name)
-      ? String(value)
-      : value,
-  );
-}
-
 /** Encodes any key, including those that cannot appear in a path. */
 export const toKey64 = (key: string | Uint8Array) => base64Encode(keyBytes(key), 'url');
 

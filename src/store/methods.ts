@@ -1,6 +1,7 @@
 /** A store's methods. Each sends one request of `/v1`. */
 
-import { encodeOptions, optionsOf, requestJson, toKey64, valueBody } from './arguments.ts';
+import { requestJson } from '../client/request-json.ts';
+import { encodeOptions, optionsOf, toKey64, valueBody } from './arguments.ts';
 import {
   type Counter,
   type Deleted,

@@ -41,6 +41,10 @@ export function fieldsOf(item: JsonNode): Fields {
       throw new EntryError('expected "key", not "name"; `wrangler kv key list` prints no values');
     if (name === 'LockIndex')
       throw new EntryError("this is a response of Consul's API; use `consul kv export` instead");
+    if (name === 'namespace' || name === 'partition')
+      throw new EntryError(
+        `Consul's "${name}" cannot be kept; remove that field, and import each ${name} into its own tenant or prefix`,
+      );
     if (!keptFields.includes(name) && !listedFields.includes(name) && name !== 'flags')
       throw new EntryError(
         `the field ${JSON.stringify(name)} cannot be kept; expected ${keptFields.join(', ')}`,

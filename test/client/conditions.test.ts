@@ -3,6 +3,7 @@
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { connectAdmin } from '../../src/client/entries/admin.ts';
 import { kvNamespace } from '../../src/client/entries/kv.ts';
+import { fixedWindow, rateLimiter } from '../../src/client/entries/rate-limit.ts';
 import { type Client, Conflict } from '../../src/client/index.ts';
 import { inProcess } from './in-process.ts';
 
@@ -92,7 +93,8 @@ test.each<Name>(['put', 'touch', 'delete', 'range', 'increment', 'txn'])(
 
 test('a write throws for a condition that it cannot apply', async () => {
   const fetch = vi.fn();
-  const { tenants } = connectAdmin({ fetch });
+  const { tenants, tokens } = connectAdmin({ fetch });
+  const limiter = rateLimiter(db, { limits: { all: fixedWindow({ limit: 1, per: '1m' }) } });
   const attempts: [string, (options: object) => Promise<unknown>][] = [
     ...(['range', 'increment', 'txn', 'update', 'transaction'] as const).flatMap((name) =>
       ['if_match', 'if_none_match'].map((condition): (typeof attempts)[number] => [
@@ -106,6 +108,16 @@ test('a write throws for a condition that it cannot apply', async () => {
     ['kv_fence', async (options) => db.remember('r', () => 1, options)],
     ['if_none_match', (options) => kvNamespace(db).put('k', '2', options)],
     ['if_none_match', (options) => tenants.delete('acme', options)],
+    ['if_none_match', (options) => tenants.create('acme', {}, options)],
+    ['if_match', (options) => tenants.erase({ id: 'acme' }, options)],
+    ['idempotency_key', (options) => tokens.create('acme', { scope: 'read' }, options)],
+    ['if_match', (options) => tokens.revoke('acme', 'id', options)],
+    ['idempotency_key', (options) => db.leases.grant('10s', options)],
+    ['kv_fence', (options) => db.acquireLock('l', options)],
+    ['kv_fence', (options) => db.withLock('l', () => {}, options)],
+    ['kv_fence', async (options) => db.elect('e', 'a', options)],
+    ['idempotency_key', (options) => limiter.consume('ann', options)],
+    ['kv_fence', (options) => limiter.reset('ann', options)],
   ];
   for (const [condition, attempt] of attempts)
     await expect(attempt({ [condition]: 1 })).rejects.toMatchObject(
@@ -138,6 +150,12 @@ test('two spellings of a condition must agree', async () => {
   await db.put('new', '1', { ifRevision: 0, if_none_match: '*' } as object);
 });
 
+test('false and an empty idempotency key request no condition', async () => {
+  spyOnWarnings();
+  await writes.put(db, { if_none_match: false, idempotency_key: '' });
+  expect((await db.get('k'))?.text()).toBe('2');
+});
+
 test('any other unknown option, and a condition of a read, only logs a warning', async () => {
   const warn = spyOnWarnings();
   await writes.put(db, { if_unmodified: true });
@@ -145,11 +163,18 @@ test('any other unknown option, and a condition of a read, only logs a warning',
   expect(warn).toHaveBeenCalledTimes(2);
 });
 
+test('the server warns of a condition on a transaction, which it has always ignored', async () => {
+  const warn = spyOnWarnings();
+  const init = { method: 'POST', headers: { 'if-match': '"1"' }, body: '{}' };
+  expect((await inProcess().fetch('http://kv/v1/txn', init)).status).toBe(200);
+  expect(warn).toHaveBeenCalledWith('POST /v1/txn cannot apply the if-match header');
+});
+
 test('NaN is not sent as null, which would mean unset', async () => {
   const invalid = { code: 'bad-request', message: expect.stringContaining('NaN') };
-  await expect(db.revert({ key: 'k', at: 1, unchangedSince: Number.NaN })).rejects.toMatchObject(
-    invalid,
-  );
+  await expect(db.revert({ key: 'k', at: 1, unchangedSince: Number.NaN })).rejects.toMatchObject({
+    code: 'bad-request',
+  });
   await expect(
     db.txn({ then: [{ type: 'list', prefix: 'k', limit: Number.NaN }] }),
   ).rejects.toMatchObject(invalid);

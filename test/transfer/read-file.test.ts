@@ -185,6 +185,7 @@ it("reads Consul's export, whose values are base64", () => {
 
 it.each([
   ['[{"key": "a", "flags": 42, "value": "MQ=="}]', 'set it to 0'],
+  ['[{"key": "a", "flags": 0, "value": "", "namespace": "b"}]', 'Consul\'s "namespace"'],
   ['[{"LockIndex": 0, "Key": "a", "Flags": 0, "Value": "MQ=="}]', 'use `consul kv export`'],
   ['{"request_id": "1", "data": {"data": {"a": "1"}}, "warnings": null}', "Vault's response"],
   ['data:\n  data:\n    a: "1"\nwarnings: null', "Vault's response"],

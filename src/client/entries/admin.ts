@@ -221,6 +221,9 @@ const callNames = 'timeout signal';
 const tenantShape = { name: 'string', id: 'string', revision: 'number', state: 'string' };
 const tokenShape = { id: 'string', scope: 'string', expires_at: 'string' };
 
+/** A call that takes effect only once anyway needs no key for that. */
+const repeatable = ['idempotency_key'] as const;
+
 function tenantsOf(calls: Calls): ErasableTenants {
   const { checkOptions } = calls.settings;
   const pathOf = (name: string) => `/admin/tenants/${segment(name, 'a tenant name')}`;
@@ -246,7 +249,11 @@ function tenantsOf(calls: Calls): ErasableTenants {
 
   return {
     async create(name, settings = {}, options = {}) {
-      checkOptions('tenants.create', options, callNames);
+      checkOptions(
+        'tenants.create',
+        withoutConditions('tenants.create', options, repeatable),
+        callNames,
+      );
       const body = jsonOf(settings);
       // The name works as an idempotency key.
       return change({ method: 'PUT', path: pathOf(name), kind: 'once', body, options });
@@ -286,7 +293,11 @@ function tenantsOf(calls: Calls): ErasableTenants {
       return { pending, ...(copies && { copies }) };
     },
     async erase(customer, options = {}) {
-      checkOptions('tenants.erase', options, callNames);
+      checkOptions(
+        'tenants.erase',
+        withoutConditions('tenants.erase', options, repeatable),
+        callNames,
+      );
       const { id, name, backups } = customer ?? {};
       if (typeof id !== 'string') throw invalid("tenants.erase() needs the tenant's ID, as { id }");
       const body = jsonOf({ id, name, backups });
@@ -330,7 +341,7 @@ function tokensOf(calls: Calls): Tokens {
   const pathOf = (tenant: string) => `/t/${segment(tenant, 'a tenant name')}/v1/tokens`;
   return {
     async create(tenant, token, options = {}) {
-      checkOptions('tokens.create', options, callNames);
+      checkOptions('tokens.create', withoutConditions('tokens.create', options, []), callNames);
       const [path, body] = [pathOf(tenant), jsonOf(token)];
       const shape = { ...tokenShape, token: 'string' };
       return calls.json({ method: 'POST', path, kind: 'write', body, shape, options });
@@ -341,7 +352,7 @@ function tokensOf(calls: Calls): Tokens {
       return (await calls.read<{ tokens: Token[] }>(pathOf(tenant), shape, options)).tokens;
     },
     async revoke(tenant, id, options = {}) {
-      checkOptions('tokens.revoke', options, callNames);
+      checkOptions('tokens.revoke', withoutConditions('tokens.revoke', options, []), callNames);
       const path = `${pathOf(tenant)}/${segment(id, 'a token ID')}`;
       return calls.json({ method: 'DELETE', path, kind: 'write', shape: tokenShape, options });
     },

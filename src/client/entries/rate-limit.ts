@@ -33,6 +33,7 @@ import {
   msOf,
   QuorateError,
   startsOver,
+  withoutConditions,
 } from '../internal.ts';
 
 export type { Guard, Guarded } from '../adapters/guard.ts';
@@ -210,8 +211,8 @@ export function rateLimiter<Name extends string>(
   return {
     consume: async (ids, options) => (await check(ids, known('consume', options), [])).decision,
     peek: async (ids, options) => (await check(ids, known('peek', options), [], true)).decision,
-    reset: (ids, options = {}) => {
-      checkOptions('reset', options, 'signal');
+    reset: async (ids, options = {}) => {
+      checkOptions('reset', withoutConditions('reset', options, []), 'signal');
       return resetAgain(ids, options, 0);
     },
     guard: (ids, options) => guardOf((steps) => check(ids, known('guard', options), steps)),
@@ -220,7 +221,11 @@ export function rateLimiter<Name extends string>(
 
 /** Returns the options, and warns of those that the method ignores. */
 function known(method: string, options: CheckOptions = {}): CheckOptions {
-  checkOptions(method, options, 'cost signal');
+  checkOptions(
+    method,
+    method === 'peek' ? options : withoutConditions(method, options, []),
+    'cost signal',
+  );
   return options;
 }
 

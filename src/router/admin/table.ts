@@ -325,7 +325,7 @@ function missingTokenText(env: RouterEnv): string {
   if (apiToken)
     return `this requires ${spelled('API_TOKEN')} or an operator token, even if the deployment allows anonymous access`;
   return platform === 'dev' && bridgeSecret
-    ? `this requires the token that \`npm start\` printed in place of ${spelled('API_TOKEN')}: send it as Authorization: Bearer`
+    ? `${spelled('API_TOKEN')} is not set, so this requires the token that \`npm start\` printed: send it as Authorization: Bearer`
     : `this requires ${spelled('API_TOKEN')}, which is not set yet: set the secret ${tokenName} and send it as Authorization: Bearer`;
 }
 

@@ -2,7 +2,15 @@
 import * as v from 'valibot';
 
 /** A null that was computed by mistake must not lift these limits, so it is rejected. */
-const limits: ReadonlySet<string> = new Set(['min', 'max', 'ttl', 'start', 'end', 'prefixes']);
+const limits: ReadonlySet<string> = new Set([
+  'min',
+  'max',
+  'ttl',
+  'start',
+  'end',
+  'prefixes',
+  'unchanged_since',
+]);
 
 /**
  * Rejects unknown fields, and reads null like a missing value in each optional field that is not a

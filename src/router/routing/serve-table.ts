@@ -1,5 +1,6 @@
 /** Serves a request from a route table, and converts errors into problem documents. */
 
+import { warnOnce } from '../../api/config.ts';
 import type { TenantId } from '../../api/member.ts';
 import { spelled } from '../../api/variable-names.ts';
 import { StorageError } from '../../backup/files.ts';
@@ -109,7 +110,13 @@ function refuseTrailingSlash({ path, query }: Site): void {
     );
 }
 
+const revisionHeaders = ['if-match', 'if-none-match'] as const;
+
 function refuseHeaders({ headers }: Request, route: Route): void {
+  // Released versions accept these headers everywhere, so they are not refused.
+  for (const name of route.method === 'GET' ? [] : revisionHeaders)
+    if (!route.headers?.includes(name) && headers.has(name))
+      warnOnce(`${route.method} ${route.path} cannot apply the ${name} header`);
   for (const name of meaningfulHeaders) {
     if (!route.headers?.includes(name) && headers.has(name))
       throw new Refusal('bad-request', `this route does not support the ${name} header`);

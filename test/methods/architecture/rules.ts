@@ -33,7 +33,7 @@ export const layers: Readonly<Record<string, Layer>> = {
   },
   // The parts of `openStore`.
   store: {
-    layers: ['router', 'control', 'api'],
+    layers: ['router', 'control', 'client', 'api'],
     packages: ['cloudflare:workers', '@bufbuild/protobuf/wire'],
     deterministic: false,
   },

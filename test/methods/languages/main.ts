@@ -120,7 +120,12 @@ for (const name of ['hey-api', 'openapi-fetch'])
   });
 
 test('a program that uses orval compiles and works', async () => {
-  const output = { target: 'orval-client.ts', client: 'fetch', baseUrl: url };
+  const output = {
+    target: 'orval-client.ts',
+    client: 'fetch',
+    baseUrl: url,
+    urlEncodeParameters: true,
+  };
   save(
     'orval.config.js',
     `export default ${JSON.stringify({ api: { input: './openapi.json', output } })}`,

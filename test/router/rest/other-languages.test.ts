@@ -103,7 +103,9 @@ describe('null', () => {
     const names = all.flatMap(({ method, body }) =>
       body && method !== 'PATCH' ? refusing(schemaOf(body, 'input', '')) : [],
     );
-    expect(new Set(names)).toEqual(new Set(['min', 'max', 'ttl', 'start', 'end', 'prefixes']));
+    expect(new Set(names)).toEqual(
+      new Set(['min', 'max', 'ttl', 'start', 'end', 'prefixes', 'unchanged_since']),
+    );
   });
 
   test('means unset', async () => {

@@ -17,7 +17,7 @@ export function defineTransfer(program: Command): void {
   defineAction(
     program
       .command('import <file>')
-      .description('write the keys of a JSON, YAML, .env or Workers KV file (- for stdin)')
+      .description('write the keys of a JSON, YAML, .env, Workers KV or Consul file (- for stdin)')
       .addOption(formatOption("file format; by default, detected from the file's name and content"))
       .option('--prefix <text>', 'write the keys under this prefix', prefixBytes)
       .option('--dry-run', 'print what would change, but write nothing')

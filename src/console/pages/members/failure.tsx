@@ -41,7 +41,9 @@ export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.E
           <button
             key={place}
             type="button"
-            disabled={isBusy || /^(ready|unborn|unreachable)$/.test(health)}
+            disabled={
+              isBusy || votesOf(status).spare < 0 || /^(ready|unborn|unreachable)$/.test(health)
+            }
             onClick={() => void run(() => takeAway(place))}
           >
             Take member {place} away

@@ -24,7 +24,7 @@ export const keyOperations: Operations = {
     response: { revision: 2, created: true },
   },
   'GET /v1/kv/{+key}': {
-    text: 'Read a key. Returns the raw value by default, and an item with `as=json` or `Accept: application/json`. Only generated clients require `as`.',
+    text: 'Read a key. Returns the raw value by default, and an item with `as=json` or `Accept: application/json`. A generated client has to pass the parameter `as`.',
     formatChoice: 'as',
     problems: ['key-not-found', 'bad-key-encoding'],
     client: `const item = await db.get('greeting');
@@ -60,7 +60,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
     },
   },
   'GET /v1/watch': {
-    text: 'Watch keys. Streams each change exactly once and in order, as JSON lines by default, as server-sent events with `Accept: text/event-stream`, or over a WebSocket. Only generated clients require `accept`.',
+    text: 'Watch keys. Streams each change exactly once and in order, as JSON lines by default, as server-sent events with `Accept: text/event-stream`, or over a WebSocket. A generated client has to pass that header.',
     formatChoice: 'accept',
     problems: ['range-required', 'compacted'],
     client: `for await (const change of db.watch({ prefix: 'greet', from: 2 }))

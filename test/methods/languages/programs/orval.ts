@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { deleteV1KvKey, getV1Kv, getV1KvKey, postV1Txn, putV1KvKey } from './orval-client';
 
-const key = 'orval/a b';
+const key = 'orval/a b#50%';
 const value = 'Zürich "1"';
 
 const put = await putV1KvKey(key, value);
