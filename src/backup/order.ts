@@ -8,17 +8,30 @@ import type { Backup } from './saved.ts';
 type Saved = Pick<Backup, 'name' | 'atMs' | 'group' | 'revision'>;
 export type BackupOrder = (a: Saved, b: Saved) => number;
 
-const overtakes = (a: Saved, b: Saved) =>
-  a.group === b.group && a.revision > b.revision && a.atMs < b.atMs;
+/** A recovery raises a tenant's revision far above this (src/api/revision-floor.ts), and writes alone do not. */
+const recoveredRevisionMin = 2 ** 32;
+
+const disagrees = (a: Saved, b: Saved) => a.revision > b.revision && a.atMs < b.atMs;
+const overtakes = (a: Saved, b: Saved) => a.group === b.group && disagrees(a, b);
+
+/** Returns the names of the backups that a new one replaces, although their dates are still to come. */
+export const replacedBy = (saved: Saved, all: readonly Saved[], nowMs: number) =>
+  all.filter((other) => other.atMs > nowMs && !overtakes(saved, other)).map(({ name }) => name);
 
 /**
- * Returns a comparison that sorts the newest data first. `byDate` is sorted by date, newest first, and `recorded` is
- * the backup that the registry names as the newest.
+ * Returns a comparison that sorts the newest data first. `byDate` is sorted by date, newest first. `recorded` is
+ * the backup that the registry names as the newest, and `replaced` is what `replacedBy` returned for it.
  *
  * A backup is misdated if its group reached a higher revision under an earlier date, and either its date is in the
  * future or that other backup is `recorded`. It then ranks below all that overtake it, and remains a fallback.
+ * It also ranks below a backup that is known to replace it, and below its successor from a recovery.
  */
-export function orderOf(byDate: readonly Saved[], nowMs: number, recorded?: Saved): BackupOrder {
+export function orderOf(
+  byDate: readonly Saved[],
+  nowMs: number,
+  recorded?: Saved,
+  replaced: readonly string[] = [],
+): BackupOrder {
   const known = recorded ? [...byDate, recorded] : byDate;
   const isMisdated = (backup: Saved) => {
     if (recorded && overtakes(recorded, backup)) return true;
@@ -29,18 +42,42 @@ export function orderOf(byDate: readonly Saved[], nowMs: number, recorded?: Save
     }
     return false;
   };
+  const newestPast = byDate.find((backup) => !isFromFuture(backup, nowMs));
+  const recovered = byDate.find(
+    (backup) => backup.revision >= recoveredRevisionMin && !isFromFuture(backup, nowMs),
+  );
+  const successorOf = (backup: Saved) => {
+    const { name, group, revision } = backup;
+    if (replaced.includes(name)) return recorded;
+    if (!recovered || !disagrees(recovered, backup)) return undefined;
+    if (group === recovered.group || (recorded && group === recorded.group)) return undefined;
+    // A group that started empty after the recovery has a lower revision too, but no backup from before it.
+    const isOlder =
+      (isFromFuture(backup, nowMs) && newestPast?.group !== group) ||
+      byDate.some(
+        (old) => old.group === group && old.revision >= revision && old.atMs < recovered.atMs,
+      );
+    return isOlder ? recovered : undefined;
+  };
   const rankOf = (backup: Saved) =>
     (isMisdated(backup) ? known : []).reduce(
       (ms, other) => (overtakes(other, backup) ? Math.min(ms, other.atMs - 1) : ms),
-      backup.atMs,
+      Math.min(backup.atMs, (successorOf(backup)?.atMs ?? Infinity) - 1),
     );
   return (a, b) => rankOf(b) - rankOf(a) || b.revision - a.revision;
 }
 
-/** Returns a warning if the date and the revision disagree on whether `used` is newer than another backup. */
-export function orderWarning(used: Saved, all: readonly Saved[]): string | undefined {
-  const rival = all.find((other) => overtakes(other, used) || overtakes(used, other));
-  if (rival === undefined) return undefined;
-  const difference = overtakes(rival, used) ? 'a higher revision' : 'a later date';
-  return `${used.name} was chosen although ${rival.name} has ${difference}, because a clock was fast or a data directory was rolled back. Check that the latest changes were restored`;
+/** Returns a warning if dates and revisions leave a doubt that `used` has the newest data. */
+export function orderWarning(
+  used: Saved,
+  all: readonly Saved[],
+  recorded?: Saved,
+): string | undefined {
+  const rival = all.find((other) => disagrees(other, used) || disagrees(used, other));
+  if (rival) {
+    const difference = disagrees(rival, used) ? 'a higher revision' : 'a later date';
+    return `${used.name} was chosen although ${rival.name} has ${difference}, because a clock was fast, a data directory was rolled back, or the tenant started empty. Check that the latest changes were restored`;
+  }
+  if (recorded?.revision !== used.revision || recorded.atMs >= used.atMs) return undefined;
+  return `${used.name} was chosen for its later date, although the registry names ${recorded.name}, which has the same revision. If a clock was fast, repeat the latest changes to tokens, users and leases`;
 }

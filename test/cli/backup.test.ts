@@ -16,6 +16,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
+import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { Tenant } from '../../src/api/responses/tenant.ts';
 import { encodePart } from '../../src/backup/format.ts';
@@ -153,6 +154,16 @@ it('`quorate restore` decrypts a backup only with its key and its name', {
   useKeys(first.text);
   writeFileSync(path, plain);
   await expect(restore(path)).rejects.toThrow('is not encrypted');
+  await expect(restore(link)).rejects.toThrow('is not encrypted');
+  const etcdFile = Buffer.alloc(8192);
+  etcdFile.writeUInt32LE(0xed0cdaed, 16);
+  for (const forged of [etcdFile, gzipSync(etcdFile), gzipSync(plain)]) {
+    writeFileSync(path, forged);
+    for (const file of [path, link])
+      await expect(restore(file)).rejects.toThrow('has been altered');
+  }
+  useKeys(`${first.text},none`);
+  expect(await restore(path)).toEqual(plain);
 });
 
 it('encrypts a backup in a bucket, and restores it by its URL', { tags: 'long' }, async () => {

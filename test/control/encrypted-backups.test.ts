@@ -148,6 +148,28 @@ test.for([false, true])(
   },
 );
 
+test.for([a.text, 'none'])(
+  'a server that has lost both its data and its key takes no backups until it has a list (%#)',
+  async (list) => {
+    const lost = await deployed(['acme'], keys(a.text));
+    await lost.backUp();
+    const files = lost.bucket.names('');
+    const next = after(lost, keys());
+    await create(next, 'fresh');
+    await next.backUp();
+    await next.world.pass(2 * hour);
+    expect(next.bucket.names('')).toEqual(files);
+    expect((await statusOf(next)).warnings).toContainEqual(expect.stringContaining(a.id));
+    const drill = await next.must('POST', '/admin/drills', {});
+    expect((await next.call('POST', `/admin/drills/${drill.name}/restore`)).status).toBe(400);
+    await redeploy(next, keys(list));
+    expect(newestKey(next.bucket, 'fresh/')).toBe(list === 'none' ? list : a.id);
+    if (list === 'none') await redeploy(next, keys());
+    await next.world.pass(2 * hour);
+    expect((await statusOf(next)).warnings.join()).not.toContain(a.id);
+  },
+);
+
 test('a drill takes no backup on a server that has lost its key', async () => {
   const site = await deployed(['acme'], keys(a.text));
   await site.backUp();

@@ -1,15 +1,20 @@
 /** A recovery must find the newest data, even if a clock was wrong or an earlier recovery has failed. */
 import { expect, test } from 'vitest';
-import { orderOf } from '../../src/backup/order.ts';
+import { orderOf, orderWarning } from '../../src/backup/order.ts';
 import { type Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
-import { after, captureLog, create, deployed, open, put, read } from './recovery.ts';
+import { after, captureLog, create, deployed, issue, open, put, read } from './recovery.ts';
 
 captureLog();
 
 const nowMs = 100 * hour;
 
-/** Each backup is its date in hours and its revision. The time is 100. */
+function parse(name: string) {
+  const [hours, revision, group = 'a'] = name.split(':');
+  return { name, group, atMs: Number(hours) * hour, revision: Number(revision) };
+}
+
+/** Each backup is its date in hours, its revision, and optionally its group. The time is 100. */
 test.for([
   ['a future date with a lower revision', '109:5 99:9 98:7', '', '99:9 98:7 109:5'],
   ['a future date with the highest revision', '109:9 99:5', '', '109:9 99:5'],
@@ -18,14 +23,32 @@ test.for([
   ['a rolled-back directory', '99:5 98:9', '99:5', '99:5 98:9'],
   ['a rollback, and then a fast clock', '109:6 99:5 98:9', '', '109:6 99:5 98:9'],
   ['a slow clock during the recovery', '103:9 102:7 99:5', '', '103:9 102:7 99:5'],
+  ['a recovery from a future backup', '109:5 99:1e12:b', '', '99:1e12:b 109:5'],
+  [
+    'a recovery from a backup whose date has passed',
+    '99:5 98:1e12:b 97:5',
+    '',
+    '98:1e12:b 99:5 97:5',
+  ],
+  ['an empty start after a recovery', '99:5 98:1e12:b', '98:1e12:b', '99:5 98:1e12:b'],
+  ['an empty start, and then a fast clock', '109:6 99:5 98:1e12:b', '', '109:6 99:5 98:1e12:b'],
+  ['an empty start with a fast clock', '109:5 98:9:b', '', '109:5 98:9:b'],
+  ['a recorded empty start with a fast clock', '109:5 98:1e12:b', '109:5', '109:5 98:1e12:b'],
 ] as const)('the order of backups: %s', ([, byDate, recorded, expected]) => {
-  const parse = (name: string) => {
-    const [hours = 0, revision = 0] = name.split(':').map(Number);
-    return { name, group: 'a', atMs: hours * hour, revision };
-  };
   const all = byDate.split(' ').map(parse);
   const order = orderOf(all, nowMs, recorded ? parse(recorded) : undefined);
   expect(all.toSorted(order).map(({ name }) => name)).toEqual(expected.split(' '));
+});
+
+test.for([
+  ['99:5 98:1e12:b', '98:1e12:b', 'has a higher revision'],
+  ['99:5 98:5', '98:5', 'has the same revision'],
+  ['99:5 98:5', '99:5', 'no warning'],
+  ['99:6 98:5', '98:5', 'no warning'],
+] as const)('the first of %s, if the registry names %s: %s', ([byDate, recorded, expected]) => {
+  const all = byDate.split(' ').map(parse);
+  const warning = orderWarning(all[0] as (typeof all)[0], all, parse(recorded));
+  expect(warning ?? 'no warning').toContain(expected);
 });
 
 async function runRound(site: Deployment): Promise<void> {
@@ -33,9 +56,7 @@ async function runRound(site: Deployment): Promise<void> {
   await site.world.pass(minute);
 }
 
-/** The first backups are nine hours fast. After the correction, a write and a suspension are saved. */
-async function withMisdatedBackups() {
-  const lost = await deployed(['acme', 'leaver']);
+async function misdateBackups(lost: Deployment): Promise<void> {
   await lost.backUp();
   const setClock = async (aheadMs: number) => {
     Date.now = () => Math.floor(lost.world.now) + aheadMs;
@@ -49,6 +70,12 @@ async function withMisdatedBackups() {
   await setClock(9 * hour);
   await runRound(lost);
   await setClock(0);
+}
+
+/** The first backups are nine hours fast. After the correction, a write and a suspension are saved. */
+async function withMisdatedBackups() {
+  const lost = await deployed(['acme', 'leaver']);
+  await misdateBackups(lost);
   await put(lost, 'acme', 'later');
   await lost.must('PATCH', '/admin/tenants/leaver', { state: 'suspended' });
   await runRound(lost);
@@ -84,6 +111,47 @@ test('a recovery warns if it cannot tell a fast clock from a rollback', {
   expect(warnings).toEqual([expect.stringContaining('has a higher revision')]);
   await next.restore({ at });
   expect(await stateOf(next)).toEqual(['later', 'suspended']);
+});
+
+test.for([0, 10])(
+  'later recoveries prefer new data to the misdated backup that the first one used, %i hours later',
+  { tags: 'long' },
+  async (hours) => {
+    let site = await deployed(['acme']);
+    await site.backUp();
+    const { objects } = site.bucket;
+    const [name = ''] = site.bucket.names('acme/');
+    const date = new Date(site.world.now + 9 * hour).toISOString().slice(0, 19).replaceAll(':', '');
+    objects.set(name.replace(/\/.*Z/, `/${date}Z`), objects.get(name) as Uint8Array);
+    objects.delete(name);
+    let before = 'acme';
+    for (const value of ['second', 'third', 'fourth']) {
+      const { deployment } = await site.must('GET', '/admin/backups/status');
+      if (value === 'fourth') site.world.now += hours * hour;
+      site = after(site);
+      await site.restore({ deployment });
+      expect(await read(site, 'acme')).toBe(before);
+      await put(site, 'acme', value);
+      await site.world.pass(minute);
+      await runRound(site);
+      before = value;
+    }
+  },
+);
+
+test('a misdated backup does not bring back a revoked token', { tags: 'long' }, async () => {
+  const lost = await deployed(['acme']);
+  const [revoked, kept] = [await issue(lost, 'acme'), await issue(lost, 'acme')];
+  await misdateBackups(lost);
+  await lost.must('DELETE', `/t/acme/v1/tokens/${revoked.id}`);
+  await runRound(lost);
+  const misdated = lost.bucket.names('_registry/').at(-1) as string;
+  for (const name of lost.bucket.names(misdated.slice(0, 23))) lost.bucket.objects.delete(name);
+  lost.world.now += 10 * hour;
+  const next = after(lost);
+  await next.restore();
+  expect(await read(next, 'acme', kept.token)).toBe('acme');
+  expect(await read(next, 'acme', revoked.token)).toBe(401);
 });
 
 test('a misdated backup is used if all newer ones are damaged', { tags: 'long' }, async () => {

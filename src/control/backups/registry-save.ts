@@ -5,10 +5,13 @@
  */
 import * as v from 'valibot';
 import { dateMs } from '../../api/clock.ts';
+import { configOf } from '../../api/config.ts';
 import { type Jurisdiction, jurisdictionNames } from '../../api/jurisdiction.ts';
 import { systemTenant } from '../../api/member.ts';
 import type { Rule } from '../../api/settings.ts';
+import type { EncryptedFiles } from '../../backup/encryption.ts';
 import { type File, type Files, reasonOf } from '../../backup/files.ts';
+import { noKey } from '../../backup/keys.ts';
 import { noSavedParts, partBytes, type SavedParts, savePart } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
 import { assertListed, backupsIn, isRestorable, nameOf } from '../../backup/saved.ts';
@@ -17,7 +20,7 @@ import { hasTime, withDeadlinePerCall, withOwnDeadline } from '../jobs/budget.ts
 import { parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, readPage, readRow } from '../registry.ts';
 import { isRunning, parseRestore, restoreKey } from '../rows/restore.ts';
-import { checkForLostData, type Deployment, updateDeployment } from './deployment.ts';
+import { checkForLostData, type Deployment, isUnreadable, updateDeployment } from './deployment.ts';
 import {
   type ExportSpec,
   RegistryContent,
@@ -73,6 +76,27 @@ export async function lastRegistryBackup(
   return destination !== 'none' && last?.place === destination.id ? last : undefined;
 }
 
+/** A server without keys has found an encrypted destination, so it has lost its data together with its key. */
+export class LostKey extends Error {
+  readonly keyId: string;
+
+  constructor(keyId: string) {
+    super(`the destination is encrypted with the key ${keyId}`);
+    this.keyId = keyId;
+  }
+}
+
+/** Throws LostKey if the newest readable backup is encrypted. */
+async function assertUnencrypted(files: EncryptedFiles, listing: readonly File[]): Promise<void> {
+  for (const { name } of backupsIn(listing)) {
+    const keyId = await withTimeout(callMs, () => files.keyIdIn(name)).catch((error) => {
+      if (!isUnreadable(error)) throw error;
+    });
+    if (keyId === noKey) return;
+    if (keyId) throw new LostKey(keyId);
+  }
+}
+
 /** A file that takes several steps. */
 interface OpenFile extends ExportSpec, Pick<RegistrySummary, 'records' | 'everything'> {
   readonly hasSecrets: boolean;
@@ -98,7 +122,7 @@ export interface RegistryTask {
 
 /**
  * If this returns progress, the caller has to resume from it. A destination that fails does not
- * affect the others.
+ * affect the others. Throws LostKey.
  */
 export async function saveRegistry(
   context: ControlContext,
@@ -117,6 +141,7 @@ export async function saveRegistry(
       const file = await saver.save(destination, jurisdiction, resumedFile);
       if (file !== 'done') return { left: left.slice(at), file, errors };
     } catch (error) {
+      if (error instanceof LostKey) throw error;
       errors.push(reasonOf(error));
     }
   }
@@ -176,7 +201,7 @@ class RegistrySaver {
     return 'done';
   }
 
-  private async begin(files: Files, jurisdiction: Jurisdiction | null) {
+  private async begin(files: EncryptedFiles, jurisdiction: Jurisdiction | null) {
     const { context, task } = this;
     const { own, survey: summary } = await this.summary();
     const last = await lastRegistryBackup(withOwnDeadline(context), jurisdiction);
@@ -185,8 +210,9 @@ class RegistrySaver {
       last.keyId === currentKeyId(context.env) &&
       dateMs() < (last.outdatedMs ?? Infinity);
     if (isUnchanged && !task.isAudit) return 'unchanged';
-    // Pruning first makes room in a destination that is full.
     const listing = await this.list(files, jurisdiction);
+    if (!last && configOf(context.env).backupKeys === '') await assertUnencrypted(files, listing);
+    // Pruning first makes room in a destination that is full.
     await this.prune(files, listing);
     const isIntact = isUnchanged && isRestorable(listing, last.name, last.bytes);
     // Versions up to 0.9.0 do not record `outdatedMs`.

@@ -40,7 +40,7 @@ export class TenantBackups {
     this.source = source;
     this.entry = entry;
     const byDate = stored.map(({ backup }) => backup).sort((a, b) => b.atMs - a.atMs);
-    this.order = orderOf(byDate, dateMs(), parseBackupName(entry.newest ?? ''));
+    this.order = orderOf(byDate, dateMs(), parseBackupName(entry.newest ?? ''), entry.replaced);
     this.stored = stored.toSorted((a, b) => this.order(a.backup, b.backup));
   }
 
@@ -89,6 +89,7 @@ export class TenantBackups {
     const doubt = orderWarning(
       used,
       this.stored.map(({ backup }) => backup),
+      parseBackupName(this.entry.newest ?? ''),
     );
     return joinNotes(
       fault !== undefined && lossNote(`an older backup was used, because ${fault}`),

@@ -18,6 +18,8 @@ export interface BackupEntry {
   readonly selectors: readonly BackupSelector[];
   /** The name of its newest backup, or null if it has none. Version 0.2.0 does not record it. */
   readonly newest?: string | null;
+  /** Backups that have later dates than `newest`, but existed before it. */
+  readonly replaced?: readonly string[] | undefined;
   /**
    * A restore sets this and the next field (restore/unlisted.ts). This one means that the tenant is
    * known only by its backup directory.

@@ -8,7 +8,7 @@ import { keyProblem } from '../../backup/keys.ts';
 import { folderOf } from '../../backup/saved.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
-import { lastRegistryBackup } from '../backups/registry-save.ts';
+import { previousKeyId } from '../backups/round.ts';
 import { beginBackup, saveNextPart, type TenantRef } from '../backups/save.ts';
 import { destinationFor, noDestinationReason } from '../backups/storage.ts';
 import { callMs } from '../jobs/budget.ts';
@@ -86,8 +86,7 @@ export async function backUpScratch(context: ControlContext, tenant: TenantRef):
   const destination = destinationFor(context.env, tenant.id);
   if (destination === 'none')
     throw new TenantError('invalid', noDestinationReason(context.env, tenant.id));
-  const last = await lastRegistryBackup(context);
-  const problem = keyProblem(configOf(context.env).backupKeys, last?.keyId);
+  const problem = keyProblem(configOf(context.env).backupKeys, await previousKeyId(context));
   if (problem) throw new TenantError('invalid', problem);
   const files = destination.open();
   let backup = await beginBackup(context, tenant);
