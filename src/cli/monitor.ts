@@ -42,6 +42,9 @@ const failuresMin = 2;
  */
 const firstFailuresMin = 15;
 
+/** Unlike the date, it does not jump while the process runs. */
+const epochMs = () => performance.timeOrigin + performance.now();
+
 /** Resolves with an error once this node has been removed. It does not keep the process alive. */
 export async function monitorNodes(
   dataDirectory: string,
@@ -54,7 +57,7 @@ export async function monitorNodes(
   const alerts = new OutageAlerts(own, join(notesIn(dataDirectory), 'outage.json'), report);
   for (;;) {
     await sleep(probeEveryMs, undefined, { ref: false });
-    const startedMs = performance.now();
+    const startedMs = epochMs();
     const known = listOf(withSavedNodeList(dataDirectory, cluster));
     let wasRemoved = isRemoved(known, own);
     const peers = peersOf(dataDirectory, cluster);
@@ -74,7 +77,7 @@ export async function monitorNodes(
       const isLeaving = known.nodes.some((node) => node.number === number && node.leaving);
       return { name, number, isLeaving, isThere: results[at]?.[1] === true };
     });
-    void alerts.record(probed, startedMs, performance.now());
+    void alerts.record(probed, startedMs, epochMs());
   }
 }
 

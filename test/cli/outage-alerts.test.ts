@@ -119,6 +119,28 @@ it('a sender that restarts neither repeats its alert nor forgets the recovery', 
   expect(await cluster.pass(600)).toEqual([]);
 });
 
+it('a restart of the first node does not delay the alert', async () => {
+  const cluster = new Cluster();
+  cluster.stop('c');
+  expect(await cluster.pass(28)).toEqual([]);
+  cluster.stop('a');
+  await cluster.pass(4);
+  cluster.start('a');
+  expect(await cluster.pass(10)).toEqual(['a: c']);
+});
+
+it('a cluster that was stopped node by node starts without an alert', async () => {
+  const cluster = new Cluster();
+  cluster.stop('c');
+  await cluster.pass(10);
+  cluster.stop('ab');
+  await cluster.pass(600);
+  cluster.start('a');
+  await cluster.pass(20);
+  cluster.start('bc');
+  expect(await cluster.pass(600)).toEqual([]);
+});
+
 it('another node takes over from a sender that is removed', async () => {
   const cluster = new Cluster('abcde');
   cluster.stop('e');

@@ -18,34 +18,48 @@ export interface ProbedNode {
 const downAfterMs = 30_000;
 /** Nodes that fail together cause one alert, and nodes that return one after another cause one recovery. */
 const settleMs = { usual: 6_000, partialRecovery: 30_000 };
+/** After a longer absence, this node cannot tell whether a peer has been back in between. */
+const savedFailureMaxMs = 120_000;
+
+const noOutage: NodeOutage = { down: [], hasQuorum: true };
+
+interface Saved extends NodeOutage {
+  /** The peers that fail their probes, and since when. */
+  readonly failing?: readonly [string, number][];
+}
 
 export class OutageAlerts {
   private readonly own: number;
   private readonly file: string;
   private readonly report: (outage: NodeOutage) => Promise<boolean>;
   private readonly failingSinceMs = new Map<string, number>();
+  private savedFailures: readonly [string, number][] = [];
   private seen = { view: '', sinceMs: 0, isHandled: true };
-  private outage: NodeOutage = { down: [], hasQuorum: true };
+  private outage = noOutage;
   /** Whether this node has announced the outage, and so must also announce its changes and its end. */
   private isSender = false;
   private isReporting = false;
   private reported = this.outage;
 
-  /** `file` holds the outage that this node has announced, across restarts. `report` returns false to be called again. */
+  /** `file` holds the failures and the announced outage across restarts. `report` returns false to be called again. */
   constructor(own: number, file: string, report: (outage: NodeOutage) => Promise<boolean>) {
     this.own = own;
     this.file = file;
     this.report = report;
     try {
-      const saved = JSON.parse(readFileSync(file, 'utf8')) as NodeOutage;
+      const { failing = [], ...saved } = JSON.parse(readFileSync(file, 'utf8')) as Saved;
+      this.savedFailures = failing;
       for (const name of saved.down) this.failingSinceMs.set(name, Number.NEGATIVE_INFINITY);
-      [this.outage, this.isSender] = [saved, true];
+      [this.outage, this.isSender] = [saved, saved.down.length > 0 || saved.alert !== undefined];
     } catch {
       // No alert is open, or a crash has cut the file short.
     }
   }
 
-  /** Records a round of probes that began at `startedMs`. Only one that has failed throughout counts as downtime. */
+  /**
+   * Records a round of probes that began at `startedMs`. Only one that has failed throughout counts as downtime.
+   * The times count from the epoch, so that they stay valid across a restart.
+   */
   async record(peers: readonly ProbedNode[], startedMs: number, nowMs: number): Promise<void> {
     const current = this.outageOf(peers, startedMs, nowMs);
     // If the sender is removed, another node takes over.
@@ -66,10 +80,15 @@ export class OutageAlerts {
   }
 
   private outageOf(peers: readonly ProbedNode[], startedMs: number, nowMs: number): NodeOutage {
-    const before = new Map(this.failingSinceMs);
+    const recent = this.savedFailures.filter(([, ms]) => nowMs - ms < savedFailureMaxMs);
+    const before = new Map([...recent, ...this.failingSinceMs]);
+    const wasFailing = [...this.failingSinceMs.keys()].join();
+    const hadSaved = this.savedFailures.length > 0;
+    this.savedFailures = [];
     this.failingSinceMs.clear();
     for (const { name, isThere } of peers)
-      if (!isThere) this.failingSinceMs.set(name, before.get(name) ?? nowMs);
+      if (!isThere) this.failingSinceMs.set(name, Math.min(before.get(name) ?? nowMs, nowMs));
+    if (hadSaved || wasFailing !== [...this.failingSinceMs.keys()].join()) this.save();
     const lost = peers.filter(
       ({ name }) => startedMs - (this.failingSinceMs.get(name) ?? nowMs) >= downAfterMs,
     );
@@ -102,8 +121,11 @@ export class OutageAlerts {
   }
 
   private save(): void {
+    const failing = [...this.failingSinceMs].filter(([, ms]) => Number.isFinite(ms));
+    const saved: Saved = { ...(this.isSender ? this.outage : noOutage), failing };
     try {
-      if (this.isSender) writeFileSync(this.file, JSON.stringify(this.outage), { flush: true });
+      if (this.isSender || failing.length > 0)
+        writeFileSync(this.file, JSON.stringify(saved), { flush: true });
       else rmSync(this.file, { force: true });
     } catch (error) {
       // A full disk must not hold back the alert.
