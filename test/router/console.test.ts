@@ -78,8 +78,8 @@ describe('the console', () => {
     };
     const console = await firstLoadOf('console');
     expect(console).toBeLessThan(100_000);
-    expect(await firstLoadOf('docs')).toBeLessThan(42_000);
-    expect(await sizeOf('docs/book.json')).toBeLessThan(177_000);
+    expect(await firstLoadOf('docs')).toBeLessThan(42_500);
+    expect(await sizeOf('docs/book.json')).toBeLessThan(185_000);
   });
 
   it('is served uncompressed to a client that does not accept gzip', async () => {

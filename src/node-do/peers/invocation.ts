@@ -26,6 +26,9 @@ export class Invocation implements Subrequests {
   depth = 0;
   /** False in the object's constructor, which runs before the depth of the first event is known. */
   private hasBegun = false;
+  /** Whether background calls have to wait for a new chain of calls. */
+  private isDeep = false;
+  private openCalls = 0;
   private readonly calls = { internal: 0, external: 0 };
   private readonly waiting = new Set<() => void>();
   private readonly requestAlarm: () => void;
@@ -41,7 +44,10 @@ export class Invocation implements Subrequests {
     this.hasBegun = true;
     this.calls.internal = 0;
     this.calls.external = 0;
-    if (this.waiting.size === 0 || depth >= backgroundDepthMax) return;
+    // This event may be one of the open calls, which has left from the deep event and understates its depth.
+    const mayContinue = this.isDeep && this.openCalls > 0 && depth > 0;
+    this.isDeep = depth >= backgroundDepthMax || mayContinue;
+    if (this.waiting.size === 0 || this.isDeep) return;
     for (const resume of this.waiting) resume();
     this.waiting.clear();
   }
@@ -64,11 +70,16 @@ export class Invocation implements Subrequests {
   async run<T>(kind: SubrequestKind, call: (depth: number) => Promise<T>): Promise<T> {
     while (!this.allows(kind)) await this.next();
     this.calls[kind] += 1;
-    return call(this.depth + 1);
+    this.openCalls += 1;
+    try {
+      return await call(this.depth + 1);
+    } finally {
+      this.openCalls -= 1;
+    }
   }
 
   private allows(kind: SubrequestKind): boolean {
-    return this.hasBegun && this.depth < backgroundDepthMax && this.calls[kind] < callsMax[kind];
+    return this.hasBegun && !this.isDeep && this.calls[kind] < callsMax[kind];
   }
 
   private next(): Promise<void> {
