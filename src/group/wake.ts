@@ -39,9 +39,11 @@ export function wakeQuorum(env: GroupEnv, tenant: TenantId, called: number): voi
     if (nowMs - Math.max(contact.servedMs, contact.wokenMs) < asleepAfterMs) continue;
     if (!isOwnWorker && !spendBudget(nowMs)) return;
     contact.wokenMs = nowMs;
-    abortAfter(unresponsiveAfterMs, async (signal) =>
-      memberStub(env, tenant, slot).fetch(memberPaths.nothing, { signal }),
-    ).catch(() => {});
+    abortAfter(unresponsiveAfterMs, async (signal) => {
+      const response = await memberStub(env, tenant, slot).fetch(memberPaths.nothing, { signal });
+      // An unread body would keep the object in memory.
+      await response.arrayBuffer();
+    }).catch(() => {});
   }
 }
 
