@@ -68,16 +68,9 @@ export function orderOf(
 }
 
 /** Returns a warning if dates and revisions leave a doubt that `used` has the newest data. */
-export function orderWarning(
-  used: Saved,
-  all: readonly Saved[],
-  recorded?: Saved,
-): string | undefined {
+export function orderWarning(used: Saved, all: readonly Saved[]): string | undefined {
   const rival = all.find((other) => disagrees(other, used) || disagrees(used, other));
-  if (rival) {
-    const difference = disagrees(rival, used) ? 'a higher revision' : 'a later date';
-    return `${used.name} was chosen although ${rival.name} has ${difference}, because a clock was fast, a data directory was rolled back, or the tenant started empty. Check that the latest changes were restored`;
-  }
-  if (recorded?.revision !== used.revision || recorded.atMs >= used.atMs) return undefined;
-  return `${used.name} was chosen for its later date, although the registry names ${recorded.name}, which has the same revision. If a clock was fast, repeat the latest changes to tokens, users and leases`;
+  if (rival === undefined) return undefined;
+  const difference = disagrees(rival, used) ? 'a higher revision' : 'a later date';
+  return `${used.name} was chosen although ${rival.name} has ${difference}, because a clock was fast, a data directory was rolled back, or the tenant started empty. Check that the latest changes were restored`;
 }

@@ -41,13 +41,12 @@ test.for([
 });
 
 test.for([
-  ['99:5 98:1e12:b', '98:1e12:b', 'has a higher revision'],
-  ['99:5 98:5', '98:5', 'has the same revision'],
-  ['99:5 98:5', '99:5', 'no warning'],
-  ['99:6 98:5', '98:5', 'no warning'],
-] as const)('the first of %s, if the registry names %s: %s', ([byDate, recorded, expected]) => {
+  ['99:5 98:1e12:b', 'has a higher revision'],
+  ['99:5 98:5', 'no warning'],
+  ['99:6 98:5', 'no warning'],
+] as const)('the first of %s: %s', ([byDate, expected]) => {
   const all = byDate.split(' ').map(parse);
-  const warning = orderWarning(all[0] as (typeof all)[0], all, parse(recorded));
+  const warning = orderWarning(all[0] as (typeof all)[0], all);
   expect(warning ?? 'no warning').toContain(expected);
 });
 

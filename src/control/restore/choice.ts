@@ -89,7 +89,6 @@ export class TenantBackups {
     const doubt = orderWarning(
       used,
       this.stored.map(({ backup }) => backup),
-      parseBackupName(this.entry.newest ?? ''),
     );
     return joinNotes(
       fault !== undefined && lossNote(`an older backup was used, because ${fault}`),

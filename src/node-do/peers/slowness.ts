@@ -67,7 +67,7 @@ export class Slowness {
   /** When the commit that is being measured began. */
   private committingSince: number | null = null;
   /** The commit time that each peer has reported last. */
-  private readonly reported = new Map<MemberId, number>();
+  private readonly reported = new Map<MemberId, { ms: number; at: number }>();
   /** When each peer's last late reply arrived, and until when that peer counts as slow. */
   private readonly late = new Map<MemberId, { repliedAt: number; slowUntil: number }>();
   /** When a slow leader last handed over to this member. */
@@ -134,8 +134,11 @@ export class Slowness {
 
   /** `commitMs` is 0 if the peer has measured nothing yet, or runs version 0.6.0. */
   recordReport(peer: MemberId, commitMs: number): void {
-    if (commitMs > 0) this.reported.set(peer, commitMs);
-    else this.reported.delete(peer);
+    const now = this.now();
+    if (commitMs > 0) this.reported.set(peer, { ms: commitMs, at: now });
+    // Responses that wait for a peer's first commit can arrive in any order.
+    else if (now - (this.reported.get(peer)?.at ?? now) >= slowRoundTripMs)
+      this.reported.delete(peer);
   }
 
   recordHandOver(from: MemberId): void {
@@ -143,7 +146,7 @@ export class Slowness {
   }
 
   commitMsOf(peer: MemberId): number | undefined {
-    return this.reported.get(peer);
+    return this.reported.get(peer)?.ms;
   }
 
   /** Whether the peer would soon lose leadership or hand it on, if it got it from this member. */
