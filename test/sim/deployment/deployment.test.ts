@@ -33,7 +33,9 @@ test('a simulated deployment keeps its promises', { timeout: 900_000 }, async ()
     'progress while slow',
     'continuous usage',
     'daily usage',
-    ...['create', 'move', 'restore', 'delete'].map((title) => `wake call during: ${title}`),
+    ...['create', 'move', 'restore', 'delete', 'purge'].map(
+      (title) => `wake call during: ${title}`,
+    ),
   ];
   const required = [...responses, ...Object.keys(combinations)];
   expect(required.filter((event) => !events.has(event))).toEqual([]);
