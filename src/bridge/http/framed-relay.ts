@@ -37,7 +37,7 @@ export function relayFramed(
 class FramedClient {
   private readonly client: Socket;
   private readonly sockets: FrameSockets;
-  /** A closed socket no longer reports it. */
+  /** The client's address, which a socket reports only while it is open. */
   private readonly address: string | undefined;
   private readonly keepOpen: () => void;
   private readonly relayBytes: ByteRelay;

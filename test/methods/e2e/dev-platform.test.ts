@@ -1,6 +1,6 @@
 // @module-tag long
 // @module-tag linux
-/** What one server that `npm start` runs can do. It takes Cloudflare's branches on real workerd. */
+/** Tests the server of `npm start`, which takes Cloudflare's branches on real workerd. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { request } from 'node:http';

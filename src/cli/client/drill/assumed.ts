@@ -15,7 +15,7 @@ export const assumed = {
   wakeMs: 240,
   nearBucketMs: 50,
   distantBucketMs: 500,
-  /** Of ten calls from a member to another object. Six would show that they count among its connections. */
+  /** A member runs this many of ten calls to another object at once, or six if they count as connections. */
   parallelCalls: 10,
 } as const;
 
