@@ -27,8 +27,8 @@ setSeed();
 
 const aloneTests = [
   'test/methods/cloudflare/memory.test.ts',
-  'test/methods/e2e/flood.test.ts',
-  'test/methods/e2e/open-files.test.ts',
+  'test/e2e/flood.test.ts',
+  'test/e2e/open-files.test.ts',
 ];
 
 const isLong = process.env.LONG_TESTS === 'true';

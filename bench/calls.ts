@@ -11,7 +11,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { connect } from '../src/client/index.ts';
+import { connect } from '../client/index.ts';
 import type { Contender } from './contenders/contender.ts';
 import { startEtcd } from './contenders/etcd.ts';
 import { startQuorate } from './contenders/quorate.ts';

@@ -3,7 +3,7 @@
  * Each sends 10,000 puts and gets of 256 bytes, 64 at a time. They alternate every 250 requests, so
  * other load on the machine slows both. The CPU time is that of this process alone.
  */
-import { connect } from '../src/client/index.ts';
+import { connect } from '../client/index.ts';
 import { withServer } from '../test/support/server.ts';
 
 const slices = 20;

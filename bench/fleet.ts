@@ -1,7 +1,7 @@
 /** Emulates the backups and the recovery of many small tenants (docs/reference/benchmarks.md). */
 import { parseArgs } from 'node:util';
 import { transformSync } from 'esbuild';
-import { assumed } from '../src/cli/client/drill/assumed.ts';
+import { assumed } from '../cli/commands/drill/assumed.ts';
 import { backupKey } from '../test/support/backup-keys.ts';
 import { releasedScript } from '../test/support/released-worker.ts';
 import { bundleFile, compile } from './app/bundle.ts';

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { PutRequestSchema } from '../src/api/gen/rpc_pb.js';
+import { PutRequestSchema } from '../src/common/gen/rpc_pb.js';
 import { startEtcd } from './contenders/etcd.ts';
 import { startQuorate } from './contenders/quorate.ts';
 import { GrpcConnection, isSuccess } from './load/grpc-connection.ts';

@@ -5,7 +5,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { parseArgs } from 'node:util';
 import { transformSync } from 'esbuild';
-import type { Region } from '../src/cli/client/drill/assumed.ts';
+import type { Region } from '../cli/commands/drill/assumed.ts';
 import { releasedScript } from '../test/support/released-worker.ts';
 import { type Bundle, bundleFile, compile, type Globals } from './app/bundle.ts';
 import { Cloud } from './app/cloud.ts';

@@ -12,7 +12,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { joinBytes } from '../src/api/util/bytes.ts';
+import { joinBytes } from '../src/common/util/bytes.ts';
 import { encodeBatch } from '../src/kv/common/batch.ts';
 import type { Chunk } from '../src/kv/snapshot/source.ts';
 import { StateMachine } from '../src/kv/state-machine.ts';

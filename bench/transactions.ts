@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Pool } from 'undici';
-import { type Client, connect, type Transaction } from '../src/client/index.ts';
+import { type Client, connect, type Transaction } from '../client/index.ts';
 import type { Service } from './contenders/contender.ts';
 import { startEtcd } from './contenders/etcd.ts';
 import { startQuorate } from './contenders/quorate.ts';

@@ -5,9 +5,9 @@
  * src/node-do/watch/hub.ts are based on these figures.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { EventSchema } from '../src/api/gen/mvcc_pb.js';
-import { WatchEventsSchema } from '../src/api/gen/watch_pb.js';
-import { Account } from '../src/api/memory/account.ts';
+import { EventSchema } from '../src/common/gen/mvcc_pb.js';
+import { WatchEventsSchema } from '../src/common/gen/watch_pb.js';
+import { Account } from '../src/common/memory/account.ts';
 import { MessageQueue } from '../src/watch/queue.ts';
 import { Watch } from '../src/watch/watch.ts';
 import { bytes, Machine } from '../test/kv/support.ts';

@@ -1,5 +1,5 @@
 /**
- * Builds the console and the reference (src/console and docs/) into src/api/gen/console.ts, which
+ * Builds the console and the reference (console and docs/) into src/common/gen/console.ts, which
  * the router serves. Every Worker that contains the router therefore includes them, however it is
  * built.
  */
@@ -11,8 +11,8 @@ import { build, type Metafile } from 'esbuild';
 import { readDocsPages } from './docs-pages.ts';
 
 const root = join(import.meta.dirname, '..');
-const source = join(root, 'src', 'console');
-const output = join(root, 'src', 'api', 'gen');
+const source = join(root, 'console');
+const output = join(root, 'src', 'common', 'gen');
 
 /** Each page is served under a path with its name. */
 const pages = {

@@ -11,9 +11,8 @@
  * - LICENSES.txt: the licenses of the packages in worker.js
  * - testing/: `quorate/testing`
  * - client/: the client library, which `npm publish ./dist/client` also publishes as quorate-client.
- *   Each file src/client/entries/NAME.ts becomes `quorate-client/NAME` and `quorate/client/NAME`.
+ *   Each file client/entries/NAME.ts becomes `quorate-client/NAME` and `quorate/client/NAME`.
  */
-import { execFileSync } from 'node:child_process';
 import {
   copyFileSync,
   globSync,
@@ -28,6 +27,7 @@ import { basename, join, posix, relative, resolve, sep } from 'node:path';
 import { build, type Plugin } from 'esbuild';
 import { tenantFileSchema } from '../src/router/openapi/tenant-file.ts';
 import { buildConsole } from './build-console.ts';
+import { buildTypes } from './build-types.ts';
 import { buildWorkerModules, readCompatibility, workerBuild } from './build-worker.ts';
 
 const root = join(import.meta.dirname, '..');
@@ -38,7 +38,7 @@ const scratch = join(root, '.dist', String(process.pid));
 async function buildPrograms(): Promise<void> {
   await build({
     absWorkingDir: root,
-    entryPoints: { quorate: 'src/cli/main.ts', 'quorate-grpc': 'src/bridge/main.ts' },
+    entryPoints: { quorate: 'cli/main.ts', 'quorate-grpc': 'cli/bridge/main.ts' },
     outdir: scratch,
     bundle: true,
     splitting: true,
@@ -97,7 +97,7 @@ function sharedClient(directory: string): Plugin {
     name: 'shared-client',
     setup: ({ onResolve }) =>
       onResolve({ filter: /^\./ }, ({ path, resolveDir, kind }) => {
-        const file = relative(join(root, 'src'), join(resolveDir, path)).replaceAll(sep, '/');
+        const file = relative(root, join(resolveDir, path)).replaceAll(sep, '/');
         if (kind === 'entry-point' || !/^client\/(entries\/)?[^/]+$/.test(file)) return null;
         if (!/^client\/(index\.|internal\.|entries\/)/.test(file))
           return { errors: [{ text: `import ${file} through client/internal.ts` }] };
@@ -121,7 +121,7 @@ async function buildTesting(): Promise<void> {
   await build({
     ...libraryBuild,
     platform: 'node',
-    entryPoints: ['src/testing/index.ts', 'src/testing/supervisor.ts'],
+    entryPoints: ['cli/testing/index.ts', 'cli/testing/supervisor.ts'],
     outdir: join(scratch, 'testing'),
     plugins: [sharedClient('testing')],
   });
@@ -136,11 +136,11 @@ async function buildClient(): Promise<void> {
   // index.js imports nothing, because users copy it into web pages.
   await build({
     ...libraryBuild,
-    entryPoints: { index: 'src/client/internal.ts' },
+    entryPoints: { index: 'client/internal.ts' },
     outdir: join(scratch, 'client'),
   });
   removeDocComments(join(scratch, 'client', 'index.js'));
-  const entryPoints = globSync('src/client/entries/*.ts', { cwd: root }).sort();
+  const entryPoints = globSync('client/entries/*.ts', { cwd: root }).sort();
   await build({
     ...libraryBuild,
     entryPoints,
@@ -170,35 +170,8 @@ async function buildClient(): Promise<void> {
     engines: { node: '>=20.3' },
   };
   writeFileSync(join(scratch, 'client', 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
-  copyFileSync(join(root, 'src', 'client', 'README.md'), join(scratch, 'client', 'README.md'));
+  copyFileSync(join(root, 'client', 'README.md'), join(scratch, 'client', 'README.md'));
   copyFileSync(join(root, 'LICENSE'), join(scratch, 'client', 'LICENSE'));
-}
-
-function emitTypes(project: string, directory: string): void {
-  const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-  execFileSync(process.execPath, [tsc, '-p', project, '--outDir', directory], {
-    cwd: root,
-    stdio: 'inherit',
-  });
-}
-
-function writeClientTypes(): void {
-  emitTypes('scripts/types-client.json', join(scratch, 'client'));
-  for (const name of globSync('{client,testing}/**/*.d.ts', { cwd: scratch })) {
-    const types = readFileSync(join(scratch, name), 'utf8');
-    // Imports that end in `.ts` work only within this project.
-    writeFileSync(join(scratch, name), types.replaceAll(/(['"]\.[\w./-]+)\.ts(['"])/g, '$1.js$2'));
-  }
-}
-
-/** Keeps only these files, because their types refer only to each other and to the client's. */
-function writeTypes(): void {
-  const types = join(scratch, 'types');
-  emitTypes('scripts/types.json', types);
-  for (const name of ['api', 'store']) mkdirSync(join(scratch, name), { recursive: true });
-  for (const name of ['worker', 'store', 'store/types', 'api/settings', 'testing/index'])
-    renameSync(join(types, `${name}.d.ts`), join(scratch, `${name}.d.ts`));
-  rmSync(types, { recursive: true });
 }
 
 function readPackage(): {
@@ -231,7 +204,6 @@ writeFileSync(
   join(scratch, 'tenants.schema.json'),
   `${JSON.stringify(tenantFileSchema(), null, 2)}\n`,
 );
-writeTypes();
-writeClientTypes();
+buildTypes(scratch);
 rmSync(dist, { recursive: true, force: true });
 renameSync(scratch, dist);

@@ -9,12 +9,12 @@ import { existsSync, rmSync, watch } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
-import type { Config } from '../src/api/config.ts';
-import { useOneLineErrors } from '../src/cli/serve.ts';
-import { lockData } from '../src/serving/data-lock.ts';
-import { trimEnvironment, withoutTelemetry } from '../src/serving/environment.ts';
-import { refuseUsedPorts } from '../src/serving/free-port.ts';
-import { stopRequest } from '../src/serving/stop-request.ts';
+import type { Config } from '../src/common/settings/config.ts';
+import { useOneLineErrors } from '../cli/serve.ts';
+import { lockData } from '../cli/serving/data-lock.ts';
+import { trimEnvironment, withoutTelemetry } from '../cli/serving/environment.ts';
+import { refuseUsedPorts } from '../cli/serving/free-port.ts';
+import { stopRequest } from '../cli/serving/stop-request.ts';
 import { buildConsole } from './build-console.ts';
 import { printWithoutNoise, welcome } from './dev/output.ts';
 import { type ProcessGroup, spawnGroup } from './dev/process-group.ts';
@@ -138,7 +138,7 @@ async function waitUntilReady(): Promise<Pick<Config, 'hasApiToken' | 'hasConsol
 
 // Wrangler watches all other sources, and notices when the console has been rebuilt.
 let rebuildTimer: NodeJS.Timeout | undefined;
-const consoleWatcher = watch(join(projectRoot, 'src', 'console'), { recursive: true }, () => {
+const consoleWatcher = watch(join(projectRoot, 'console'), { recursive: true }, () => {
   clearTimeout(rebuildTimer);
   rebuildTimer = setTimeout(() => void buildConsole().catch(() => {}), debounceMs);
 });

@@ -1,7 +1,7 @@
 /** The pages that `/docs` shows. The README's list of pages decides their order and their groups. */
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { movedPages } from '../src/console/reference/moved-pages.ts';
+import { movedPages } from '../console/reference/moved-pages.ts';
 
 const root = join(import.meta.dirname, '..');
 

@@ -1,5 +1,5 @@
 /**
- * Generates src/console/formats/kubernetes-schemas.json from the Go module k8s.io/api:
+ * Generates console/formats/kubernetes-schemas.json from the Go module k8s.io/api:
  *
  *   node scripts/kubernetes-schemas.ts DIRECTORY VERSION
  *
@@ -8,7 +8,7 @@
  * protobuf schemas on npm.
  *
  * The source is the struct tags, because the .proto files lack what kubectl's output depends on: JSON
- * names, inlined structs and `omitempty`. src/console/formats/kubernetes-decode.ts explains the output.
+ * names, inlined structs and `omitempty`. console/formats/kubernetes-decode.ts explains the output.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -115,6 +115,6 @@ const output = {
   types: sorted(types),
 };
 writeFileSync(
-  join(import.meta.dirname, '../src/console/formats/kubernetes-schemas.json'),
+  join(import.meta.dirname, '../console/formats/kubernetes-schemas.json'),
   `${JSON.stringify(output, null, 2)}\n`,
 );

@@ -11,7 +11,7 @@
  */
 import { delimiter, dirname } from 'node:path';
 import * as checkout from './launcher/checkout.mjs';
-import { mayNeedTestTools, stepsOf, toNodeArguments } from './launcher/commands.mjs';
+import { generateMessages, mayNeedTestTools, stepsOf, toNodeArguments } from './launcher/commands.mjs';
 import { findNode, linkNode } from './launcher/node.mjs';
 import { become, exitLike, npm, run } from './launcher/processes.mjs';
 
@@ -49,7 +49,7 @@ if (mustInstall) {
 process.env.PATH = linkNode(node) + delimiter + process.env.PATH;
 
 if (isInstalling || !checkout.messagesAreGenerated()) {
-  await step('Generating protobuf code', () => runCommand('buf', 'generate'));
+  await step('Generating protobuf code', () => runCommand(...generateMessages));
   checkout.touchGenerated('_pb.js');
 }
 if (!checkout.consoleIsBuilt()) {

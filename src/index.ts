@@ -6,8 +6,8 @@ import { refuseTunnel } from './router/app.ts';
 import { fetchHandlerAt } from './router/entry.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the classes here
-export { KV } from './kv-entrypoint.ts';
-export { RaftNode } from './member-node.ts';
-export { DiskDoor, PeerDoor } from './node-entrypoint.ts';
+export { KV } from './entrypoints/kv.ts';
+export { RaftNode } from './entrypoints/member.ts';
+export { DiskDoor, PeerDoor } from './entrypoints/node.ts';
 
 export default { fetch: fetchHandlerAt('', { isClone: true }), connect: refuseTunnel };

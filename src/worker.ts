@@ -2,21 +2,21 @@
  * `quorate/worker`: Quorate as a part of your own Worker (docs/start/own-worker.md). `quorate serve` runs
  * it, too.
  *
- * The package ships the types of only a few files (scripts/build.ts), so these must refer to no others.
+ * The package ships the types of only a few files (scripts/build-types.ts), so these must refer to no others.
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
-import { tenantPattern, tenantRule } from './api/member.ts';
-import { KV as Namespace } from './kv-entrypoint.ts';
-import { RaftNode as Member } from './member-node.ts';
-import { DiskDoor as Disk, PeerDoor as Door } from './node-entrypoint.ts';
+import { tenantPattern, tenantRule } from './common/protocol/member.ts';
+import { KV as Namespace } from './entrypoints/kv.ts';
+import { RaftNode as Member } from './entrypoints/member.ts';
+import { DiskDoor as Disk, PeerDoor as Door } from './entrypoints/node.ts';
 import { refuseTunnel } from './router/app.ts';
 import { narrowGrant } from './router/auth/grant.ts';
 import { fetchHandlerAt } from './router/entry.ts';
-import { tenantIdIn } from './store/arguments.ts';
-import type { QuorateEnv, TenantById } from './store.ts';
+import { tenantIdIn } from './embed/arguments.ts';
+import type { QuorateEnv, TenantById } from './embed/open-store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
-export * from './store.ts';
+export * from './embed/open-store.ts';
 
 /** The Durable Object of one member. The runtime finds it by name among your Worker's exports. */
 export const RaftNode: new (ctx: DurableObjectState, env: QuorateEnv) => RaftNode = Member;

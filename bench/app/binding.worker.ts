@@ -2,11 +2,11 @@
  * Makes the call in the header `call` on the entry point `KV`, as RPC does: on a new instance, and without `cf`.
  * With `EMBEDDED`, it calls `kvNamespace` on an embedded store instead.
  */
-import { kvNamespace } from '../../src/client/entries/kv.ts';
-import { connect } from '../../src/client/index.ts';
-import { KV } from '../../src/kv-entrypoint.ts';
+import { kvNamespace } from '../../client/entries/kv.ts';
+import { connect } from '../../client/index.ts';
+import { KV } from '../../src/entrypoints/kv.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { openStore } from '../../src/store.ts';
+import { openStore } from '../../src/embed/open-store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the class among these exports
 export { RaftNode } from 'quorate/worker';

@@ -4,7 +4,7 @@
  * It has no WebSockets.
  */
 
-import { type Region, roundTripMs } from '../../src/cli/client/drill/assumed.ts';
+import { type Region, roundTripMs } from '../../cli/commands/drill/assumed.ts';
 import type { Bucket } from '../../test/sim/disaster.ts';
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { World } from '../../test/sim/world.ts';

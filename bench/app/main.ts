@@ -4,7 +4,7 @@
  * By default, it runs the first three parts.
  */
 
-import { roundTripMs } from '../../src/cli/client/drill/assumed.ts';
+import { roundTripMs } from '../../cli/commands/drill/assumed.ts';
 import { median } from '../support/statistics.ts';
 import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';

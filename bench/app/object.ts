@@ -1,6 +1,6 @@
 /** One emulated Durable Object: its queue, storage, alarm, hibernation and bill. */
 
-import type { Region } from '../../src/cli/client/drill/assumed.ts';
+import type { Region } from '../../cli/commands/drill/assumed.ts';
 import type { Cancellable, World } from '../../test/sim/world.ts';
 import { type Delays, threadMs, type Usage } from '../support/cloudflare.ts';
 import { EmulatedSql } from './storage.ts';

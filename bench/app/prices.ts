@@ -1,5 +1,5 @@
 /** The prices of single operations in docs/reference/costs.md. */
-import { systemTenant } from '../../src/api/member.ts';
+import { systemTenant } from '../../src/common/protocol/member.ts';
 import { applications, asOperator, withSite } from './applications.ts';
 import { type Bill, billOf, type Load } from './bill.ts';
 import type { Origin } from './cloud.ts';

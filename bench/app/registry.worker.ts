@@ -1,6 +1,6 @@
 /** A Worker that reads, writes and backs up the registry directly (registry.ts). */
-import { steadyMs } from '../../src/api/clock.ts';
-import { ownEnv } from '../../src/api/config.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { ownEnv } from '../../src/common/settings/config.ts';
 import { type RegistryProgress, saveRegistry } from '../../src/control/backups/registry-save.ts';
 import type { ControlEnv } from '../../src/control/env.ts';
 import { type ControlContext, commit, readRow } from '../../src/control/registry.ts';

@@ -1,15 +1,15 @@
 /**
- * Starts the contender "bridge": src/bridge/main.ts (`npm run bridge`) in its own process, in front
+ * Starts the contender "bridge": cli/bridge/main.ts (`npm run bridge`) in its own process, in front
  * of the Quorate that is also measured through JSON. The bridge stores no keys.
  */
-import { join } from 'node:path';
+import { sourcePath } from '../../scripts/source-path.ts';
 import { Child } from '../support/children.ts';
 import type { Contender } from './contender.ts';
 
 const startTimeoutMs = 20_000;
 
 export async function startBridge(quorate: Contender, checkout: string): Promise<Contender> {
-  const script = join(checkout, 'src', 'bridge', 'main.ts');
+  const script = sourcePath(checkout, 'cli/bridge/main.ts');
   const child = new Child('bridge', process.execPath, [
     script,
     ...['--target', quorate.url, '--listen', '127.0.0.1:0'],

@@ -3,10 +3,11 @@
  * so it also works with the checkout of an earlier release.
  */
 import { pathToFileURL } from 'node:url';
+import { sourcePath } from '../../scripts/source-path.ts';
 
 const script = process.argv[1] ?? '';
 if (script.endsWith('serve.ts')) {
-  const config = new URL('../src/serving/workerd-config.ts', pathToFileURL(script));
+  const config = pathToFileURL(sourcePath(`${script}/../..`, 'cli/serving/workerd-config.ts'));
   const { v8Flags } = (await import(config.href)) as { v8Flags: string[] };
   v8Flags.push('--trace-gc', '--trace-gc-nvp');
 }

@@ -15,8 +15,8 @@ import {
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import { frame, frameHeadBytes } from '../../src/api/wire/frames.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { frame, frameHeadBytes } from '../../src/common/wire/frames.ts';
 import type { Operation } from './workload.ts';
 
 export const grpcPath = { put: '/etcdserverpb.KV/Put', get: '/etcdserverpb.KV/Range' } as const;

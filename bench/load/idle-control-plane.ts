@@ -20,8 +20,8 @@ import {
   TxnRequestSchema,
   TxnResponseSchema,
   WatchRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import { frame } from '../../src/api/wire/frames.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { frame } from '../../src/common/wire/frames.ts';
 import { openStream, rawCall } from '../../test/support/raw-grpc.ts';
 
 /** The API server has an etcd client for each resource, and each client connects to every node. */

@@ -9,7 +9,7 @@
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MemberStatus } from '../../src/api/member.ts';
+import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import type { Quorate } from '../contenders/quorate.ts';
 import { type Operation, operationPath, operations, type Workload } from '../load/workload.ts';
 import { cpuMs } from '../support/children.ts';

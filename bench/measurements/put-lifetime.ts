@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MemberStatus } from '../../src/api/member.ts';
+import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import { preload } from '../contenders/preload.ts';
 import { type Quorate, startQuorate } from '../contenders/quorate.ts';
 import { keyCount, keyOf, operationPath, randomValue } from '../load/workload.ts';

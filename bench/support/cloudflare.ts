@@ -1,5 +1,5 @@
 /** The benchmarks share these assumptions about Cloudflare. The drill owns those that it can measure. */
-import { assumed } from '../../src/cli/client/drill/assumed.ts';
+import { assumed } from '../../cli/commands/drill/assumed.ts';
 
 export const { commitMs } = assumed;
 

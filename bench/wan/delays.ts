@@ -3,7 +3,7 @@
  * do not queue for an object's thread.
  */
 
-import { type Region, roundTripMs } from '../../src/cli/client/drill/assumed.ts';
+import { type Region, roundTripMs } from '../../cli/commands/drill/assumed.ts';
 import type { SlowKind } from '../../test/sim/slowdowns.ts';
 import { commitMs, threadMs } from '../support/cloudflare.ts';
 

@@ -5,7 +5,7 @@
  * Under load: closed loops of clients that are spread over the regions.
  */
 
-import { type Region, regions } from '../../src/cli/client/drill/assumed.ts';
+import { type Region, regions } from '../../cli/commands/drill/assumed.ts';
 import { commitMs } from '../support/cloudflare.ts';
 import { commitsBoundMs, followerBoundMs, leaderBoundMs, ledBy } from './bounds.ts';
 import { callMs } from './delays.ts';

@@ -2,7 +2,7 @@
  * The regions of the measured groups' members. The first member leads, because slot 1 creates the
  * group.
  */
-import type { Region } from '../../src/cli/client/drill/assumed.ts';
+import type { Region } from '../../cli/commands/drill/assumed.ts';
 
 export interface Placement {
   readonly name: string;

@@ -1,7 +1,7 @@
 /** Reads and writes of a tenant with replicas, through the client library and the router of each region. */
 
-import { roundTripMs } from '../../src/cli/client/drill/assumed.ts';
-import { type Client, type ConnectOptions, connect } from '../../src/client/index.ts';
+import { roundTripMs } from '../../cli/commands/drill/assumed.ts';
+import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
 import { median } from '../support/statistics.ts';
 import { type ClientRegion, clientRegions, Deployment, replicas } from './deployment.ts';
 import { table } from './tables.ts';

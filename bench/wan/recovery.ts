@@ -3,7 +3,7 @@
  * router's clients see it, and computes its expected components.
  */
 
-import { type Region, regions } from '../../src/cli/client/drill/assumed.ts';
+import { type Region, regions } from '../../cli/commands/drill/assumed.ts';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { defaultSettings } from '../../src/raft/settings.ts';
 import { commitMs } from '../support/cloudflare.ts';

@@ -1,6 +1,6 @@
 /** The tables of `bench:wan`, in Markdown. */
 
-import { regions, standIns } from '../../src/cli/client/drill/assumed.ts';
+import { regions, standIns } from '../../cli/commands/drill/assumed.ts';
 import { median, percentile } from '../support/statistics.ts';
 import { leaderBoundMs } from './bounds.ts';
 import { callMs } from './delays.ts';

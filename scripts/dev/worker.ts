@@ -2,7 +2,7 @@
  * The Worker under `npm start`: src/index.ts, and the routes below /dev/. Nothing in src imports this file, so no
  * variable can enable these routes in a deployment, in the package or in `quorate serve`.
  */
-import { configOf, ownEnv } from '../../src/api/config.ts';
+import { configOf, ownEnv } from '../../src/common/settings/config.ts';
 import worker, { RaftNode as DeployedNode } from '../../src/index.ts';
 import type { DurableObjectSql } from '../../src/node-do/storage/do-sql.ts';
 import { hasSchema } from '../../src/node-do/storage/schema.ts';

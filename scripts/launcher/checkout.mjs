@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const root = join(fileURLToPath(import.meta.url), '..', '..', '..');
-const generated = join(root, 'src', 'api', 'gen');
+const generated = join(root, 'src', 'common', 'gen');
 
 /** npm records the packages that it has installed in node_modules/.package-lock.json. */
 export function packagesAreInstalled(withTestTools) {
@@ -42,7 +42,7 @@ function readPackages(file) {
 
 /** The generated messages exist and none of their sources is newer. */
 export function messagesAreGenerated() {
-  const sources = join(root, 'src', 'api', 'proto');
+  const sources = join(root, 'src', 'common', 'proto');
   if (!existsSync(generated)) return false;
   for (const name of readdirSync(sources)) {
     if (!name.endsWith('.proto')) continue;
@@ -59,9 +59,9 @@ export function consoleIsBuilt() {
   if (!existsSync(output)) return false;
   const builtMs = statSync(output).mtimeMs;
   const sources = [
-    'src/console',
-    'src/client',
-    'src/transfer',
+    'console',
+    'client',
+    'src/common/transfer',
     'docs',
     'README.md',
     'scripts/build-console.ts',

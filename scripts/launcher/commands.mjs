@@ -13,8 +13,9 @@ const packages = {
   wrangler: 'wrangler',
 };
 
-const projects = ['.', 'tsconfig.node.json', 'examples/config-store/page', 'src/console'];
+const projects = ['.', 'cli', 'examples/config-store/page', 'console'];
 const types = projects.map((project) => ['tsc', '-p', project]);
+export const generateMessages = ['buf', 'generate', '--template=src/common/proto/buf.gen.yaml'];
 const lint = ['biome', 'check', '--error-on-warnings', '.'];
 const workerTypes = ['wrangler', 'types', '--include-runtime=false', '--strict-vars=false'];
 const checkWorkerTypes = [...workerTypes, '--check'];
@@ -29,7 +30,7 @@ const tasks = {
   lint: { steps: [lint] },
   gen: {
     steps: [
-      ['buf', 'generate'],
+      generateMessages,
       // The tables are read from code that imports the console, which in turn contains the manual.
       ['scripts/build-console.ts'],
       ['scripts/docs-tables.ts'],
@@ -68,7 +69,7 @@ const tasks = {
 
 /** Serving, building and deploying must not start a second installation after `npm ci`. */
 export function mayNeedTestTools([name]) {
-  return !/^(scripts\/(dev|serve|build)\.ts$|src\/|examples\/|wrangler$)/.test(name);
+  return !/^(scripts\/(dev|serve|build)\.ts$|cli\/|(scripts\/)?examples\/|wrangler$)/.test(name);
 }
 
 /** The arguments of a task go to its last step. */

@@ -1,7 +1,7 @@
 /** The tables of routes, error codes, etcd's RPCs and a tenant's fields. */
 import { toJsonSchema } from '@valibot/to-json-schema';
-import { rpcs } from '../../src/api/etcd/rpcs.ts';
-import { settingList } from '../../src/api/tenant-settings.ts';
+import { rpcs } from '../../src/common/etcd/rpcs.ts';
+import { settingList } from '../../src/common/settings/tenant-settings.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
 import { describeRoutes } from '../../src/router/openapi/document.ts';
 import { routes } from '../../src/router/rest/table.ts';

@@ -1,8 +1,8 @@
 /** The tables of commands and flags, with the text of `--help`. */
 import { type Argument, Command } from 'commander';
-import { defineClient } from '../../src/cli/client/define.ts';
-import { ignoredFlags } from '../../src/cli/etcd-flags.ts';
-import { defineServe } from '../../src/cli/serve.ts';
+import { defineClient } from '../../cli/commands/define.ts';
+import { ignoredFlags } from '../../cli/etcd-flags.ts';
+import { defineServe } from '../../cli/serve.ts';
 import { code, prose, table } from './markdown.ts';
 
 const client = new Command('quorate');

@@ -76,7 +76,7 @@ class Reference {
     }));
     // TypeScript needs the special cases first, and readers need them last.
     const common = overloads.filter(({ example }) => example).toReversed();
-    if (common.length === 0) throw new Error(`${heading} needs an @example in src/client`);
+    if (common.length === 0) throw new Error(`${heading} needs an @example in client/`);
     const special = overloads.filter(({ example }) => !example);
     return paragraphs(
       heading,

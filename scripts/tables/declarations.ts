@@ -24,7 +24,7 @@ export function readDeclarations(): Declarations {
   const api = new API({ cwd: root });
   try {
     const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
-    for (const path of globSync('src/client/{,transaction/}*.ts', { cwd: root }))
+    for (const path of globSync('client/{,transaction/}*.ts', { cwd: root }))
       for (const node of project?.program.getSourceFile(join(root, path))?.statements ?? []) {
         const name = nameOf(node);
         if (name) byName.set(name, [...(byName.get(name) ?? []), node]);
@@ -39,7 +39,7 @@ export function readDeclarations(): Declarations {
       const exported = all.filter((node) => node.getText().startsWith('export '));
       const [node, ...others] = exported.length > 0 ? exported : all;
       if (!node || others.length > 0)
-        throw new Error(`src/client must have exactly one declaration called ${name}`);
+        throw new Error(`client/ must have exactly one declaration called ${name}`);
       return node;
     },
   };

@@ -1,5 +1,5 @@
 /** The tables of variables, with the text of `quorate serve --help`. */
-import { variablesHelp } from '../../src/cli/settings.ts';
+import { variablesHelp } from '../../cli/settings.ts';
 import { code, prose, table } from './markdown.ts';
 
 /** The arguments are the words of a heading in the help. */

@@ -13,9 +13,9 @@ import {
   SnapshotChunkSchema,
   type SnapshotHeader,
   type SnapshotVersion,
-} from '../api/gen/snapshot_pb.js';
-import { joinBytes } from '../api/util/bytes.ts';
-import { binaryString } from '../api/util/intervals.ts';
+} from '../common/gen/snapshot_pb.js';
+import { joinBytes } from '../common/util/bytes.ts';
+import { binaryString } from '../common/util/intervals.ts';
 import type { Files } from './files.ts';
 import { BadSnapshot, checksumBytes, framesOf, SnapshotWriter } from './format.ts';
 import { contentOf } from './parts.ts';

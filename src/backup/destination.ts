@@ -4,8 +4,8 @@
  * only if the operator allows it, and otherwise not at all.
  */
 
-import type { Jurisdiction } from '../api/jurisdiction.ts';
-import { spelled } from '../api/variable-names.ts';
+import type { Jurisdiction } from '../common/placement/jurisdiction.ts';
+import { spelled } from '../common/settings/variable-names.ts';
 import { isS3, type S3Variables, s3Variables } from './s3.ts';
 
 export type Suffix = `_${Uppercase<Jurisdiction>}`;

@@ -2,7 +2,7 @@
  * Applies QUORATE_BACKUP_KEYS to a destination. Only reads and writes change, so listings, pruning and erasure
  * need no key.
  */
-import { joinBytes } from '../api/util/bytes.ts';
+import { joinBytes } from '../common/util/bytes.ts';
 import type { Files } from './files.ts';
 import { isPlainPart } from './format.ts';
 import { damaged, decrypt, encrypt, envelopeIn, headBytesMax, isEncrypted } from './jwe.ts';

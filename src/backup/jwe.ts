@@ -10,7 +10,7 @@
  * or as a newer one. No byte is returned before the whole file has been authenticated.
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import { bytesEqual, joinBytes } from '../api/util/bytes.ts';
+import { bytesEqual, joinBytes } from '../common/util/bytes.ts';
 import { BadSnapshot, encryptedStart } from './format.ts';
 import { type Key, KeyError, keysName } from './keys.ts';
 

@@ -1,8 +1,8 @@
 /** The operator's list of keys for backups. The first entry encrypts, and all entries decrypt. */
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { sha256 } from '@noble/hashes/sha2.js';
-import { keyListIn, settings } from '../api/settings.ts';
-import { toHex } from '../api/util/bytes.ts';
+import { keyListIn, settings } from '../common/settings/settings.ts';
+import { toHex } from '../common/util/bytes.ts';
 import { StorageError } from './files.ts';
 
 export const keysName = settings.backupKeys.name;

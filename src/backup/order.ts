@@ -8,7 +8,7 @@ import type { Backup } from './saved.ts';
 type Saved = Pick<Backup, 'name' | 'atMs' | 'group' | 'revision'>;
 export type BackupOrder = (a: Saved, b: Saved) => number;
 
-/** A recovery raises a tenant's revision far above this (src/api/revision-floor.ts), and writes alone do not. */
+/** A recovery raises a tenant's revision far above this (src/common/keys/revision-floor.ts), and writes alone do not. */
 const recoveredRevisionMin = 2 ** 32;
 
 const disagrees = (a: Saved, b: Saved) => a.revision > b.revision && a.atMs < b.atMs;

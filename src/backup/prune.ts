@@ -5,8 +5,8 @@
  * displaces the backups of the lost data. A backup that cannot be restored never displaces one that can.
  */
 
-import type { Rule } from '../api/settings.ts';
-import { dayMs } from '../api/util/parse-time.ts';
+import type { Rule } from '../common/settings/settings.ts';
+import { dayMs } from '../common/util/parse-time.ts';
 import { type File, type Files, reasonOf } from './files.ts';
 import { isFromFuture, retained } from './rule.ts';
 import { type Backup, chainOf, isFinished, parseListing } from './saved.ts';

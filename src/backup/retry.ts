@@ -1,6 +1,6 @@
 /** Retries for transient storage errors. All requests to a destination are idempotent. */
 
-import { jitteredBackoffMs, sleep } from '../api/clock.ts';
+import { jitteredBackoffMs, sleep } from '../common/runtime/clock.ts';
 import { StorageError } from './files.ts';
 
 /** The pauses add up to 6 s at most, which fits into one step of a scheduled backup. */

@@ -1,6 +1,6 @@
 /** The retention rule, and the test for whether a tenant needs a new backup. */
-import type { Period, Rule } from '../api/settings.ts';
-import { dayMs } from '../api/util/parse-time.ts';
+import type { Period, Rule } from '../common/settings/settings.ts';
+import { dayMs } from '../common/util/parse-time.ts';
 
 /** Twice the interval between the usage reports of a tenant's leader, to allow for clock skew. */
 const reportedWithinMs = 2 * 3_600_000;

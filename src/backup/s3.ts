@@ -3,8 +3,8 @@
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { md5 } from '@noble/hashes/legacy.js';
 import { AwsClient } from 'aws4fetch';
-import { NotSent } from '../api/cluster/nodes.ts';
-import { spelled } from '../api/variable-names.ts';
+import { NotSent } from '../common/cluster/nodes.ts';
+import { spelled } from '../common/settings/variable-names.ts';
 import { type File, type Files, type ListLimit, reasonOf, StorageError } from './files.ts';
 import { readWithRetries, withRetries } from './retry.ts';
 

@@ -8,7 +8,7 @@
  * The nonce is an HMAC of the content. A part of a backup may be written twice, and both writes must have
  * the same checksum.
  */
-import { bytesEqual, joinBytes, toHex } from '../api/util/bytes.ts';
+import { bytesEqual, joinBytes, toHex } from '../common/util/bytes.ts';
 
 type Bytes = Uint8Array<ArrayBuffer>;
 

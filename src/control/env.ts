@@ -1,8 +1,8 @@
 /** The bindings and variables of the control plane. */
 
-import { nodeList } from '../api/cluster/node-list.ts';
-import { configOf } from '../api/config.ts';
-import { isLocationHint, type LocationHint } from '../api/location-hints.ts';
+import { nodeList } from '../common/cluster/node-list.ts';
+import { configOf } from '../common/settings/config.ts';
+import { isLocationHint, type LocationHint } from '../common/placement/location-hints.ts';
 import type { DestinationVariables, Suffix } from '../backup/destination.ts';
 import type { GroupEnv } from '../group/env.ts';
 

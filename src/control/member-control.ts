@@ -1,11 +1,11 @@
 /**
  * Connects one instance of a member to the control plane. The registry's members run its jobs, and every leader
- * reports to it. The Durable Object (src/member-node.ts) and the simulators share this class.
+ * reports to it. The Durable Object (src/entrypoints/member.ts) and the simulators share this class.
  */
 
-import { recordLocalTenant } from '../api/cluster/local-tenants.ts';
-import { configOf, isSelfHosted, withConfig } from '../api/config.ts';
-import { hintsAround } from '../api/location-hints.ts';
+import { recordLocalTenant } from '../common/cluster/local-tenants.ts';
+import { configOf, isSelfHosted, withConfig } from '../common/settings/config.ts';
+import { hintsAround } from '../common/placement/location-hints.ts';
 import {
   type FoundingVerdict,
   isDefaultId,
@@ -13,9 +13,9 @@ import {
   memberPaths,
   systemTenant,
   type TenantId,
-} from '../api/member.ts';
-import type { RegistryHealth } from '../api/registry-health.ts';
-import type { MemberReport } from '../api/usage.ts';
+} from '../common/protocol/member.ts';
+import type { RegistryHealth } from '../common/reports/registry-health.ts';
+import type { MemberReport } from '../common/reports/usage.ts';
 import { memberStub } from '../group/post.ts';
 import { isSoleVotersClockWrong } from './agreed-time.ts';
 import { alertOnRegistry } from './alerts/registry.ts';

@@ -7,9 +7,9 @@ import {
   nodeList,
   nodeOf,
   onePerNode,
-} from '../api/cluster/node-list.ts';
-import { configOf } from '../api/config.ts';
-import { foundingSlots } from '../api/limits.ts';
+} from '../common/cluster/node-list.ts';
+import { configOf } from '../common/settings/config.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
 import {
   assignedRegion,
   hintOf,
@@ -17,10 +17,10 @@ import {
   isReplicaSlot,
   regionOfSlot,
   voterSlots,
-} from '../api/location-hints.ts';
-import type { TenantId } from '../api/member.ts';
-import { spreadVoters, withRoomForMore } from '../api/spread.ts';
-import { isSameRegions } from '../api/tenant-settings.ts';
+} from '../common/placement/location-hints.ts';
+import type { TenantId } from '../common/protocol/member.ts';
+import { spreadVoters, withRoomForMore } from '../common/placement/spread.ts';
+import { isSameRegions } from '../common/settings/tenant-settings.ts';
 import type { GroupEnv } from '../group/env.ts';
 import { type GroupStatus, isInitialized, newestOf } from '../group/status.ts';
 import type { ControlEnv } from './env.ts';

@@ -4,11 +4,11 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { dateMs, steadyMs } from '../api/clock.ts';
-import { nodeList } from '../api/cluster/node-list.ts';
-import { configOf } from '../api/config.ts';
-import { checkNewTxn } from '../api/etcd/checks.ts';
-import type { KeyValue } from '../api/gen/mvcc_pb.js';
+import { dateMs, steadyMs } from '../common/runtime/clock.ts';
+import { nodeList } from '../common/cluster/node-list.ts';
+import { configOf } from '../common/settings/config.ts';
+import { checkNewTxn } from '../common/etcd/checks.ts';
+import type { KeyValue } from '../common/gen/mvcc_pb.js';
 import {
   CompareSchema,
   DeleteRangeRequestSchema,
@@ -19,13 +19,13 @@ import {
   Compare_CompareTarget as Target,
   TxnRequestSchema,
   TxnResponseSchema,
-} from '../api/gen/rpc_pb.js';
-import { type AuditEntry, AuditEntrySchema } from '../api/gen/tenant_pb.js';
-import { perIsolate } from '../api/isolate.ts';
-import { foundingSlots } from '../api/limits.ts';
-import { systemTenant } from '../api/member.ts';
-import { RecentMap } from '../api/util/recent-map.ts';
-import { readKeyList } from '../api/wire/records.ts';
+} from '../common/gen/rpc_pb.js';
+import { type AuditEntry, AuditEntrySchema } from '../common/gen/tenant_pb.js';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
+import { systemTenant } from '../common/protocol/member.ts';
+import { RecentMap } from '../common/util/recent-map.ts';
+import { readKeyList } from '../common/wire/records.ts';
 import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';

@@ -6,8 +6,8 @@
  */
 
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../api/clock.ts';
-import { dayMs } from '../api/util/parse-time.ts';
+import { dateMs, steadyMs } from '../common/runtime/clock.ts';
+import { dayMs } from '../common/util/parse-time.ts';
 import { remainingMs, startDeadline, TimeIsUp, withTimeout } from '../group/deadline.ts';
 import { isClockWrong } from './agreed-time.ts';
 import { alertReconciler } from './alerts/job.ts';

@@ -2,7 +2,7 @@
  * Requests that are sent to the same member in the same tick share a call. They belong to one
  * invocation, so they neither wait for other clients nor depend on them (batches.ts).
  */
-import { driftMax } from '../api/util/per-tick.ts';
+import { driftMax } from '../common/util/per-tick.ts';
 import { addIfFits, type BatchedRequest, deliver, type Load } from './batches.ts';
 
 export class CallBatch {

@@ -1,5 +1,5 @@
 /** Limits how many calls one request makes while it searches for the leader, and how fast. */
-import { jitteredBackoffMs } from '../api/clock.ts';
+import { jitteredBackoffMs } from '../common/runtime/clock.ts';
 
 const callsMax = 8;
 /**

@@ -1,5 +1,5 @@
 /** The identity of a request's client. The group's members check these credentials. */
-import type { Identity } from '../api/gen/tenant_pb.js';
+import type { Identity } from '../common/gen/tenant_pb.js';
 
 export interface Credentials {
   /** The client has API_TOKEN and may do anything in every tenant. */

@@ -2,10 +2,10 @@
  * Each request has one deadline. Everything that the router does for it ends by then, reading the
  * body included.
  */
-import { steadyDelay, steadyMs } from '../api/clock.ts';
-import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../api/limits.ts';
-import { durationMs } from '../api/util/parse-time.ts';
-import { grpcUnitMs } from '../api/wire/grpc-units.ts';
+import { steadyDelay, steadyMs } from '../common/runtime/clock.ts';
+import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../common/protocol/limits.ts';
+import { durationMs } from '../common/util/parse-time.ts';
+import { grpcUnitMs } from '../common/wire/grpc-units.ts';
 
 export interface Deadline {
   readonly atMs: number;

@@ -1,12 +1,12 @@
 /** The bindings and variables that a client of Raft groups needs. */
 
-import { joinedNodes, type ListEnv, nodeList } from '../api/cluster/node-list.ts';
-import type { NodesEnv } from '../api/cluster/nodes.ts';
-import { configOf } from '../api/config.ts';
-import type { Failure, Server } from '../api/gen/member_pb.js';
-import { isDefaultId, systemTenant, type TenantId } from '../api/member.ts';
-import type { SubrequestEnv } from '../api/subrequests.ts';
-import type { OtlpEnv } from '../api/tracing/otlp.ts';
+import { joinedNodes, type ListEnv, nodeList } from '../common/cluster/node-list.ts';
+import type { NodesEnv } from '../common/cluster/nodes.ts';
+import { configOf } from '../common/settings/config.ts';
+import type { Failure, Server } from '../common/gen/member_pb.js';
+import { isDefaultId, systemTenant, type TenantId } from '../common/protocol/member.ts';
+import type { SubrequestEnv } from '../common/runtime/subrequests.ts';
+import type { OtlpEnv } from '../common/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
 
 export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {

@@ -3,11 +3,11 @@
  * call or some time, but never causes a wrong result.
  */
 
-import { steadyMs } from '../api/clock.ts';
-import { perIsolate } from '../api/isolate.ts';
-import type { TenantId } from '../api/member.ts';
-import type { RateBucket } from '../api/rate-buckets.ts';
-import { RecentMap } from '../api/util/recent-map.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import type { TenantId } from '../common/protocol/member.ts';
+import type { RateBucket } from '../common/protocol/rate-buckets.ts';
+import { RecentMap } from '../common/util/recent-map.ts';
 import { WideReads } from './wide-reads.ts';
 
 export interface Group {

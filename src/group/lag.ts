@@ -2,7 +2,7 @@
  * Measures in bytes how far the members of a group are behind. A few entries can hold more than a
  * slow link carries in a minute, and only the leader has the entries that a member lacks.
  */
-import { lagHeader, type MemberLag } from '../api/member.ts';
+import { lagHeader, type MemberLag } from '../common/protocol/member.ts';
 import type { GroupEnv } from './env.ts';
 import { type GroupStatus, isInitialized, memberStatus } from './status.ts';
 

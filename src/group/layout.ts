@@ -2,9 +2,9 @@
  * Where a group's members are, and whether reads should use the nearest one. The router learns this from
  * the members' replies and from the tenant's record. Like all of a Group, it is only a hint.
  */
-import type { Server } from '../api/gen/member_pb.js';
-import { isReplicaSlot } from '../api/location-hints.ts';
-import { perTick } from '../api/util/per-tick.ts';
+import type { Server } from '../common/gen/member_pb.js';
+import { isReplicaSlot } from '../common/placement/location-hints.ts';
+import { perTick } from '../common/util/per-tick.ts';
 import type { Group, Layout, NearMember } from './group.ts';
 
 export function layoutOf(group: Group): Layout {

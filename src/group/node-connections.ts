@@ -2,26 +2,26 @@
  * Limits a self-hosted router's connections to other nodes by the spare files at both ends (docs/decisions/overload.md).
  * The sender has to do this, because the receiver's workerd accepts a connection before any code can refuse it.
  */
-import { jitteredBackoffMs, sleep, steadyMs } from '../api/clock.ts';
+import { jitteredBackoffMs, sleep, steadyMs } from '../common/runtime/clock.ts';
 import {
   joinedNodes,
   type NodeList,
   nodeList,
   nodeOf,
   slotsHere,
-} from '../api/cluster/node-list.ts';
-import { isSilent, NotSent, otherNode, pingTimeoutMs, probeNode } from '../api/cluster/nodes.ts';
+} from '../common/cluster/node-list.ts';
+import { isSilent, NotSent, otherNode, pingTimeoutMs, probeNode } from '../common/cluster/nodes.ts';
 import {
   filesPerConnection,
   NoFiles,
   reportedFilesMax,
   spareFiles,
   spareShare,
-} from '../api/cluster/spare-files.ts';
-import { configOf } from '../api/config.ts';
-import { perIsolate } from '../api/isolate.ts';
-import type { TenantId } from '../api/member.ts';
-import type { MemberStub } from '../api/stubs.ts';
+} from '../common/cluster/spare-files.ts';
+import { configOf } from '../common/settings/config.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import type { TenantId } from '../common/protocol/member.ts';
+import type { MemberStub } from '../common/runtime/stubs.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf } from './group.ts';
 import { InFlightCounter } from './in-flight.ts';

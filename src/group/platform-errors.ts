@@ -4,9 +4,9 @@
  * A write only needs to know whether it may have reached a member. "No" needs proof. Everything
  * else means "maybe".
  */
-import { nodeList } from '../api/cluster/node-list.ts';
-import { type NodesEnv, NotSent } from '../api/cluster/nodes.ts';
-import { NoFiles } from '../api/cluster/spare-files.ts';
+import { nodeList } from '../common/cluster/node-list.ts';
+import { type NodesEnv, NotSent } from '../common/cluster/nodes.ts';
+import { NoFiles } from '../common/cluster/spare-files.ts';
 
 export interface PlatformFault {
   /**

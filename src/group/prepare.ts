@@ -4,7 +4,7 @@
  * must fail costs the members nothing. These functions are pure, and every API uses them.
  */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../api/errors.ts';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import {
   checkDelete,
   checkNewTxn,
@@ -12,9 +12,9 @@ import {
   checkRange,
   isReadOnlyTxn,
   isSerializableTxn,
-} from '../api/etcd/checks.ts';
-import { CommandSchema, OnceSchema } from '../api/gen/command_pb.js';
-import { type MemberRequest, MemberRequestSchema } from '../api/gen/member_pb.js';
+} from '../common/etcd/checks.ts';
+import { CommandSchema, OnceSchema } from '../common/gen/command_pb.js';
+import { type MemberRequest, MemberRequestSchema } from '../common/gen/member_pb.js';
 import {
   type DeleteRangeRequest,
   type LeaseGrantRequest,
@@ -23,23 +23,23 @@ import {
   type RangeRequest,
   RangeRequestSchema,
   type TxnRequest,
-} from '../api/gen/rpc_pb.js';
-import type { AuditEntry, TenantChangeSchema, TenantQuerySchema } from '../api/gen/tenant_pb.js';
-import { maxMessageBytes, maxRequestBytes } from '../api/limits.ts';
-import { encodedField, tagOf } from '../api/wire/encoded-fields.ts';
+} from '../common/gen/rpc_pb.js';
+import type { AuditEntry, TenantChangeSchema, TenantQuerySchema } from '../common/gen/tenant_pb.js';
+import { maxMessageBytes, maxRequestBytes } from '../common/protocol/limits.ts';
+import { encodedField, tagOf } from '../common/wire/encoded-fields.ts';
 import {
   countedPutCommand,
   type KeyAndValue,
   keyOfRange,
   putCommand,
   ttlPutCommand,
-} from '../api/wire/fast-path-messages.ts';
-import { fastPathTxn, isWrite } from '../api/wire/fast-path-txn.ts';
+} from '../common/wire/fast-path-messages.ts';
+import { fastPathTxn, isWrite } from '../common/wire/fast-path-txn.ts';
 import {
   fastPathReplyBytes,
   fastPathTxnReplyBytes,
   responseBytesFor,
-} from '../api/wire/response-size.ts';
+} from '../common/wire/response-size.ts';
 import { randomLeaseId } from './lease-id.ts';
 
 /**
@@ -73,7 +73,7 @@ export interface Sendable {
   /** NotCapable from the leader is final, so that the caller has time to send an older command. */
   readonly mayFallBack?: boolean | undefined;
   /**
-   * An upper bound on the reply's size, regardless of the store's contents (api/wire/response-size.ts).
+   * An upper bound on the reply's size, regardless of the store's contents (common/wire/response-size.ts).
    */
   readonly replyBytesBound?: number;
   /** A rate limit's check, which may share a batch even if it returns values. */

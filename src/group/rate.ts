@@ -3,9 +3,9 @@
  * reported that the limit is reached, the router rejects the tenant's requests itself until that
  * second is over, so a busy tenant costs one call a second for each router.
  */
-import { sleep, steadyMs } from '../api/clock.ts';
-import { perIsolate } from '../api/isolate.ts';
-import type { RateBucket } from '../api/rate-buckets.ts';
+import { sleep, steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import type { RateBucket } from '../common/protocol/rate-buckets.ts';
 import { type Deadline, remainingMs } from './deadline.ts';
 import type { Group } from './group.ts';
 import { type Refused, refused } from './result.ts';

@@ -5,8 +5,8 @@
  * The runtime drops a timer when the request that set it ends, so two invocations must not share one.
  */
 
-import { steadyMs } from '../api/clock.ts';
-import { keepShape } from '../api/util/keep-shape.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { keepShape } from '../common/util/keep-shape.ts';
 
 export const timerDelayMaxMs = 500;
 

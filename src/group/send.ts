@@ -5,17 +5,17 @@
  * known, or the reply is not the expected one, the search takes over (search.ts). It continues the
  * request in flight, so it never sends a write again (consensus-rules.md 1).
  */
-import { steadyMs } from '../api/clock.ts';
-import { isDiskFull, measurePath } from '../api/cluster/disk.ts';
-import { nodeList } from '../api/cluster/node-list.ts';
-import { pingTimeoutMs } from '../api/cluster/nodes.ts';
-import type { EtcdErrorName } from '../api/errors.ts';
-import type { Server } from '../api/gen/member_pb.js';
-import { perIsolate } from '../api/isolate.ts';
-import { memberPaths } from '../api/member.ts';
-import { mayBeOutdated } from '../api/outdated-refusals.ts';
-import { rateBucketOf } from '../api/rate-buckets.ts';
-import { abortAfter } from '../api/util/abort-after.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { isDiskFull, measurePath } from '../common/cluster/disk.ts';
+import { nodeList } from '../common/cluster/node-list.ts';
+import { pingTimeoutMs } from '../common/cluster/nodes.ts';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
+import type { Server } from '../common/gen/member_pb.js';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { memberPaths } from '../common/protocol/member.ts';
+import { mayBeOutdated } from '../common/protocol/outdated-refusals.ts';
+import { rateBucketOf } from '../common/protocol/rate-buckets.ts';
+import { abortAfter } from '../common/util/abort-after.ts';
 import { awaitReply, callMember, send } from './call.ts';
 import { counters } from './counters.ts';
 import { isCutOff, wasCutOff } from './cut-off.ts';

@@ -7,9 +7,9 @@
  * of one tenant run concurrently, so a request replaces another one's hint only if it knows more.
  */
 
-import { furtherSlots, reachableFirst } from '../api/cluster/node-list.ts';
-import { Redirect_Reason } from '../api/gen/member_pb.js';
-import { foundingSlots } from '../api/limits.ts';
+import { furtherSlots, reachableFirst } from '../common/cluster/node-list.ts';
+import { Redirect_Reason } from '../common/gen/member_pb.js';
+import { foundingSlots } from '../common/protocol/limits.ts';
 import type { MemberResult } from './call.ts';
 import { groupSize } from './env.ts';
 import { type Group, isUnresponsive, type LeaderHint, moveToEnd } from './group.ts';

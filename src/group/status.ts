@@ -3,12 +3,12 @@
  * without a member reports that.
  */
 
-import { furtherSlots, isOnRemovedNode, nodeList, nodeNameOf } from '../api/cluster/node-list.ts';
-import { foundingSlots } from '../api/limits.ts';
-import { locationHints, slotsInRegion } from '../api/location-hints.ts';
-import { type Damage, type MemberStatus, memberPaths, type TenantId } from '../api/member.ts';
-import { inTurn } from '../api/subrequests.ts';
-import { statusError } from '../api/wire/short-messages.ts';
+import { furtherSlots, isOnRemovedNode, nodeList, nodeNameOf } from '../common/cluster/node-list.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
+import { locationHints, slotsInRegion } from '../common/placement/location-hints.ts';
+import { type Damage, type MemberStatus, memberPaths, type TenantId } from '../common/protocol/member.ts';
+import { inTurn } from '../common/runtime/subrequests.ts';
+import { statusError } from '../common/wire/short-messages.ts';
 import { withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { groupSize } from './env.ts';

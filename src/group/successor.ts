@@ -5,7 +5,7 @@
  * The result is only a hint. A group is named only after its predecessor has committed a fence, and
  * refuses requests once it has been replaced itself (consensus-rules.md 16).
  */
-import type { TenantId } from '../api/member.ts';
+import type { TenantId } from '../common/protocol/member.ts';
 import type { GroupEnv } from './env.ts';
 import { type GroupStatus, groupStatus, isOpen, replacedBy } from './status.ts';
 

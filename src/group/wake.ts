@@ -3,13 +3,13 @@
  * start (docs/decisions/router.md). An object stays where its first call created it, so this calls no slot that may
  * not exist yet, unless the request would call it too.
  */
-import { steadyMs } from '../api/clock.ts';
-import { configOf } from '../api/config.ts';
-import { perIsolate } from '../api/isolate.ts';
-import { foundingSlots } from '../api/limits.ts';
-import { isReplicaSlot } from '../api/location-hints.ts';
-import { memberPaths, type TenantId } from '../api/member.ts';
-import { abortAfter } from '../api/util/abort-after.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { configOf } from '../common/settings/config.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
+import { isReplicaSlot } from '../common/placement/location-hints.ts';
+import { memberPaths, type TenantId } from '../common/protocol/member.ts';
+import { abortAfter } from '../common/util/abort-after.ts';
 import { type GroupEnv, groupSize } from './env.ts';
 import { contactOf, type Group, groupOf, unresponsiveAfterMs } from './group.ts';
 import { memberStub } from './post.ts';

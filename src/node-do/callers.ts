@@ -1,8 +1,8 @@
 /** Converts a request's credentials to the callers that the state machine authorizes. */
 
 import { create } from '@bufbuild/protobuf';
-import { type AuthCaller, AuthCallerSchema, type MemberRequest } from '../api/gen/member_pb.js';
-import type { ShownToken } from '../api/gen/tenant_pb.js';
+import { type AuthCaller, AuthCallerSchema, type MemberRequest } from '../common/gen/member_pb.js';
+import type { ShownToken } from '../common/gen/tenant_pb.js';
 import type { Caller } from '../kv/access/permit.ts';
 import type { Auth } from '../kv/state/auth/auth.ts';
 import { claimsOf } from '../kv/state/auth/tokens.ts';

@@ -1,11 +1,11 @@
 /** Commands that members propose themselves. */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../api/gen/command_pb.js';
+import { CommandSchema } from '../common/gen/command_pb.js';
 import {
   AlarmRequest_AlarmAction,
   AlarmRequestSchema,
   type AlarmType,
-} from '../api/gen/maintenance_pb.js';
+} from '../common/gen/maintenance_pb.js';
 import { asCaller } from '../kv/access/caller-envelope.ts';
 
 export function encodeCommand(

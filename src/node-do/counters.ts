@@ -1,9 +1,9 @@
 /**
- * Counts this instance's work and cost (MemberCounters in src/api/member.ts). Operations are
+ * Counts this instance's work and cost (MemberCounters in src/common/protocol/member.ts). Operations are
  * counted from their results, because the state machine is a pure function and counts nothing.
  */
-import type { TxnResponse } from '../api/gen/rpc_pb.js';
-import type { MemberCounters, MemberTotals } from '../api/member.ts';
+import type { TxnResponse } from '../common/gen/rpc_pb.js';
+import type { MemberCounters, MemberTotals } from '../common/protocol/member.ts';
 import type { CommandResult } from '../kv/state-machine.ts';
 import type { Platform } from './platform.ts';
 

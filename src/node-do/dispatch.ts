@@ -8,8 +8,8 @@ import {
   type RecoverRequest,
   withHistory,
   withMetrics,
-} from '../api/member.ts';
-import { messageIn, replyResponse, unknownPathResponse } from '../api/wire/short-messages.ts';
+} from '../common/protocol/member.ts';
+import { messageIn, replyResponse, unknownPathResponse } from '../common/wire/short-messages.ts';
 import type { Platform } from './platform.ts';
 import { serveClientCall } from './service/call-memory.ts';
 import type { Slot } from './slot/slot.ts';

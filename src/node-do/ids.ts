@@ -1,5 +1,5 @@
 /** A member's ID consists of its slot and its incarnation. */
-import { isReplicaSlot } from '../api/location-hints.ts';
+import { isReplicaSlot } from '../common/placement/location-hints.ts';
 import type { MemberId } from '../raft/types.ts';
 
 export function memberId(slot: number, incarnation: string): MemberId {

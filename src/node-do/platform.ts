@@ -4,16 +4,16 @@
  * messages.
  */
 
-import type { Link } from '../api/cluster/link.ts';
-import type { MemberGauges } from '../api/cluster/local-members.ts';
-import type { ReturnCheck } from '../api/cluster/return-check.ts';
-import type { ConversionError } from '../api/conversion.ts';
-import { protocolVersion } from '../api/limits.ts';
-import type { LocationHint } from '../api/location-hints.ts';
-import type { FoundingVerdict } from '../api/member.ts';
-import type { RegistryHealth } from '../api/registry-health.ts';
-import type { Span } from '../api/tracing/spans.ts';
-import type { MemberReport } from '../api/usage.ts';
+import type { Link } from './network/link.ts';
+import type { MemberGauges } from '../common/cluster/local-members.ts';
+import type { ReturnCheck } from './network/return-check.ts';
+import type { ConversionError } from '../common/reports/conversion.ts';
+import { protocolVersion } from '../common/protocol/limits.ts';
+import type { LocationHint } from '../common/placement/location-hints.ts';
+import type { FoundingVerdict } from '../common/protocol/member.ts';
+import type { RegistryHealth } from '../common/reports/registry-health.ts';
+import type { Span } from '../common/tracing/spans.ts';
+import type { MemberReport } from '../common/reports/usage.ts';
 import { currentRulesVersion } from '../kv/common/rules-versions.ts';
 import type { Sql } from '../kv/common/sql.ts';
 import type { Configuration } from '../raft/types.ts';
@@ -151,7 +151,7 @@ export interface Founding {
   isLeaving(): boolean;
   /** Whether this slot has passed from a removed node to this one. */
   isInherited(): boolean;
-  /** Slots on other nodes that must remember an attempt to create this group (api/cluster/node-list.ts). */
+  /** Slots on other nodes that must remember an attempt to create this group (common/cluster/node-list.ts). */
   witnessSlots(): number[];
   /** The name of the node that hosts a slot of this tenant, in a cluster of nodes. */
   nodeNameOf(slot: number): string | undefined;

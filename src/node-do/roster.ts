@@ -4,8 +4,8 @@
  * (docs/decisions/membership.md).
  */
 
-import { parsePeerUrls, urlOfSlot } from '../api/etcd/peer-urls.ts';
-import type { MemberRecord } from '../api/gen/command_pb.js';
+import { parsePeerUrls, urlOfSlot } from '../common/etcd/peer-urls.ts';
+import type { MemberRecord } from '../common/gen/command_pb.js';
 import type { StateMachine } from '../kv/state-machine.ts';
 import { allMembers, isVoter } from '../raft/configuration.ts';
 import type { Configuration, MemberId } from '../raft/types.ts';

@@ -1,8 +1,8 @@
 /** The lasting reasons for which a member cannot write. */
-import type { EtcdErrorName } from '../api/errors.ts';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import { storageError } from './storage-errors.ts';
 
-/** The error that clients receive. `DiskFull` is known in advance (api/cluster/disk.ts), and is never thrown. */
+/** The error that clients receive. `DiskFull` is known in advance (common/cluster/disk.ts), and is never thrown. */
 export type WriteRefusal = Extract<EtcdErrorName, 'NoSpace' | 'WritesRefused' | 'DiskFull'>;
 
 /** Returns null for any other error. */

@@ -1,7 +1,7 @@
 /**
  * The capacity of the links to other members, and how far behind a follower is.
  *
- * The host measures the links (api/cluster/link.ts), because a measurement outlives a term and may be
+ * The host measures the links (node-do/network/link.ts), because a measurement outlives a term and may be
  * shared with other groups. It affects only message sizes and waiting times, never safety.
  */
 import type { Progress } from './progress.ts';

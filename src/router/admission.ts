@@ -4,10 +4,10 @@
  * up.
  */
 
-import { dateMs, steadyMs } from '../api/clock.ts';
-import { configOf } from '../api/config.ts';
-import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../api/member.ts';
-import { spelled } from '../api/variable-names.ts';
+import { dateMs, steadyMs } from '../common/runtime/clock.ts';
+import { configOf } from '../common/settings/config.ts';
+import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../common/protocol/member.ts';
+import { spelled } from '../common/settings/variable-names.ts';
 import { tenantOfId } from '../control/tenants/by-id.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';
 import { isGuess, isWrongGuess } from '../control/tenants/guess.ts';

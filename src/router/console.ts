@@ -5,7 +5,7 @@
  */
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
-import { type PageFile, pages } from '../api/gen/console.ts';
+import { type PageFile, pages } from '../common/gen/console.ts';
 import { getOnly, pageNotFound } from './etcd/headers.ts';
 import { acceptsGzip, prefers } from './http/accept.ts';
 import { unpacked } from './http/packed.ts';

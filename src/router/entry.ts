@@ -1,6 +1,6 @@
 /** The `fetch` handler that the deployed Worker and the packaged one share. */
 
-import { configureClock } from '../api/clock.ts';
+import { configureClock } from '../common/runtime/clock.ts';
 import {
   configOf,
   lacksFlag,
@@ -9,7 +9,7 @@ import {
   perEnv,
   warnOnce,
   withConfig,
-} from '../api/config.ts';
+} from '../common/settings/config.ts';
 import { createRouter } from './app.ts';
 import type { RouterOptions } from './env.ts';
 import { framedOf } from './http/framed-request.ts';

@@ -1,6 +1,6 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
-import { configOf, isSelfHosted, lacksFlag, perEnv, withConfig } from '../api/config.ts';
-import { fallbackHints, hintsNear, type Origin } from '../api/location-hints.ts';
+import { configOf, isSelfHosted, lacksFlag, perEnv, withConfig } from '../common/settings/config.ts';
+import { fallbackHints, hintsNear, type Origin } from '../common/placement/location-hints.ts';
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive, RequestOptions } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';
@@ -11,7 +11,7 @@ export interface RouterEnv extends ControlEnv {
    * used.
    */
   readonly JWT_NETWORK?: Pick<Fetcher, 'fetch'>;
-  /** The real API_TOKEN, where store.ts has replaced it. */
+  /** The real API_TOKEN, where `openStore` has replaced it. */
   readonly ticketSecret?: string;
   /** The Workers KV namespace that is being moved. */
   readonly QUORATE_OLD_KV?: KVNamespace;

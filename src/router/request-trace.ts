@@ -1,14 +1,14 @@
 /**
- * Traces requests. A sampled request emits spans (src/api/tracing/spans.ts). A slow or failed request logs
+ * Traces requests. A sampled request emits spans (src/common/tracing/spans.ts). A slow or failed request logs
  * one line with the members that were called and the time that each call took.
  *
  * A traced request gets its own env, because env is passed to all code that works for the request.
  */
 
-import { steadyMs } from '../api/clock.ts';
-import { configOf } from '../api/config.ts';
-import type { Server } from '../api/gen/member_pb.js';
-import { beginSpan, beginTrace, parseTraceparent, type Span } from '../api/tracing/spans.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { configOf } from '../common/settings/config.ts';
+import type { Server } from '../common/gen/member_pb.js';
+import { beginSpan, beginTrace, parseTraceparent, type Span } from '../common/tracing/spans.ts';
 import type { KeepAlive, MemberCallOutcome, MemberCallSpan, RequestTracer } from '../group/env.ts';
 import type { RouterEnv } from './env.ts';
 

@@ -1,5 +1,5 @@
 /** Resolves a request's site, which selects its tenant by a name or by an ID. These functions throw RegistryError. */
-import type { TenantId } from '../api/member.ts';
+import type { TenantId } from '../common/protocol/member.ts';
 import { tenantOfId } from '../control/tenants/by-id.ts';
 import { idOf, nameResolvesTo } from '../control/tenants/names.ts';
 import { confirmedIdOf } from '../control/tenants/refusal.ts';

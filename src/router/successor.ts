@@ -6,9 +6,9 @@
  * admitted one. Later requests are not copied, and cost nothing extra.
  */
 
-import { dateMs } from '../api/clock.ts';
-import { isDefaultId, type TenantId } from '../api/member.ts';
-import { joinBytes } from '../api/util/bytes.ts';
+import { dateMs } from '../common/runtime/clock.ts';
+import { isDefaultId, type TenantId } from '../common/protocol/member.ts';
+import { joinBytes } from '../common/util/bytes.ts';
 import { RegistryError } from '../control/registry.ts';
 import { checkForDeletion } from '../control/tenants/names.ts';
 import { afterRefusal } from '../control/tenants/refusal.ts';

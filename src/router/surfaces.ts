@@ -2,9 +2,9 @@
  * Resolves tenant names, and builds the responses for requests that are rejected before any handler
  * runs.
  */
-import { configOf } from '../api/config.ts';
-import { GrpcCode } from '../api/errors.ts';
-import { tenantPattern, tenantRule } from '../api/member.ts';
+import { configOf } from '../common/settings/config.ts';
+import { GrpcCode } from '../common/protocol/errors.ts';
+import { tenantPattern, tenantRule } from '../common/protocol/member.ts';
 import { RegistryError } from '../control/registry.ts';
 import type { RouterEnv } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';

@@ -10,7 +10,7 @@ import {
   RequestOpSchema,
   type Compare_CompareResult as Result,
   Compare_CompareTarget as Target,
-} from '../api/gen/rpc_pb.js';
+} from '../common/gen/rpc_pb.js';
 
 const targets = {
   version: Target.VERSION,

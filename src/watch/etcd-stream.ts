@@ -4,8 +4,8 @@
  * IDs that the client sees.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { type EtcdErrorName, etcdErrors, nameOfCode } from '../api/errors.ts';
-import type { Event } from '../api/gen/mvcc_pb.js';
+import { type EtcdErrorName, etcdErrors, nameOfCode } from '../common/protocol/errors.ts';
+import type { Event } from '../common/gen/mvcc_pb.js';
 import {
   type ResponseHeader,
   ResponseHeaderSchema,
@@ -14,8 +14,8 @@ import {
   type WatchRequest,
   type WatchResponse,
   WatchResponseSchema,
-} from '../api/gen/rpc_pb.js';
-import { maxMessageBytes } from '../api/limits.ts';
+} from '../common/gen/rpc_pb.js';
+import { maxMessageBytes } from '../common/protocol/limits.ts';
 import type { WatchHeader, WatchMessage } from './message.ts';
 import type { ResumableWatches } from './session.ts';
 

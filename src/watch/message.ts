@@ -1,6 +1,6 @@
 /** The parameters of a watch, and the messages that a session's reader receives. */
-import type { EtcdErrorName } from '../api/errors.ts';
-import type { Event } from '../api/gen/mvcc_pb.js';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
+import type { Event } from '../common/gen/mvcc_pb.js';
 
 /** Keys are written as in etcd. An empty key means the first one. */
 export interface WatchSpec {

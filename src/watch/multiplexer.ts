@@ -2,7 +2,7 @@
  * Carries the watches of many sessions over one socket to a member, which then sends each event once for
  * all of them. Each session is a stream with its own number, and reads history at its own pace.
  */
-import type { WatchAsk, WatchTell } from '../api/gen/watch_pb.js';
+import type { WatchAsk, WatchTell } from '../common/gen/watch_pb.js';
 import type { Connection, ConnectionListener } from './session.ts';
 
 /** Maps a number on the shared socket back to a session's own slot or token. */

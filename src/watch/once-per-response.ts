@@ -2,7 +2,7 @@
  * Many streams receive the same events, one after another. Their responses differ at most in the
  * watch ID, so each response is encoded once per ID.
  */
-import type { WatchResponse } from '../api/gen/rpc_pb.js';
+import type { WatchResponse } from '../common/gen/rpc_pb.js';
 
 /** The cache is cleared when it exceeds this size. A single response may be larger. */
 const cachedBytesMax = 256 * 1024;

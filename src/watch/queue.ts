@@ -2,7 +2,7 @@
  * The messages that a reader has not taken yet. All queues draw from the isolate's memory budget, so
  * a queue may be full although it holds less than its own limit.
  */
-import { Account } from '../api/memory/account.ts';
+import { Account } from '../common/memory/account.ts';
 import type { WatchMessage } from './message.ts';
 
 /**

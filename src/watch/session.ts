@@ -8,16 +8,16 @@
  * message. If no member has served a session for minutes, it ends without a message.
  */
 import { create } from '@bufbuild/protobuf';
-import { isEtcdErrorName } from '../api/errors.ts';
+import { isEtcdErrorName } from '../common/protocol/errors.ts';
 import {
   type WatchAsk,
   type WatchCanceled,
   WatchCreateSchema,
   type WatchEvents,
   type WatchTell,
-} from '../api/gen/watch_pb.js';
-import { maxReplyBytes } from '../api/limits.ts';
-import { Account } from '../api/memory/account.ts';
+} from '../common/gen/watch_pb.js';
+import { maxReplyBytes } from '../common/protocol/limits.ts';
+import { Account } from '../common/memory/account.ts';
 import { decodeEvents } from './large-events.ts';
 import type { WatchHeader, WatchMessage, WatchSpec } from './message.ts';
 import { MessageQueue } from './queue.ts';

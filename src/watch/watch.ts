@@ -1,8 +1,8 @@
 /**
  * One watch of a session: its reader's position, and the events that are buffered for that reader.
  */
-import type { Event, KeyValue } from '../api/gen/mvcc_pb.js';
-import type { Account } from '../api/memory/account.ts';
+import type { Event, KeyValue } from '../common/gen/mvcc_pb.js';
+import type { Account } from '../common/memory/account.ts';
 import type { WatchSpec } from './message.ts';
 
 /**

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { kindOf, s3VariablesFor } from '../../src/backup/destination.ts';
 import { R2Files } from '../../src/backup/r2.ts';
 import { S3Files } from '../../src/backup/s3.ts';
-import { backupSettings } from '../../src/cli/backup-settings.ts';
+import { backupSettings } from '../../cli/backup-settings.ts';
 
 // Retries do not pause, but the timeout for a response stays.
 beforeEach(() => {

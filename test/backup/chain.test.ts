@@ -3,8 +3,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
-import { SnapshotChunkSchema } from '../../src/api/gen/snapshot_pb.js';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { SnapshotChunkSchema } from '../../src/common/gen/snapshot_pb.js';
 import { framesOfChain } from '../../src/backup/chain.ts';
 import type { Files } from '../../src/backup/files.ts';
 import { noSavedParts, savePart } from '../../src/backup/parts.ts';

@@ -1,6 +1,6 @@
 /** The names of backups, and which files pruning deletes. */
 import { expect, it } from 'vitest';
-import { parseRule, type Rule } from '../../src/api/settings.ts';
+import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 import { prune } from '../../src/backup/prune.ts';
 import { backupsIn, chainOf, folderOf, nameOf, partsNamed } from '../../src/backup/saved.ts';
 

@@ -8,7 +8,7 @@ import {
   quorumRoundTripMs,
 } from '../../bench/wan/bounds.ts';
 import { placements } from '../../bench/wan/placements.ts';
-import { regions, roundTripMs } from '../../src/cli/client/drill/assumed.ts';
+import { regions, roundTripMs } from '../../cli/commands/drill/assumed.ts';
 
 /** Round-trip times between the members A to E and the client X. */
 const times: Readonly<Record<string, number>> = { AB: 10, AC: 50, AD: 70, AE: 90, XA: 7 };

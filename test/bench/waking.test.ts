@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest';
 import { applications, withSite } from '../../bench/app/applications.ts';
 import { bundleFile } from '../../bench/app/bundle.ts';
-import { roundTripMs } from '../../src/cli/client/drill/assumed.ts';
+import { roundTripMs } from '../../cli/commands/drill/assumed.ts';
 
 it('a read saves the next write a round trip, until the store hibernates again', async () => {
   const worker = await bundleFile('bench/app/customers.worker.ts');

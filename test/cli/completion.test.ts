@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { Argument, Command } from 'commander';
 import { describe, expect, it } from 'vitest';
-import { scriptOf, shells } from '../../src/cli/client/completion.ts';
+import { scriptOf, shells } from '../../cli/commands/completion.ts';
 
 const program = new Command('quorate').option('--tenant <name>').option('--json');
 const tokens = program.command('tokens').option('--tenant <name>');

@@ -1,7 +1,7 @@
 /** Tests the report of a deep check for a healthy service and for faulty ones. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { Load } from '../../src/cli/client/deep/load.ts';
-import { reportOf } from '../../src/cli/client/deep/report.ts';
+import { Load } from '../../cli/commands/deep/load.ts';
+import { reportOf } from '../../cli/commands/deep/report.ts';
 import { fakeService, lost, problem, type Responder, type SentRequest } from '../client/fake.ts';
 import { waits } from '../support/waits.ts';
 

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { afterAll, describe, expect, it } from 'vitest';
-import { bridgeFlagsIn, effectiveFlags, settingsIn } from '../../src/cli/etcd-flags.ts';
-import { jsonLine } from '../../src/cli/log-format.ts';
-import { defineServe } from '../../src/cli/serve.ts';
-import { settingsFromEnvironment } from '../../src/cli/settings.ts';
-import { tlsPolicyOf } from '../../src/serving/tls-policy.ts';
+import { bridgeFlagsIn, effectiveFlags, settingsIn } from '../../cli/etcd-flags.ts';
+import { jsonLine } from '../../cli/log-format.ts';
+import { defineServe } from '../../cli/serve.ts';
+import { settingsFromEnvironment } from '../../cli/settings.ts';
+import { tlsPolicyOf } from '../../cli/serving/tls-policy.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-flags-'));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { certificateProblem, Outages, upcomingExpiry } from '../../src/cli/monitor.ts';
+import { certificateProblem, Outages, upcomingExpiry } from '../../cli/monitor.ts';
 
 describe('node monitoring', () => {
   const outages = new Outages();

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { OutageAlerts } from '../../src/cli/serve/outage-alerts.ts';
+import { OutageAlerts } from '../../cli/serve/outage-alerts.ts';
 
 /** The nodes are a, b, c and so on. */
 class Cluster {

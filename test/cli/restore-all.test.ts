@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { Command } from 'commander';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { defineTenants } from '../../src/cli/client/tenants.ts';
+import { defineTenants } from '../../cli/commands/tenants.ts';
 
 /** `respond` gets the method, the path and the body in one string. */
 async function tenants(words: string, respond: (request: string) => [number, object]) {

@@ -1,6 +1,6 @@
 /** Which ports `quorate serve` opens for its flags. */
 import { expect, it } from 'vitest';
-import { planPorts } from '../../src/cli/serve/plan.ts';
+import { planPorts } from '../../cli/serve/plan.ts';
 
 const [plain, secure] = ['http://127.0.0.1:1', 'https://127.0.0.1:1'];
 const mutual = { listenClientUrls: secure, trustedCaFile: 'ca.pem' };

@@ -3,7 +3,7 @@ import { build } from 'esbuild';
 import { expect, it } from 'vitest';
 
 it('libraries that only some commands need are loaded on demand', async () => {
-  const main = 'src/cli/main.ts';
+  const main = 'cli/main.ts';
   const { metafile } = await build({
     entryPoints: [main],
     bundle: true,

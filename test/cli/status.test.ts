@@ -2,7 +2,7 @@
 import { createServer, type RequestListener } from 'node:http';
 import { Command } from 'commander';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { defineStatus } from '../../src/cli/client/status.ts';
+import { defineStatus } from '../../cli/commands/status.ts';
 import { freePort } from '../support/free-port.ts';
 
 const reply =

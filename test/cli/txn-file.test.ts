@@ -1,6 +1,6 @@
 /** `quorate txn` either stores its input exactly, or rejects it. */
 import { expect, test } from 'vitest';
-import { transactionIn } from '../../src/cli/client/txn-file.ts';
+import { transactionIn } from '../../cli/commands/txn-file.ts';
 
 const read = (text: string) => transactionIn(Buffer.from(text), 'stdin');
 

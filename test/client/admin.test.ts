@@ -1,6 +1,6 @@
-/** How `quorate-client/admin` handles failures. test/node-do/workerd/store.test.ts runs it against the service. */
+/** How `quorate-client/admin` handles failures. test/embed/workerd/store.test.ts runs it against the service. */
 import { expect, it } from 'vitest';
-import { connectAdmin } from '../../src/client/entries/admin.ts';
+import { connectAdmin } from '../../client/entries/admin.ts';
 import { json, lost, problem, type Responder } from './fake.ts';
 
 const acme = { name: 'acme', id: 'acme', revision: 1, state: 'active' };

@@ -1,6 +1,6 @@
 /** A bulk get that takes several requests, in virtual time. */
 import { afterEach, expect, test } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { restoreClock } from '../support/real-clock.ts';
 

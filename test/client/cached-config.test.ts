@@ -1,7 +1,7 @@
 /** `config` with `maxAge`, against the real router. */
 import * as v from 'valibot';
 import { beforeEach, expect, test, vi } from 'vitest';
-import { type ConnectOptions, connect } from '../../src/client/index.ts';
+import { type ConnectOptions, connect } from '../../client/index.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { fakeMembers } from '../router/support/members.ts';

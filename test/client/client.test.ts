@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** Tests each call of the library against the whole router and a real state machine. */
 import { describe, expect, test } from 'vitest';
-import { type ClientEvent, Conflict, QuorateError } from '../../src/client/index.ts';
+import { type ClientEvent, Conflict, QuorateError } from '../../client/index.ts';
 import { fakeService, problem } from './fake.ts';
 import { inProcess, until } from './in-process.ts';
 

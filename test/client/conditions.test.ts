@@ -1,10 +1,10 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction; nobody awaits it.
 /** A write never runs without its condition, even if that is spelled as for `openStore`. */
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { connectAdmin } from '../../src/client/entries/admin.ts';
-import { kvNamespace } from '../../src/client/entries/kv.ts';
-import { fixedWindow, rateLimiter } from '../../src/client/entries/rate-limit.ts';
-import { type Client, Conflict } from '../../src/client/index.ts';
+import { connectAdmin } from '../../client/entries/admin.ts';
+import { kvNamespace } from '../../client/entries/kv.ts';
+import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
+import { type Client, Conflict } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 let db: Client;

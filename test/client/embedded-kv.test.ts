@@ -1,7 +1,7 @@
 /** Which requests of `kvNamespace` an embedded store may serve past pending writes (consensus rule 24). */
 import { expect, test } from 'vitest';
-import { kvNamespace } from '../../src/client/entries/kv.ts';
-import { connect } from '../../src/client/index.ts';
+import { kvNamespace } from '../../client/entries/kv.ts';
+import { connect } from '../../client/index.ts';
 import { problem } from './fake.ts';
 import { inProcess } from './in-process.ts';
 

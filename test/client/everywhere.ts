@@ -2,7 +2,7 @@
  * Makes each call of the library once, on every platform that it supports: Node, workerd and a
  * browser. It uses only the library, and returns the results.
  */
-import type { Client } from '../../src/client/index.ts';
+import type { Client } from '../../client/index.ts';
 
 export async function useAll(db: Client): Promise<Record<string, unknown>> {
   const results: Record<string, unknown> = {};

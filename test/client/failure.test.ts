@@ -9,7 +9,7 @@ import {
   type Client,
   Conflict,
   type QuorateError,
-} from '../../src/client/index.ts';
+} from '../../client/index.ts';
 import {
   fakeService,
   fakeTime,
@@ -465,7 +465,7 @@ describe('invalid input and responses', () => {
     ['https://kv.example.com/v1', 'the URL must not include'],
     ['https://kv.example.com/?a=1', 'the URL must not include'],
   ])('connect(%j) throws an error that explains the expected URL', async (url, text) => {
-    const { connect } = await import('../../src/client/index.ts');
+    const { connect } = await import('../../client/index.ts');
     expect(() => connect(url)).toThrow(text);
   });
 

@@ -5,7 +5,7 @@ import {
   type ClientEvent,
   type ConnectOptions,
   connect,
-} from '../../src/client/index.ts';
+} from '../../client/index.ts';
 
 export interface SentRequest {
   readonly method: string;

@@ -2,9 +2,9 @@
 /** The limiter, the session Worker and Better Auth's storage in a full tenant, in virtual time. */
 import { expect, onTestFinished, test } from 'vitest';
 import { applications, asOperator, Site } from '../../bench/app/applications.ts';
-import { quorateStorage } from '../../src/client/entries/better-auth.ts';
-import { fixedWindow, rateLimiter, tokenBucket } from '../../src/client/entries/rate-limit.ts';
-import { connect } from '../../src/client/index.ts';
+import { quorateStorage } from '../../client/entries/better-auth.ts';
+import { fixedWindow, rateLimiter, tokenBucket } from '../../client/entries/rate-limit.ts';
+import { connect } from '../../client/index.ts';
 import { releasedClient } from '../support/released-client.ts';
 
 /** Returns the session Worker, and a client of its tenant. */

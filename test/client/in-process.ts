@@ -7,7 +7,7 @@ import {
   type ClientEvent,
   type ConnectOptions,
   connect,
-} from '../../src/client/index.ts';
+} from '../../client/index.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { Group } from '../router/watch/group.ts';
 

@@ -2,10 +2,10 @@
 import { getEventListeners } from 'node:events';
 import { runInNewContext } from 'node:vm';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { kvNamespace } from '../../src/client/entries/kv.ts';
-import { fixedWindow, rateLimiter } from '../../src/client/entries/rate-limit.ts';
-import { type Client, connect } from '../../src/client/index.ts';
-import { msOf } from '../../src/client/time.ts';
+import { kvNamespace } from '../../client/entries/kv.ts';
+import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
+import { type Client, connect } from '../../client/index.ts';
+import { msOf } from '../../client/time.ts';
 import { waits } from '../support/waits.ts';
 import { fakeService, fakeTime, hang, json, refused, settled } from './fake.ts';
 import { inProcess } from './in-process.ts';

@@ -1,5 +1,5 @@
 /** A second client of an in-process service, whose requests a test can drop, delay or repeat. */
-import { type Client, type ConnectOptions, connect } from '../../src/client/index.ts';
+import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
 import type { TestConnection } from './in-process.ts';
 
 /** `request` is the method and path. */

@@ -1,8 +1,8 @@
 /** How the KV wrapper coexists with other clients. test/methods/runtimes compares it with Workers KV. */
 import { expect, test } from 'vitest';
-import { metadataKeyOf } from '../../src/client/adapters/metadata.ts';
-import { kvNamespace } from '../../src/client/entries/kv.ts';
-import type { Client } from '../../src/client/index.ts';
+import { metadataKeyOf } from '../../client/adapters/metadata.ts';
+import { kvNamespace } from '../../client/entries/kv.ts';
+import type { Client } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 function open() {

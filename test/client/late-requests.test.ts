@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
 /** A delayed request does not take a lock or claim that its client has given up. */
 import { expect, test, vi } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { StateReader } from '../../src/kv/state-reader.ts';
 import { delayingFirstWrite, waysToLeave } from '../sim/late-requests.ts';
 import { simulated } from './simulated.ts';

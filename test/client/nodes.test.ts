@@ -1,6 +1,6 @@
 /** A client with the URLs of several nodes. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import {
   fakeTime,
   hang,

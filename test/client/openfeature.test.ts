@@ -1,6 +1,6 @@
 /** The OpenFeature provider before its first load, in virtual time. test/methods/runtimes has the real SDK. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { quorateProvider } from '../../src/client/entries/openfeature.ts';
+import { quorateProvider } from '../../client/entries/openfeature.ts';
 import { fakeService, fakeTime, hang, json, lost, pass, type Responder, settled } from './fake.ts';
 
 const item = { key: 'flags/a', value: 'true', mod_revision: 2, create_revision: 2, version: 1 };

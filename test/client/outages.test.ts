@@ -1,6 +1,6 @@
 /** Watches and candidates outlast what a proxy or the DNS does during a deployment. */
 import { describe, expect, test } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { follow } from '../support/follow.ts';
 import { simulated } from './simulated.ts';
 

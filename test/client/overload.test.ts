@@ -1,6 +1,6 @@
 /** A client whose ordinary calls an overloaded service refuses. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { problem } from '../../src/router/routing/problems.ts';
 
 let paths: string[];

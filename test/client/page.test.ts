@@ -1,6 +1,6 @@
 /** A page's shared WebSocket, in virtual time. page-watches.test.ts uses a real browser. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { follow } from '../support/follow.ts';
 
 afterEach(() => {

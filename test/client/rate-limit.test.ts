@@ -1,7 +1,7 @@
-/** The rate limits, in virtual time. test/methods/e2e/rate-limiter.test.ts adds changes of leader. */
+/** The rate limits, in virtual time. test/e2e/rate-limiter.test.ts adds changes of leader. */
 import * as v from 'valibot';
 import { afterEach, describe, expect, expectTypeOf, test, vi } from 'vitest';
-import { quorateStore } from '../../src/client/entries/hono-rate-limiter.ts';
+import { quorateStore } from '../../client/entries/hono-rate-limiter.ts';
 import {
   fixedWindow,
   type Limit,
@@ -9,8 +9,8 @@ import {
   rateLimiter,
   slidingWindow,
   tokenBucket,
-} from '../../src/client/entries/rate-limit.ts';
-import { connect, type Item } from '../../src/client/index.ts';
+} from '../../client/entries/rate-limit.ts';
+import { connect, type Item } from '../../client/index.ts';
 import { waits } from '../support/waits.ts';
 import { inProcess } from './in-process.ts';
 

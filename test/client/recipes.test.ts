@@ -4,8 +4,8 @@ import { inspect } from 'node:util';
 import { Hono } from 'hono';
 import * as v from 'valibot';
 import { expect, test, vi } from 'vitest';
-import { fixedWindow, rateLimiter } from '../../src/client/entries/rate-limit.ts';
-import { Conflict } from '../../src/client/index.ts';
+import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
+import { Conflict } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 const page = readFileSync('docs/develop/recipes.md', 'utf8');

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { transform } from 'esbuild';
 import { expect, onTestFinished, test } from 'vitest';
-import { Client, connect } from '../../src/client/index.ts';
+import { Client, connect } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 const page = readFileSync('docs/reference/client-reference.md', 'utf8');
@@ -29,7 +29,7 @@ test('every method of a client has an example', () => {
 test('the examples have no type errors', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-examples-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
-  const source = `import type * as quorate from ${JSON.stringify(resolve('src/client/index.ts'))};
+  const source = `import type * as quorate from ${JSON.stringify(resolve('client/index.ts'))};
     type Scope = { db: quorate.Client; connect: typeof quorate.connect; console: Console };
     declare const process: { env: Record<string, string | undefined> };
     export default [${examples.map(({ run }) => run).join(',\n')}];`;

@@ -9,6 +9,7 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } fr
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { buildTypes } from '../../scripts/build-types.ts';
 import { releasedText, releases } from '../support/released-worker.ts';
 
 type Files = Record<string, string>;
@@ -16,9 +17,9 @@ type Files = Record<string, string>;
 const root = join(import.meta.dirname, '../..');
 let scratch: string;
 
-function tsc(cwd: string, ...args: string[]): string[] {
+function tsc(cwd: string): string[] {
   const program = join(root, 'node_modules/typescript/bin/tsc');
-  const { stdout } = spawnSync(process.execPath, [program, ...args], { cwd, encoding: 'utf8' });
+  const { stdout } = spawnSync(process.execPath, [program], { cwd, encoding: 'utf8' });
   return stdout.split('\n').filter((line) => line.includes('error TS'));
 }
 
@@ -33,10 +34,7 @@ function write(directory: string, files: Files): void {
 beforeAll(() => {
   scratch = mkdtempSync(join(tmpdir(), 'quorate-types-'));
   symlinkSync(join(root, 'node_modules'), join(scratch, 'node_modules'), 'junction');
-  const emit = (project: string, to: string) =>
-    expect(tsc(root, '-p', project, '--noCheck', '--outDir', join(scratch, to))).toEqual([]);
-  emit('scripts/types.json', 'today');
-  emit('scripts/types-client.json', 'today/client');
+  buildTypes(join(scratch, 'today'), '--noCheck');
 });
 afterAll(() => rmSync(scratch, { recursive: true }));
 

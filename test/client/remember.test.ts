@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import * as v from 'valibot';
 import { describe, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest';
-import { type Client, type RememberOptions, ResultNotStored } from '../../src/client/index.ts';
+import { type Client, type RememberOptions, ResultNotStored } from '../../client/index.ts';
 import { releasedClient } from '../support/released-client.ts';
 import { fakeTime, pass, problem, requestContext, settled } from './fake.ts';
 import { inProcess } from './in-process.ts';

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
 /** Revisions and fencing tokens repeat after a tenant is emptied, so the client must not rely on them alone. */
 import { expect, test, vi } from 'vitest';
-import { type Client, connect } from '../../src/client/index.ts';
+import { type Client, connect } from '../../client/index.ts';
 import { follow } from '../support/follow.ts';
 import { type Simulated, simulated } from './simulated.ts';
 

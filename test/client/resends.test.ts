@@ -1,6 +1,6 @@
 /** Consensus rule 26: a resend is never applied twice, however late it is. */
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { type Client, connect } from '../../src/client/index.ts';
+import { type Client, connect } from '../../client/index.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { evictResponses } from '../sim/evictions.ts';
 import { Fleet } from '../sim/fleet.ts';

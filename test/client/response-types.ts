@@ -3,28 +3,28 @@
  * responses fit them. `npm run types` checks it, and nothing runs it.
  */
 import type * as v from 'valibot';
-import type { LocationHint } from '../../src/api/location-hints.ts';
-import type { Tenant } from '../../src/api/responses/tenant.ts';
-import type { V1 } from '../../src/api/responses/v1.ts';
-import type { tenantPatch } from '../../src/api/tenant-settings.ts';
-import { checkOptions } from '../../src/client/check-options.ts';
-import type { WireCounter } from '../../src/client/counter.ts';
-import type { WireLease as ListedLease, WireLock } from '../../src/client/directory.ts';
-import type * as admin from '../../src/client/entries/admin.ts';
-import type { WirePage as ChangesPage, WireReverted } from '../../src/client/history.ts';
-import type { WireItem } from '../../src/client/item.ts';
-import type { WirePutResult } from '../../src/client/keys.ts';
-import type { WireLease } from '../../src/client/lease.ts';
-import type { WirePage } from '../../src/client/list.ts';
-import type { WireAcquisition } from '../../src/client/lock.ts';
-import type { WireMe } from '../../src/client/me.ts';
-import type { WireTxnResult } from '../../src/client/txn.ts';
-import type { WireChange } from '../../src/client/watch.ts';
+import type { LocationHint } from '../../src/common/placement/location-hints.ts';
+import type { Tenant } from '../../src/common/responses/tenant.ts';
+import type { V1 } from '../../src/common/responses/v1.ts';
+import type { tenantPatch } from '../../src/common/settings/tenant-settings.ts';
+import { checkOptions } from '../../client/check-options.ts';
+import type { WireCounter } from '../../client/counter.ts';
+import type { WireLease as ListedLease, WireLock } from '../../client/directory.ts';
+import type * as admin from '../../client/entries/admin.ts';
+import type { WirePage as ChangesPage, WireReverted } from '../../client/history.ts';
+import type { WireItem } from '../../client/item.ts';
+import type { WirePutResult } from '../../client/keys.ts';
+import type { WireLease } from '../../client/lease.ts';
+import type { WirePage } from '../../client/list.ts';
+import type { WireAcquisition } from '../../client/lock.ts';
+import type { WireMe } from '../../client/me.ts';
+import type { WireTxnResult } from '../../client/txn.ts';
+import type { WireChange } from '../../client/watch.ts';
 import type { tenantBody } from '../../src/router/admin/tenant-schemas.ts';
 import type { tokenBody } from '../../src/router/rest/access/tokens.ts';
 import type { readKeyQuery } from '../../src/router/rest/keys/read-key.ts';
 import type { listQuery } from '../../src/router/rest/list/list.ts';
-import type * as store from '../../src/store/types.ts';
+import type * as store from '../../src/embed/types.ts';
 
 /** JSON has no `undefined`. */
 type Sent<T> = T extends string ? T : { [Field in keyof T]: Sent<Exclude<T[Field], undefined>> };

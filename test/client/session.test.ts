@@ -2,7 +2,7 @@
 import { afterEach, expect, test } from 'vitest';
 import { commitMs } from '../../bench/support/cloudflare.ts';
 import { Deployment } from '../../bench/wan/deployment.ts';
-import { type ConnectOptions, connect } from '../../src/client/index.ts';
+import { type ConnectOptions, connect } from '../../client/index.ts';
 import { leaveVirtualTime } from '../sim/manual-fleet.ts';
 
 afterEach(leaveVirtualTime);

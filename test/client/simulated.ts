@@ -1,5 +1,5 @@
 /** A client of a whole deployment in virtual time, behind a proxy that a test controls. */
-import { type ClientEvent, connect } from '../../src/client/index.ts';
+import { type ClientEvent, connect } from '../../client/index.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import type { JsonResponse } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { build, transform } from 'esbuild';
 import { expect, test } from 'vitest';
 
-const client = join(import.meta.dirname, '..', '..', 'src', 'client', 'internal.ts');
+const client = join(import.meta.dirname, '..', '..', 'client', 'internal.ts');
 
 async function sizeOf(contents: string): Promise<number> {
   const { outputFiles } = await build({

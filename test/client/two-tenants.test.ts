@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { Deployment } from '../../bench/wan/deployment.ts';
-import { connectAdmin } from '../../src/client/entries/admin.ts';
-import { type Client, connect } from '../../src/client/index.ts';
+import { connectAdmin } from '../../client/entries/admin.ts';
+import { type Client, connect } from '../../client/index.ts';
 
 const section = readFileSync('docs/develop/wide-area.md', 'utf8').split(
   '### Local reads with quick writes',

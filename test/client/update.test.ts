@@ -1,6 +1,6 @@
 /** `update` on a slow link, and behind gateways that hide the tenant's ID. */
 import { describe, expect, test, vi } from 'vitest';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { type Simulated, simulated } from './simulated.ts';
 
 const addOne = (n: unknown) => Number(n) + 1;

@@ -1,7 +1,7 @@
 /** Watches and configurations deliver every change exactly once, even across lost connections. */
 import * as v from 'valibot';
 import { describe, expect, test } from 'vitest';
-import type { Change } from '../../src/client/index.ts';
+import type { Change } from '../../client/index.ts';
 import { inProcess, until } from './in-process.ts';
 
 function collect(changes: AsyncIterable<Change>) {

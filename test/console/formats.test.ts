@@ -3,14 +3,14 @@ import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { formatOf, type KubernetesFormat, type Value } from '../../src/console/formats/format.ts';
+import { formatOf, type KubernetesFormat, type Value } from '../../console/formats/format.ts';
 import {
   changesOf,
   type KubernetesObject,
   objectOf,
   yamlOf,
-} from '../../src/console/formats/kubernetes.ts';
-import { isSecretKey, isWhollySecret, mask, maskText } from '../../src/console/formats/secrets.ts';
+} from '../../console/formats/kubernetes.ts';
+import { isSecretKey, isWhollySecret, mask, maskText } from '../../console/formats/secrets.ts';
 import {
   readSample,
   recordedValue,

@@ -1,6 +1,6 @@
 /** How the console formats, compares and merges values. */
 import { describe, expect, it } from 'vitest';
-import { commonAffixes, diffLines } from '../../src/console/pages/keys/text/diff.ts';
+import { commonAffixes, diffLines } from '../../console/pages/keys/text/diff.ts';
 import {
   compact,
   differences,
@@ -8,7 +8,7 @@ import {
   merge,
   pretty,
   tokens,
-} from '../../src/console/pages/keys/text/json.ts';
+} from '../../console/pages/keys/text/json.ts';
 
 const big = '{"id":12345678901234567890,"price":1.10,"name":"a, b: {c}"}';
 

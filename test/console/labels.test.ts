@@ -1,6 +1,6 @@
 /** The labels of a tenant in the console's form. */
 import { expect, test } from 'vitest';
-import { labelsPatch, textOfLabels } from '../../src/console/pages/tenants/labels.ts';
+import { labelsPatch, textOfLabels } from '../../console/pages/tenants/labels.ts';
 
 const labels = { plan: 'gold', note: ' two\nlines ', team: 'a=b' };
 const text = textOfLabels(labels);

@@ -11,7 +11,7 @@ import {
   movedName,
   nameOf,
   nameToBytes,
-} from '../../src/console/core/names.ts';
+} from '../../console/core/names.ts';
 
 it('any key survives a round trip through its name and its URL', { tags: 'long' }, () => {
   const key = fc.oneof(

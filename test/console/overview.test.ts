@@ -3,20 +3,20 @@
  * series.
  */
 import { describe, expect, test } from 'vitest';
-import { mergeMinutes, minuteMs } from '../../src/api/activity.ts';
-import { locationHints } from '../../src/api/location-hints.ts';
-import type { TenantId } from '../../src/api/member.ts';
-import { ticksOf } from '../../src/console/pages/keys/timeline/ticks.ts';
+import { mergeMinutes, minuteMs } from '../../src/common/reports/activity.ts';
+import { locationHints } from '../../src/common/placement/location-hints.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
+import { ticksOf } from '../../console/pages/keys/timeline/ticks.ts';
 import {
   changesBetween,
   healthLabels,
   type Member,
   withHistory,
   withReadiness,
-} from '../../src/console/pages/members/group.ts';
-import { gapsOf, hourPlots } from '../../src/console/pages/overview/series.ts';
-import { snippetsFor } from '../../src/console/pages/overview/snippets.ts';
-import { regionNames } from '../../src/console/shared/regions.ts';
+} from '../../console/pages/members/group.ts';
+import { gapsOf, hourPlots } from '../../console/pages/overview/series.ts';
+import { snippetsFor } from '../../console/pages/overview/snippets.ts';
+import { regionNames } from '../../console/shared/regions.ts';
 import { Activity } from '../../src/node-do/upkeep/activity.ts';
 import type { Report } from '../../src/router/rest/cluster/report.ts';
 import { diagnose } from '../../src/router/rest/overview/diagnose.ts';

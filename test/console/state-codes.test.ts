@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { stateCodes } from '../../src/console/core/state-codes.ts';
+import { stateCodes } from '../../console/core/state-codes.ts';
 import { problems } from '../../src/router/routing/problems.ts';
 
 it('the console waits only for error codes that the server sends', () => {

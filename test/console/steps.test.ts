@@ -1,7 +1,7 @@
 /** A change that needs several transactions loses nothing between them. */
 import { describe, expect, it } from 'vitest';
-import type { Mutation } from '../../src/console/pages/keys/write/steps.ts';
-import { stepsOf } from '../../src/console/pages/keys/write/steps.ts';
+import type { Mutation } from '../../console/pages/keys/write/steps.ts';
+import { stepsOf } from '../../console/pages/keys/write/steps.ts';
 
 const value = Uint8Array.of(1);
 const mutation = (name: string, after: Uint8Array | null = value): Mutation => ({

@@ -1,9 +1,9 @@
 /** The console stores exactly what the user typed, or refuses it with a reason. */
 import { describe, expect, it } from 'vitest';
-import { compact, merge, pretty } from '../../src/console/pages/keys/text/json.ts';
-import { withLineEndsOf, withSpacingOf } from '../../src/console/pages/keys/text/layout.ts';
-import { jsonSource } from '../../src/console/reference/json-source.ts';
-import { jsonErrorIn } from '../../src/transfer/json-error.ts';
+import { compact, merge, pretty } from '../../console/pages/keys/text/json.ts';
+import { withLineEndsOf, withSpacingOf } from '../../console/pages/keys/text/layout.ts';
+import { jsonSource } from '../../console/reference/json-source.ts';
+import { jsonErrorIn } from '../../src/common/transfer/json-error.ts';
 
 describe('an edit', () => {
   it.each([

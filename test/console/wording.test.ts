@@ -1,7 +1,7 @@
 /** Labels that say what an action will do, and audit entries as sentences. */
 import { expect, test } from 'vitest';
-import { describeEvent, describeOperatorEvent } from '../../src/console/pages/access/audit-text.ts';
-import { revertLabel, writeLabel } from '../../src/console/pages/keys/write/button-labels.ts';
+import { describeEvent, describeOperatorEvent } from '../../console/pages/access/audit-text.ts';
+import { revertLabel, writeLabel } from '../../console/pages/keys/write/button-labels.ts';
 
 test('a button names its deletions first', () => {
   const put = { name: 'a', before: null, after: new Uint8Array() };

@@ -6,8 +6,8 @@
 
 import { create } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
-import { BackupCloseSchema } from '../../src/api/gen/backup_pb.js';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { BackupCloseSchema } from '../../src/common/gen/backup_pb.js';
 import { StorageError } from '../../src/backup/files.ts';
 import { framesOf } from '../../src/backup/format.ts';
 import { contentOf } from '../../src/backup/parts.ts';

@@ -1,7 +1,7 @@
 /** GET /admin/usage returns the usage that the members have counted, by tenant and day. */
 import { beforeEach, expect, test } from 'vitest';
-import type { CountedDay } from '../../src/api/usage.ts';
-import { dayMs } from '../../src/api/util/parse-time.ts';
+import type { CountedDay } from '../../src/common/reports/usage.ts';
+import { dayMs } from '../../src/common/util/parse-time.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';

@@ -1,7 +1,7 @@
 /** A tenant's ID leads to its customer's store without the registry, and creates nothing. */
 import { describe, expect, test } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { commit } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { routes } from '../../src/router/rest/table.ts';

@@ -2,7 +2,7 @@
  * PATCH /admin/tenants/{name}: the registry stores the desired state, and the group enforces it.
  */
 import { beforeEach, describe, expect, test } from 'vitest';
-import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
+import { TenantSettings_State as State } from '../../src/common/gen/tenant_pb.js';
 import { failure } from '../router/support/members.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { crashStep, firstCrash } from '../support/crash-points.ts';

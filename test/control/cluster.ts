@@ -1,6 +1,6 @@
 /** A simulated self-hosted cluster, whose nodes can be down or be replaced. */
 import { expect, vi } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import {
   encodeList,
   founderSlots,
@@ -11,9 +11,9 @@ import {
   nodeNameOf,
   nodeOf,
   witnessSlots,
-} from '../../src/api/cluster/node-list.ts';
-import { nodeHeaders, pingStatus } from '../../src/api/cluster/nodes.ts';
-import { systemTenant, type TenantId } from '../../src/api/member.ts';
+} from '../../src/common/cluster/node-list.ts';
+import { nodeHeaders, pingStatus } from '../../src/common/cluster/nodes.ts';
+import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
 import { moveWithoutJob } from '../../src/control/members/group-move.ts';
 import {
   changeNodes,

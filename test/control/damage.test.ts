@@ -1,9 +1,9 @@
 // @module-tag long
 /** The control plane replaces damaged members. These tests run in virtual time. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { nodeOf } from '../../src/api/cluster/node-list.ts';
-import { voterSlots } from '../../src/api/location-hints.ts';
-import type { TenantId } from '../../src/api/member.ts';
+import { nodeOf } from '../../src/common/cluster/node-list.ts';
+import { voterSlots } from '../../src/common/placement/location-hints.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import {
   busyTables,

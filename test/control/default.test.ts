@@ -1,6 +1,6 @@
 /** `default` has the operations of any other tenant, and does not depend on the registry. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -1,7 +1,7 @@
 // @module-tag long
 /** Tests what is recovered when a deployment is lost and restored from its backups. */
 import { expect, test } from 'vitest';
-import { revisionsPerMs } from '../../src/api/revision-floor.ts';
+import { revisionsPerMs } from '../../src/common/keys/revision-floor.ts';
 import { ownIdOf } from '../../src/control/tenants/own.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';

@@ -2,7 +2,7 @@
 /** Which tenants compact their history although nobody has chosen that (consensus-rules.md 20). */
 import { create as message, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { MigrationRequestSchema } from '../../src/api/gen/migration_pb.js';
+import { MigrationRequestSchema } from '../../src/common/gen/migration_pb.js';
 import { type Deployment, hour } from '../sim/disaster.ts';
 import { captureLog, create, deployed, open, put, after as rebuilt } from './recovery.ts';
 

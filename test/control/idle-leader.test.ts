@@ -1,7 +1,7 @@
 // @module-tag long
 /** A leader that restarts has forgotten which members are behind, and no client wakes an idle tenant. */
 import { afterEach, expect, test, vi } from 'vitest';
-import type { TenantId } from '../../src/api/member.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { requestMove } from '../../src/control/members/group-move.ts';
 import { Acme, minuteMs } from '../sim/fleet-members.ts';
 import { restoreClock } from '../support/real-clock.ts';

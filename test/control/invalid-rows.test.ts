@@ -1,6 +1,6 @@
 /** Registry rows of other versions are accepted, and an invalid row affects only its own tenant or job. */
 import { describe, expect, test } from 'vitest';
-import { dateMs, steadyMs } from '../../src/api/clock.ts';
+import { dateMs, steadyMs } from '../../src/common/runtime/clock.ts';
 import { dueKey, failureKey } from '../../src/control/jobs/job.ts';
 import { InvalidRow } from '../../src/control/parse-row.ts';
 import { commit } from '../../src/control/registry.ts';

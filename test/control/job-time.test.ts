@@ -1,6 +1,6 @@
 /** Jobs that need more time than one step has. */
 import { expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { backupReconciler } from '../../src/control/backups/round.ts';
 import { stepMsMin } from '../../src/control/jobs/budget.ts';
 import { dueKey, jobIds } from '../../src/control/jobs/job.ts';

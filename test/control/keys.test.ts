@@ -1,7 +1,7 @@
 /** The key that signs tokens can be changed while tokens are in use. */
 
 import { beforeEach, expect, test } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { commit } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';

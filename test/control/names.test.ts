@@ -3,10 +3,10 @@
 
 import { fromJson, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { rpcs } from '../../src/api/etcd/rpcs.ts';
-import { BatchRequestSchema } from '../../src/api/gen/batch_pb.js';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
-import type { TenantId } from '../../src/api/member.ts';
+import { rpcs } from '../../src/common/etcd/rpcs.ts';
+import { BatchRequestSchema } from '../../src/common/gen/batch_pb.js';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { checkFounding } from '../../src/control/restore/founding.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';

@@ -1,7 +1,7 @@
 /** A new router instance and the registry's replicas, in virtual time. */
 import { afterEach, expect, test } from 'vitest';
 import { Deployment, type Router } from '../../bench/wan/deployment.ts';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../../client/index.ts';
 import { leaveVirtualTime } from '../sim/manual-fleet.ts';
 
 afterEach(leaveVirtualTime);

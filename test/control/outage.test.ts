@@ -1,8 +1,8 @@
 /** Creating a tenant while some nodes of a self-hosted cluster are down. */
 import { describe, expect, it, vi } from 'vitest';
-import type { NodeList } from '../../src/api/cluster/node-list.ts';
-import { nodeHeaders } from '../../src/api/cluster/nodes.ts';
-import { systemTenant, type TenantId } from '../../src/api/member.ts';
+import type { NodeList } from '../../src/common/cluster/node-list.ts';
+import { nodeHeaders } from '../../src/common/cluster/nodes.ts';
+import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { putOp } from '../sim/support.ts';

@@ -3,7 +3,7 @@
  * totals.
  */
 import { beforeEach, expect, test } from 'vitest';
-import type { TenantUsage } from '../../src/api/usage.ts';
+import type { TenantUsage } from '../../src/common/reports/usage.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';

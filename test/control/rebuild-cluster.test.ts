@@ -1,7 +1,7 @@
 // @module-tag long
 /** `--force-new-cluster`, in a simulated cluster. */
 import { expect } from 'vitest';
-import { nodeList } from '../../src/api/cluster/node-list.ts';
+import { nodeList } from '../../src/common/cluster/node-list.ts';
 import { beginRebuild, finishRebuild } from '../../src/control/rebuild/cluster.ts';
 import { peerUrlOf } from '../sim/deployment/sites.ts';
 import { hour, minute } from '../sim/disaster.ts';

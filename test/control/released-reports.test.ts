@@ -4,7 +4,7 @@ import { transformSync } from 'esbuild';
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { type Bundle, bundleFile, compile } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
-import { dayMs } from '../../src/api/util/parse-time.ts';
+import { dayMs } from '../../src/common/util/parse-time.ts';
 import { isUpToDate } from '../../src/backup/rule.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { releasedScript } from '../support/released-worker.ts';

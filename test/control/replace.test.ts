@@ -1,6 +1,6 @@
 /** Replacing a tenant: the fence, the successor's revisions, and what is kept. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -1,7 +1,7 @@
 /** Read replicas in the tenant's record and for the registry, in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { isReplicaSlot } from '../../src/api/location-hints.ts';
-import { usageEveryMs } from '../../src/api/usage.ts';
+import { isReplicaSlot } from '../../src/common/placement/location-hints.ts';
+import { usageEveryMs } from '../../src/common/reports/usage.ts';
 import { followRegistryReplicas } from '../../src/control/members/registry-move.ts';
 import { membersOfRecord } from '../../src/control/rows/record.ts';
 import { readRecord } from '../../src/control/rows/records.ts';

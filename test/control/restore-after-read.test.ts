@@ -1,6 +1,6 @@
 /** Restores into tenants that were only read, in a deployment that allows anonymous access. */
 import { expect, test } from 'vitest';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { Bucket, Deployment, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';

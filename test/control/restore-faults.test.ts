@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { commit } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { Bucket, Deployment, hour, minute } from '../sim/disaster.ts';

@@ -1,7 +1,7 @@
 /** A simulated cluster whose control plane can be rolled back to the code of a release. Its members keep today's code. */
 import { transformSync } from 'esbuild';
 import { type Bundle, compile } from '../../bench/app/bundle.ts';
-import { ownBindingsName } from '../../src/api/config.ts';
+import { ownBindingsName } from '../../src/common/settings/config.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { JsonResponse } from '../sim/fleet.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';

@@ -1,6 +1,6 @@
 /** Records show what each tenant's leader last reported, and follow a change of members. */
 import { beforeEach, expect, test } from 'vitest';
-import type { TenantUsage } from '../../src/api/usage.ts';
+import type { TenantUsage } from '../../src/common/reports/usage.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -1,8 +1,8 @@
 /** The control plane on a node whose clock is wrong (consensus rule 21). The members' clocks are right. */
 import { expect, test } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
-import { systemTenant } from '../../src/api/member.ts';
-import { dayMs } from '../../src/api/util/parse-time.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { systemTenant } from '../../src/common/protocol/member.ts';
+import { dayMs } from '../../src/common/util/parse-time.ts';
 import { duePrefix, parseJobKey } from '../../src/control/jobs/job.ts';
 import { prefixEnd, readPage } from '../../src/control/registry.ts';
 import { runDueJobs } from '../../src/control/runner.ts';

@@ -1,8 +1,8 @@
 /** Requests to one member share a batch when that saves work, and no client depends on another. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
-import { ReusedStubs } from '../../src/api/reused-stubs.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { ReusedStubs } from '../../src/common/runtime/reused-stubs.ts';
 import { MemberBatches } from '../../src/group/batches.ts';
 import type { Address } from '../../src/group/post.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { steadyMs } from '../../src/api/clock.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { TimeIsUp, withTimeout } from '../../src/group/deadline.ts';
 import { RequestTimer } from '../../src/group/request-timer.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';

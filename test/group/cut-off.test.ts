@@ -1,6 +1,6 @@
 /** A request at a node that may be cut off from the others. */
 import { beforeEach, expect, test, vi } from 'vitest';
-import { pingStatus } from '../../src/api/cluster/nodes.ts';
+import { pingStatus } from '../../src/common/cluster/nodes.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { fakeMembers, success, useColdIsolate } from '../router/support/members.ts';

@@ -4,13 +4,13 @@
  */
 import { create, type DescMessage, toBinary } from '@bufbuild/protobuf';
 import { expect, test, vi } from 'vitest';
-import { BatchRequestSchema } from '../../src/api/gen/batch_pb.js';
+import { BatchRequestSchema } from '../../src/common/gen/batch_pb.js';
 import {
   PutRequestSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import { protobufType } from '../../src/api/wire/frames.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { protobufType } from '../../src/common/wire/frames.ts';
 import { createRouter } from '../../src/router/app.ts';
 import {
   type FakeMembers,

@@ -1,6 +1,6 @@
 /** The slot at which a request starts after earlier requests have failed. */
 import { expect, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import {
   delay,

@@ -2,7 +2,7 @@
  * Hedging while a member is unresponsive: which requests are served, when, and with how many calls.
  */
 import { expect, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { createRouter } from '../../src/router/app.ts';
 import {

@@ -1,6 +1,6 @@
 /** A member that lacks a few large entries is lagging, and does not count toward a quorum. */
 import { afterEach, expect, test } from 'vitest';
-import { defaultTenant } from '../../src/api/member.ts';
+import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { withoutLagging } from '../../src/group/lag.ts';
 import { groupStatus, isInitialized } from '../../src/group/status.ts';
 import { Fleet } from '../sim/fleet.ts';

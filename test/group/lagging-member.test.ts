@@ -1,7 +1,7 @@
 /** A member that lags refuses nothing for good. watch-former-leader.test.ts covers a socket's first watch. */
 import { beforeEach, expect, it } from 'vitest';
 import { Deployment } from '../../bench/wan/deployment.ts';
-import type { TenantId } from '../../src/api/member.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { groupOf } from '../../src/group/group.ts';
 import { acceptSockets, socketOf } from '../sim/client-socket.ts';
 import { Acme, europe } from '../sim/fleet-members.ts';

@@ -1,6 +1,6 @@
 /** Leader discovery: which member serves a request, and above all which writes are never resent. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import {
   calledSlots,

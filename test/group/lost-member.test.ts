@@ -4,8 +4,8 @@
  */
 
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
-import { defaultTenant } from '../../src/api/member.ts';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
+import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { openMemberSocket } from '../../src/group/watch/member-socket.ts';
 import { createRouter } from '../../src/router/app.ts';

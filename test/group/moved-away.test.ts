@@ -1,7 +1,7 @@
 /** The group has moved away from slots 1 to 3, which are unreachable. Slots 4 and 5 redirect to it. */
 import { expect, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
-import { parseMemberName } from '../../src/api/member.ts';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
+import { parseMemberName } from '../../src/common/protocol/member.ts';
 import { createRouter } from '../../src/router/app.ts';
 import {
   calledSlots,

@@ -6,8 +6,8 @@ import {
   ReadAuditSchema,
   RevokeTokenSchema,
   TenantSettingsSchema,
-} from '../../src/api/gen/tenant_pb.js';
-import { memberName, parseMemberName, systemTenant, tenantPattern } from '../../src/api/member.ts';
+} from '../../src/common/gen/tenant_pb.js';
+import { memberName, parseMemberName, systemTenant, tenantPattern } from '../../src/common/protocol/member.ts';
 import { prepareTenantChange, prepareTenantQuery } from '../../src/group/prepare.ts';
 
 test('tenant changes are prepared as writes, and tenant queries as reads', () => {

@@ -1,7 +1,7 @@
 /** A leader that only this router cannot reach, while a relay takes longer than a second once. */
 
 import { expect, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import {
   fakeMembers,

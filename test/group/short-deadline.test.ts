@@ -3,7 +3,7 @@
  * leader.
  */
 import { expect, test, vi } from 'vitest';
-import { Redirect_Reason as Reason } from '../../src/api/gen/member_pb.js';
+import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import {
   failure,

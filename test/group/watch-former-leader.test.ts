@@ -1,6 +1,6 @@
 /** A router with an old hint opens its watches at a member that may not know of a new token yet. */
 import { expect, it } from 'vitest';
-import type { TenantId } from '../../src/api/member.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { groupOf } from '../../src/group/group.ts';
 import { Acme, europe } from '../sim/fleet-members.ts';
 

@@ -1,7 +1,7 @@
 // @module-tag long
 /** Watches at the nearest member, through the real router and members in virtual time. */
 import { describe, expect, it } from 'vitest';
-import { replicaSlots } from '../../src/api/location-hints.ts';
+import { replicaSlots } from '../../src/common/placement/location-hints.ts';
 import type { Traffic } from '../sim/cluster.ts';
 import { Acme, europe } from '../sim/fleet-members.ts';
 import { HttpWatch } from '../sim/watch/http-watch.ts';

@@ -1,8 +1,8 @@
 /** Alarms and the commands that they block, by etcd 3.5's rules (semantics.md 42). */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema, OnceSchema } from '../../src/api/gen/command_pb.js';
-import type { AlarmRequest_AlarmAction as Action } from '../../src/api/gen/maintenance_pb.js';
+import { CommandSchema, OnceSchema } from '../../src/common/gen/command_pb.js';
+import type { AlarmRequest_AlarmAction as Action } from '../../src/common/gen/maintenance_pb.js';
 import { bytesAdded } from '../../src/kv/commands/table.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { alarmsMax } from '../../src/kv/state/alarms.ts';

@@ -5,7 +5,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { SnapshotChunkSchema } from '../../src/api/gen/snapshot_pb.js';
+import { SnapshotChunkSchema } from '../../src/common/gen/snapshot_pb.js';
 import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { decodeChunk, encodeRecordChunk, installable } from '../../src/kv/snapshot/format.ts';
 import type { SnapshotSource } from '../../src/kv/snapshot/source.ts';

@@ -1,8 +1,8 @@
 /** Reads for browsing a tenant, in cases that need more keys than the tests of /v1 create. */
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
-import { CountKeysSchema, SearchKeysSchema } from '../../src/api/gen/browse_pb.js';
-import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import { CountKeysSchema, SearchKeysSchema } from '../../src/common/gen/browse_pb.js';
+import { RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, compact, del, Machine, set, text } from './support.ts';
 

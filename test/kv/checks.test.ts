@@ -5,9 +5,9 @@ import {
   checkTxn,
   isReadOnlyTxn,
   isSerializableTxn,
-} from '../../src/api/etcd/checks.ts';
-import { CompareSchema, type RequestOpSchema, TxnRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { binaryString, IntervalSet } from '../../src/api/util/intervals.ts';
+} from '../../src/common/etcd/checks.ts';
+import { CompareSchema, type RequestOpSchema, TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import { binaryString, IntervalSet } from '../../src/common/util/intervals.ts';
 import { bytes } from './support.ts';
 
 type Op = MessageInitShape<typeof RequestOpSchema>;

@@ -1,7 +1,7 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { TenantSettings_State as State } from '../../src/common/gen/tenant_pb.js';
 import { lookUp, refusedByAlarm, refusedBySettings } from '../../src/kv/commands/table.ts';
 import { addUser, wrapped } from './auth/support.ts';
 import { CORRUPT, downgrade, NOSPACE, raise } from './maintenance.ts';

@@ -1,11 +1,11 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { deadlineOf, expiryOf, fixedLeaseId } from '../../src/api/fixed-leases.ts';
-import { EtcdLeaseSchema } from '../../src/api/gen/etcd_file_pb.js';
-import { Compare_CompareResult as Result } from '../../src/api/gen/rpc_pb.js';
+import { deadlineOf, expiryOf, fixedLeaseId } from '../../src/common/keys/fixed-leases.ts';
+import { EtcdLeaseSchema } from '../../src/common/gen/etcd_file_pb.js';
+import { Compare_CompareResult as Result } from '../../src/common/gen/rpc_pb.js';
 import { FixedLeases } from '../../src/kv/state/fixed-leases.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
-import { bucketsOf, save } from '../etcd-file/support.ts';
+import { bucketsOf, save } from '../cli/etcd-file/support.ts';
 import { Random } from '../support/random.ts';
 import { CORRUPT, NOSPACE, raise } from './maintenance.ts';
 import { bytes, del, grant, Machine, revoke, set, text, txn, zero } from './support.ts';

@@ -2,8 +2,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { CompactionRequestSchema, DeleteRangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { CompactionRequestSchema, DeleteRangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { decodeBatch, encodeBatch } from '../../src/kv/common/batch.ts';
 import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';

@@ -1,7 +1,7 @@
 /** etcd's downgrade job, which Quorate only stores and reports. */
 import { describe, expect, test } from 'vitest';
-import { loggedTarget, reportedTarget } from '../../src/api/etcd/downgrade-target.ts';
-import { DowngradeRequest_DowngradeAction as Action } from '../../src/api/gen/maintenance_pb.js';
+import { loggedTarget, reportedTarget } from '../../src/common/etcd/downgrade-target.ts';
+import { DowngradeRequest_DowngradeAction as Action } from '../../src/common/gen/maintenance_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { downgrade } from './maintenance.ts';
 import { Machine } from './support.ts';

@@ -1,8 +1,8 @@
 /** The events that watches report for each change in the history (src/kv/reads/events.ts). */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { ReadChangesSchema } from '../../src/api/gen/history_pb.js';
-import { EventSchema } from '../../src/api/gen/mvcc_pb.js';
+import { ReadChangesSchema } from '../../src/common/gen/history_pb.js';
+import { EventSchema } from '../../src/common/gen/mvcc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import type { Bounds } from '../../src/kv/common/bounds.ts';
 import { beginning, endOf, type Position } from '../../src/kv/common/position.ts';

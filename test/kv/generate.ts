@@ -1,7 +1,7 @@
 /** Generates random requests over a few keys, so that they often conflict. */
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import fc from 'fast-check';
-import { RevertSchema } from '../../src/api/gen/history_pb.js';
+import { RevertSchema } from '../../src/common/gen/history_pb.js';
 import {
   CompareSchema,
   DeleteRangeRequestSchema,
@@ -13,7 +13,7 @@ import {
   RequestOpSchema,
   type TxnRequest,
   TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 
 const keyTexts = ['a', 'a\0', 'ab', 'b', 'ba', 'c', 'd', 'd\xff', 'e'];
 

@@ -2,7 +2,7 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
-import { type KeyChanges, ReadChangesSchema } from '../../src/api/gen/history_pb.js';
+import { type KeyChanges, ReadChangesSchema } from '../../src/common/gen/history_pb.js';
 import { type BatchOrigin, encodeBatch } from '../../src/kv/common/batch.ts';
 import { beginning } from '../../src/kv/common/position.ts';
 import { currentRulesVersion, historyRulesVersion } from '../../src/kv/common/rules-versions.ts';

@@ -1,10 +1,10 @@
 /** Counters in the state machine and the host. test/router/rest/increment.test.ts has their semantics. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import { leasesMax } from '../../src/api/limits.ts';
+import { Permission_Type as Type } from '../../src/common/gen/auth_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import { leasesMax } from '../../src/common/protocol/limits.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { alarmCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

@@ -1,7 +1,7 @@
 /** Counts the values that puts with `ignore_value` rewrite, before the puts are in the log. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
-import { CommandSchema, OnceSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema, OnceSchema } from '../../src/common/gen/command_pb.js';
 import { bytes, Machine, put, set, txn } from './support.ts';
 
 const keep = (key: string) => ({

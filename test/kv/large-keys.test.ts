@@ -4,8 +4,8 @@
  * tests use as many keys as fit into a page of rows, each a twentieth of the maximum size.
  */
 import { beforeEach, expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
-import { RangeRequest_SortOrder as Order } from '../../src/api/gen/rpc_pb.js';
+import { Permission_Type as Type } from '../../src/common/gen/auth_pb.js';
+import { RangeRequest_SortOrder as Order } from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { sizeLimitRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import type { Row, SqlValue } from '../../src/kv/common/sql.ts';

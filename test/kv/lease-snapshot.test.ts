@@ -3,7 +3,7 @@
  */
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { SnapshotChunkSchema } from '../../src/api/gen/snapshot_pb.js';
+import { SnapshotChunkSchema } from '../../src/common/gen/snapshot_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { recordsPerChunkMax } from '../../src/kv/snapshot/source.ts';
 import { NodeSql } from '../support/node-sql.ts';

@@ -1,7 +1,7 @@
 /** Leases with etcd 3.5's semantics, without a clock: grant, revoke, expiry and attached keys. */
 
 import { describe, expect, test, vi } from 'vitest';
-import { Compare_CompareTarget as Target } from '../../src/api/gen/rpc_pb.js';
+import { Compare_CompareTarget as Target } from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { storedVersions } from '../support/stored-versions.ts';
 import {

@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { RangeRequest_SortTarget as Target } from '../../src/api/gen/rpc_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { RangeRequest_SortTarget as Target } from '../../src/common/gen/rpc_pb.js';
 import { recordOverheadBytes } from '../../src/kv/state/reply.ts';
 import { bytes, del, Machine, put, set, txn, zero } from './support.ts';
 

@@ -1,12 +1,12 @@
 /** Helpers that encode the commands of etcd's maintenance service. */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import {
   AlarmRequest_AlarmAction as Action,
   AlarmRequestSchema,
   AlarmType,
   DowngradeRequestSchema,
-} from '../../src/api/gen/maintenance_pb.js';
+} from '../../src/common/gen/maintenance_pb.js';
 import type { Machine } from './support.ts';
 
 export const { NOSPACE, CORRUPT, NONE } = AlarmType;

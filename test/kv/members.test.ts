@@ -5,7 +5,7 @@
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema, MemberChangeSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema, MemberChangeSchema } from '../../src/common/gen/command_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { scaled } from '../support/settings.ts';
 import { addUser, enabled, as as userCommand } from './auth/support.ts';

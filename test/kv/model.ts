@@ -4,8 +4,8 @@
  * with it.
  */
 import { create } from '@bufbuild/protobuf';
-import type { LeaseExpire } from '../../src/api/gen/command_pb.js';
-import { type KeyValue, KeyValueSchema } from '../../src/api/gen/mvcc_pb.js';
+import type { LeaseExpire } from '../../src/common/gen/command_pb.js';
+import { type KeyValue, KeyValueSchema } from '../../src/common/gen/mvcc_pb.js';
 import {
   type Compare,
   type DeleteRangeRequest,
@@ -28,7 +28,7 @@ import {
   type TxnRequest,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 
 /** One write. Keys are hex strings, which sort like their bytes. */
 interface Write {

@@ -5,8 +5,8 @@
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema, OnceSchema } from '../../src/api/gen/command_pb.js';
-import { maxRequestBytes, onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
+import { CommandSchema, OnceSchema } from '../../src/common/gen/command_pb.js';
+import { maxRequestBytes, onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import type { CommandResult } from '../../src/kv/state-machine.ts';
 import { Random } from '../support/random.ts';

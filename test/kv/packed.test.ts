@@ -3,7 +3,7 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { resetMemoryBudget } from '../../src/api/memory/budget.ts';
+import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
 import { boundsOf } from '../../src/kv/common/bounds.ts';
 import { beginning } from '../../src/kv/common/position.ts';
 import { drain } from '../../src/kv/reads/range.ts';

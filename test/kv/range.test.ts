@@ -5,7 +5,7 @@ import {
   RangeRequest_SortOrder as Order,
   RangeRequestSchema,
   RangeRequest_SortTarget as Target,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { drain } from '../../src/kv/reads/range.ts';
 import type { RangeResult } from '../../src/kv/state-machine.ts';
 import { scaled } from '../support/settings.ts';

@@ -2,8 +2,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { resetMemoryBudget } from '../../src/api/memory/budget.ts';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { keptValueBytesMax } from '../../src/kv/state/recent-reads.ts';
 import { VersionStore } from '../../src/kv/storage/version-store.ts';

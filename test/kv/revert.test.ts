@@ -2,10 +2,10 @@
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { type Revert, RevertSchema } from '../../src/api/gen/history_pb.js';
-import { ReadAuditSchema } from '../../src/api/gen/tenant_pb.js';
+import { Permission_Type as Type } from '../../src/common/gen/auth_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { type Revert, RevertSchema } from '../../src/common/gen/history_pb.js';
+import { ReadAuditSchema } from '../../src/common/gen/tenant_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { revertRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { drain } from '../../src/kv/reads/range.ts';

@@ -2,8 +2,8 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Permission_Type as Access } from '../../src/api/gen/auth_pb.js';
-import type { TxnRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import { Permission_Type as Access } from '../../src/common/gen/auth_pb.js';
+import type { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { asCaller } from '../../src/kv/access/caller-envelope.ts';
 import { hasOnlyFastPathCommands } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';

@@ -3,11 +3,11 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import {
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { addRole, addUser, deleteRole, grantRole } from './auth/support.ts';
 import { anyDelete, anyGrant, anyPut, anyRevert, anyRevoke, anyTxn } from './generate.ts';

@@ -1,7 +1,7 @@
 /** A snapshot is opened by one row, read in chunks, staged, and installed by one row. */
 
 import { describe, expect, test, vi } from 'vitest';
-import { joinBytes } from '../../src/api/util/bytes.ts';
+import { joinBytes } from '../../src/common/util/bytes.ts';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { bytes, compact, del, Machine, set, txn, zero } from './support.ts';
 import { clearAll, Transfer } from './transfer.ts';

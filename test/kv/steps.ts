@@ -2,8 +2,8 @@
 import { create, toBinary, toJsonString } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect } from 'vitest';
-import { isReadOnlyTxn } from '../../src/api/etcd/checks.ts';
-import { CommandSchema, LeaseExpireSchema } from '../../src/api/gen/command_pb.js';
+import { isReadOnlyTxn } from '../../src/common/etcd/checks.ts';
+import { CommandSchema, LeaseExpireSchema } from '../../src/common/gen/command_pb.js';
 import {
   CompactionRequestSchema,
   DeleteRangeResponseSchema,
@@ -14,7 +14,7 @@ import {
   RangeRequestSchema,
   RangeResponseSchema,
   TxnResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { endOf } from '../../src/kv/common/position.ts';
 import { watchBounds } from '../../src/kv/reads/events.ts';
 import { drain } from '../../src/kv/reads/range.ts';

@@ -1,6 +1,6 @@
 /** Helpers that build entries and requests for tests of the state machine. */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { CommandSchema, LeaseExpireSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema, LeaseExpireSchema } from '../../src/common/gen/command_pb.js';
 import {
   CompactionRequestSchema,
   DeleteRangeRequestSchema,
@@ -10,7 +10,7 @@ import {
   RangeRequestSchema,
   type RangeResponse,
   TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { tableSets } from '../../src/kv/common/table-sets.ts';
 import { drain } from '../../src/kv/reads/range.ts';

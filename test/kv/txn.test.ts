@@ -8,7 +8,7 @@ import {
   Compare_CompareResult as Result,
   Compare_CompareTarget as Target,
   type TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { bytes, compact, del, Machine, put, set, text, txn, zero } from './support.ts';

@@ -2,7 +2,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { scaled } from '../support/settings.ts';
 import { anyDelete, anyGrant, anyPut, anyTxn } from './generate.ts';
 import { bytes, compact, Machine, txn } from './support.ts';

@@ -2,7 +2,7 @@
 /** A member that leaves transactions unsaved, and is interrupted anywhere, agrees with one that saves every entry under rules 18. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
+import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';

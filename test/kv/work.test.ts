@@ -4,14 +4,14 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import {
   Compare_CompareResult as Result,
   RangeRequest_SortTarget as SortTarget,
   Compare_CompareTarget as Target,
   TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import { maxVersionsPerEntry } from '../../src/api/limits.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { maxVersionsPerEntry } from '../../src/common/protocol/limits.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { sizeLimitRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { drain } from '../../src/kv/reads/range.ts';

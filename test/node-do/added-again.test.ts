@@ -4,7 +4,7 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { ChangeMembershipSchema } from '../../src/api/gen/member_pb.js';
+import { ChangeMembershipSchema } from '../../src/common/gen/member_pb.js';
 import type { Cluster } from '../sim/cluster.ts';
 import { hashAt, put, startCluster } from '../sim/support.ts';
 

@@ -3,9 +3,9 @@
  */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { RevertSchema } from '../../src/api/gen/history_pb.js';
-import { leasesMax } from '../../src/api/limits.ts';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { RevertSchema } from '../../src/common/gen/history_pb.js';
+import { leasesMax } from '../../src/common/protocol/limits.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';

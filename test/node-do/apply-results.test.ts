@@ -1,7 +1,7 @@
 /** The results of entries are held in memory while they are applied (docs/decisions/host.md). */
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { TxnResponseSchema } from '../../src/api/gen/rpc_pb.js';
+import { TxnResponseSchema } from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { newCounters } from '../../src/node-do/counters.ts';

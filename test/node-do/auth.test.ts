@@ -3,7 +3,7 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { Permission_Type as Type } from '../../src/api/gen/auth_pb.js';
+import { Permission_Type as Type } from '../../src/common/gen/auth_pb.js';
 import {
   AuthBeginSchema,
   AuthBegunSchema,
@@ -16,7 +16,7 @@ import {
   type MemberReply,
   type MemberRequest,
   PingSchema,
-} from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/member_pb.js';
 import {
   AuthenticateResponseSchema,
   AuthRoleGetResponseSchema,
@@ -24,7 +24,7 @@ import {
   AuthUserGetResponseSchema,
   AuthUserListResponseSchema,
   LeaseLeasesRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { sizeLimitRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { claimsOf, signToken } from '../../src/kv/state/auth/tokens.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

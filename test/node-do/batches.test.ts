@@ -4,25 +4,25 @@
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { Permission_Type as Access } from '../../src/api/gen/auth_pb.js';
-import { MemberRepliesSchema, MemberRequestsSchema } from '../../src/api/gen/batch_pb.js';
+import { Permission_Type as Access } from '../../src/common/gen/auth_pb.js';
+import { MemberRepliesSchema, MemberRequestsSchema } from '../../src/common/gen/batch_pb.js';
 import {
   AuthBegunSchema,
   MemberReplySchema,
   MemberRequestSchema,
-} from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/member_pb.js';
 import {
   DeleteRangeRequestSchema,
   RangeRequestSchema,
   TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import {
   countedPutCommand,
   encodeRange,
   type KeyAndValue,
   putCommand,
-} from '../../src/api/wire/fast-path-messages.ts';
-import { joinRequest, splitReply } from '../../src/api/wire/member-messages.ts';
+} from '../../src/common/wire/fast-path-messages.ts';
+import { joinRequest, splitReply } from '../../src/common/wire/member-messages.ts';
 import { signToken } from '../../src/kv/state/auth/tokens.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import * as auth from '../kv/auth/support.ts';

@@ -5,8 +5,8 @@
 
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { ChangeMembershipSchema, Redirect_Reason } from '../../src/api/gen/member_pb.js';
-import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
+import { ChangeMembershipSchema, Redirect_Reason } from '../../src/common/gen/member_pb.js';
+import { BirthQuestionSchema } from '../../src/common/gen/peer_pb.js';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { get, getOp, grantOp, put, putOp } from '../sim/support.ts';

@@ -1,7 +1,7 @@
 /** Compatibility of the messages between older and newer code in one group. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { BirthRecordSchema, EnvelopeSchema, MessageSchema } from '../../src/api/gen/peer_pb.js';
+import { BirthRecordSchema, EnvelopeSchema, MessageSchema } from '../../src/common/gen/peer_pb.js';
 import { fromWire, toWire } from '../../src/node-do/codec.ts';
 import { EnvelopeReader, Envelopes } from '../../src/node-do/peers/envelopes.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

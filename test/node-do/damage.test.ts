@@ -1,8 +1,8 @@
 /** A damaged member stops (consensus rule 18). test/control/damage.test.ts covers its replacement. */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
-import { ChangeMembershipSchema, type MemberRequest } from '../../src/api/gen/member_pb.js';
+import { BackupOpenSchema } from '../../src/common/gen/backup_pb.js';
+import { ChangeMembershipSchema, type MemberRequest } from '../../src/common/gen/member_pb.js';
 import { DamagedRow } from '../../src/kv/storage/bytes.ts';
 import { Salvage, type SlotContext } from '../../src/node-do/damage/salvage.ts';
 import type { Platform } from '../../src/node-do/platform.ts';

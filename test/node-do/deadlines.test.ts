@@ -4,25 +4,25 @@ import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { deadlineOf, expiryOf } from '../../src/api/fixed-leases.ts';
-import { BackupOpenedSchema, BackupPartSchema } from '../../src/api/gen/backup_pb.js';
-import { EtcdLeaseSchema } from '../../src/api/gen/etcd_file_pb.js';
-import { TtlPutResponseSchema } from '../../src/api/gen/expiry_pb.js';
+import { deadlineOf, expiryOf } from '../../src/common/keys/fixed-leases.ts';
+import { BackupOpenedSchema, BackupPartSchema } from '../../src/common/gen/backup_pb.js';
+import { EtcdLeaseSchema } from '../../src/common/gen/etcd_file_pb.js';
+import { TtlPutResponseSchema } from '../../src/common/gen/expiry_pb.js';
 import {
   type MemberReply,
   MemberReplySchema,
   MemberRequestSchema,
-} from '../../src/api/gen/member_pb.js';
-import { RangeRequestSchema, RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
-import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
-import { protocolVersion } from '../../src/api/limits.ts';
-import { joinRequest, joinRequests, splitReplies } from '../../src/api/wire/member-messages.ts';
+} from '../../src/common/gen/member_pb.js';
+import { RangeRequestSchema, RangeResponseSchema } from '../../src/common/gen/rpc_pb.js';
+import { TenantSettings_State as State } from '../../src/common/gen/tenant_pb.js';
+import { protocolVersion } from '../../src/common/protocol/limits.ts';
+import { joinRequest, joinRequests, splitReplies } from '../../src/common/wire/member-messages.ts';
 import { fileOf } from '../../src/backup/chain.ts';
-import { etcdFileOf } from '../../src/etcd-file/from-quorate.ts';
+import { etcdFileOf } from '../../cli/etcd-file/from-quorate.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { onAlarmGrid } from '../../src/node-do/leases/clock.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
-import { bucketsOf } from '../etcd-file/support.ts';
+import { bucketsOf } from '../cli/etcd-file/support.ts';
 import { bytes } from '../kv/support.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';

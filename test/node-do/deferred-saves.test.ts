@@ -4,14 +4,14 @@
  * later. These tests use the real client and router.
  */
 import { describe, expect, it } from 'vitest';
-import { kvNamespace } from '../../src/client/entries/kv.ts';
+import { kvNamespace } from '../../client/entries/kv.ts';
 import {
   fixedWindow,
   rateLimiter,
   slidingWindow,
   tokenBucket,
-} from '../../src/client/entries/rate-limit.ts';
-import { connect, type LockHandle, QuorateError } from '../../src/client/index.ts';
+} from '../../client/entries/rate-limit.ts';
+import { connect, type LockHandle, QuorateError } from '../../client/index.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';

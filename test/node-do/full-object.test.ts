@@ -6,11 +6,11 @@
  */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
-import { DeleteRangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { maxQuotaBytes } from '../../src/api/limits.ts';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
+import { DeleteRangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import { maxQuotaBytes } from '../../src/common/protocol/limits.ts';
 import { defaultLimits } from '../../src/node-do/storage/member-storage.ts';
 import { clear } from '../kv/maintenance.ts';
 import type { Cluster } from '../sim/cluster.ts';

@@ -4,7 +4,7 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { PingSchema, Redirect_Reason } from '../../src/api/gen/member_pb.js';
+import { PingSchema, Redirect_Reason } from '../../src/common/gen/member_pb.js';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import {

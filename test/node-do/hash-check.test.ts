@@ -1,9 +1,9 @@
 /** The hash check finds members whose state has diverged, and reports no others as corrupt. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import { HistoryHashSchema, MemberReplySchema } from '../../src/api/gen/member_pb.js';
-import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
+import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import { HistoryHashSchema, MemberReplySchema } from '../../src/common/gen/member_pb.js';
+import { BirthQuestionSchema } from '../../src/common/gen/peer_pb.js';
 import type { SqlValue } from '../../src/kv/common/sql.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Version } from '../../src/kv/storage/version.ts';

@@ -2,9 +2,9 @@
 /** How members act on a tenant's `history` (consensus-rules.md 20). */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
-import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import { BackupOpenSchema } from '../../src/common/gen/backup_pb.js';
+import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
 import { auditEntriesMax } from '../../src/kv/commands/audit.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { backupIdleMs } from '../../src/node-do/upkeep/backups.ts';

@@ -2,8 +2,8 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { MemberReplySchema } from '../../src/api/gen/member_pb.js';
-import { RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
+import { MemberReplySchema } from '../../src/common/gen/member_pb.js';
+import { RangeResponseSchema } from '../../src/common/gen/rpc_pb.js';
 import { encodeRange, encodeReply } from '../../src/node-do/service/large-replies.ts';
 
 const revision = fc.bigInt(0n, 2n ** 46n);

@@ -4,7 +4,7 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { AskDeadlineSchema } from '../../src/api/gen/member_pb.js';
+import { AskDeadlineSchema } from '../../src/common/gen/member_pb.js';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import {

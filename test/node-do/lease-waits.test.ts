@@ -5,7 +5,7 @@ import {
   ChangeMembershipSchema,
   type MemberRequest,
   SetLocalReadsSchema,
-} from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/member_pb.js';
 import type { Cluster } from '../sim/cluster.ts';
 import {
   getOp,

@@ -2,7 +2,7 @@
 
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { ChangeMembershipSchema, ClusterSchema } from '../../src/api/gen/member_pb.js';
+import { ChangeMembershipSchema, ClusterSchema } from '../../src/common/gen/member_pb.js';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { RunningMember } from '../../src/node-do/member/running-member.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

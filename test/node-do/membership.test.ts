@@ -1,10 +1,10 @@
 /** How clients see members being added, promoted, removed, wiped, lost and recovered. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import type { MemberReply } from '../../src/api/gen/member_pb.js';
-import { ChangeMembershipSchema } from '../../src/api/gen/member_pb.js';
-import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
-import { skippedRevisions } from '../../src/api/limits.ts';
+import type { MemberReply } from '../../src/common/gen/member_pb.js';
+import { ChangeMembershipSchema } from '../../src/common/gen/member_pb.js';
+import { BirthQuestionSchema } from '../../src/common/gen/peer_pb.js';
+import { skippedRevisions } from '../../src/common/protocol/limits.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { RunningMember } from '../../src/node-do/member/running-member.ts';
 import { Cluster } from '../sim/cluster.ts';

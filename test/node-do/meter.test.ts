@@ -1,8 +1,8 @@
 /** Usage metering for the operator's bill, across instances that may stop at any time. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { nodeLoad } from '../../src/api/cluster/node-load.ts';
-import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
-import type { CountedDay, CountedUse } from '../../src/api/usage.ts';
+import { nodeLoad } from '../../src/common/cluster/node-load.ts';
+import { TenantSettings_State as State } from '../../src/common/gen/tenant_pb.js';
+import type { CountedDay, CountedUse } from '../../src/common/reports/usage.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { get, put, putOp, startCluster } from '../sim/support.ts';

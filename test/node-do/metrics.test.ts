@@ -1,8 +1,8 @@
 /** A member's metrics mean what the alerts assume (docs/reference/metrics.md). */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { TxnResponseSchema } from '../../src/api/gen/rpc_pb.js';
-import type { MemberTotals } from '../../src/api/member.ts';
+import { TxnResponseSchema } from '../../src/common/gen/rpc_pb.js';
+import type { MemberTotals } from '../../src/common/protocol/member.ts';
 import { countTxn, newCounters } from '../../src/node-do/counters.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { getOp, grant, put, putOp, sendUntilServed, startCluster } from '../sim/support.ts';

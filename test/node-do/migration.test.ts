@@ -4,7 +4,7 @@
  */
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import type { MigrationStepSchema } from '../../src/api/gen/migration_pb.js';
+import type { MigrationStepSchema } from '../../src/common/gen/migration_pb.js';
 import { migrationRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { bytes, set, txn, zero } from '../kv/support.ts';

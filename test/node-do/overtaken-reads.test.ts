@@ -1,8 +1,8 @@
 /** A compaction that arrives during a long read fails it only if the read names a revision. */
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { MemberRequestSchema } from '../../src/api/gen/member_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { MemberRequestSchema } from '../../src/common/gen/member_pb.js';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { bytes } from '../kv/support.ts';
 import { compactOp, put, responseOf, startCluster } from '../sim/support.ts';

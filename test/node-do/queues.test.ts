@@ -1,6 +1,6 @@
 /** A member's queues: proposals, reads, messages to peers and rows to delete. */
 import { describe, expect, it } from 'vitest';
-import { memoryBudget } from '../../src/api/memory/budget.ts';
+import { memoryBudget } from '../../src/common/memory/budget.ts';
 import { noValues } from '../../src/kv/commands/kept-values.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { newCounters } from '../../src/node-do/counters.ts';

@@ -5,15 +5,15 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { RevertSchema } from '../../src/api/gen/history_pb.js';
-import { AlarmType, StatusResponseSchema } from '../../src/api/gen/maintenance_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { RevertSchema } from '../../src/common/gen/history_pb.js';
+import { AlarmType, StatusResponseSchema } from '../../src/common/gen/maintenance_pb.js';
 import {
   MaintenanceQuerySchema,
   type MemberReply,
   type MemberRequest,
-} from '../../src/api/gen/member_pb.js';
-import { DeleteRangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/member_pb.js';
+import { DeleteRangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { clear, raise } from '../kv/maintenance.ts';

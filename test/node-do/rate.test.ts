@@ -3,7 +3,7 @@
  * itself.
  */
 import { expect, it } from 'vitest';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import type { Cluster } from '../sim/cluster.ts';

@@ -1,13 +1,13 @@
 /** Large reads at the same time share the isolate's memory budget (src/node-do/service/reads.ts). */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
 import {
   RangeRequestSchema,
   RangeResponseSchema,
   TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import { memoryBudget } from '../../src/api/memory/budget.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { memoryBudget } from '../../src/common/memory/budget.ts';
 import { bytes } from '../kv/support.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { put, responseOf, startCluster } from '../sim/support.ts';

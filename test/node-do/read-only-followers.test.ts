@@ -1,7 +1,7 @@
 /** A group whose last entry cannot commit, because the followers that it needs refuse to write. */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { ChangeMembershipSchema } from '../../src/api/gen/member_pb.js';
+import { ChangeMembershipSchema } from '../../src/common/gen/member_pb.js';
 import type { Cluster } from '../sim/cluster.ts';
 import { groupOf } from '../sim/simulator/oracle.ts';
 import { dailyLimit, refuseAfter } from '../sim/storage-refusals.ts';

@@ -1,7 +1,7 @@
 /** A member that is receiving a snapshot when another one begins (docs/decisions/snapshots.md). */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { type Envelope, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
+import { type Envelope, EnvelopeSchema } from '../../src/common/gen/peer_pb.js';
 import type { Traffic } from '../sim/cluster.ts';
 import { put, startCluster } from '../sim/support.ts';
 

@@ -2,9 +2,9 @@
 /** Only live data can fill a tenant, and reclaiming the rest disturbs no reader (docs/operate/tenants.md). */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { onceKeptMs, onceRepeatedMs } from '../../src/api/limits.ts';
+import { BackupOpenSchema } from '../../src/common/gen/backup_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

@@ -2,9 +2,9 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { ChangeMembershipSchema, type MemberRequest } from '../../src/api/gen/member_pb.js';
-import { DeleteRangeRequestSchema, RangeResponseSchema } from '../../src/api/gen/rpc_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { ChangeMembershipSchema, type MemberRequest } from '../../src/common/gen/member_pb.js';
+import { DeleteRangeRequestSchema, RangeResponseSchema } from '../../src/common/gen/rpc_pb.js';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { groupOf } from '../sim/simulator/oracle.ts';

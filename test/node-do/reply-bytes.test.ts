@@ -4,8 +4,8 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
-import { TxnRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
+import { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { getOp, put, startCluster } from '../sim/support.ts';
 
 it('a read is refused if its reply exceeds replyBytesMax, and is served without that limit', async () => {

@@ -4,8 +4,8 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { StatusResponseSchema } from '../../src/api/gen/maintenance_pb.js';
-import { MaintenanceQuerySchema } from '../../src/api/gen/member_pb.js';
+import { StatusResponseSchema } from '../../src/common/gen/maintenance_pb.js';
+import { MaintenanceQuerySchema } from '../../src/common/gen/member_pb.js';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { get, put, responseOf, startCluster } from '../sim/support.ts';

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { RestoreReply_Outcome as Outcome } from '../../src/api/gen/backup_pb.js';
+import { RestoreReply_Outcome as Outcome } from '../../src/common/gen/backup_pb.js';
 import { begin, chunk, commit, open, readAll, send, step } from '../sim/backup.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { get, hashAt, put, putOp, startCluster } from '../sim/support.ts';

@@ -7,12 +7,12 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import {
   RestoreReply_Outcome as Outcome,
   type RestoreRequest,
-} from '../../src/api/gen/backup_pb.js';
+} from '../../src/common/gen/backup_pb.js';
 import {
   ChangeMembershipSchema,
   type MemberRequest,
   Redirect_Reason,
-} from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/member_pb.js';
 import { drain } from '../../src/kv/reads/range.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
 import { abandon, begin, chunk, commit, open, readAll, send, step } from '../sim/backup.ts';

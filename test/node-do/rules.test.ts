@@ -5,13 +5,13 @@
  */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { ChangeMembershipSchema, Redirect_Reason } from '../../src/api/gen/member_pb.js';
+import { ChangeMembershipSchema, Redirect_Reason } from '../../src/common/gen/member_pb.js';
 import {
   BirthRecordSchema,
   EnvelopeSchema,
   Tombstone_Kind,
   TombstoneSchema,
-} from '../../src/api/gen/peer_pb.js';
+} from '../../src/common/gen/peer_pb.js';
 import { rulesVersionOf } from '../../src/kv/common/batch.ts';
 import { Versions } from '../../src/node-do/peers/versions.ts';
 import { thisCode } from '../../src/node-do/platform.ts';

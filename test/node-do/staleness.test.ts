@@ -8,14 +8,14 @@ import {
   HashKVRequestSchema,
   HashKVResponseSchema,
   StatusRequestSchema,
-} from '../../src/api/gen/maintenance_pb.js';
+} from '../../src/common/gen/maintenance_pb.js';
 import {
   ChangeMembershipSchema,
   MaintenanceQuerySchema,
   type MemberReply,
   type MemberRequest,
-} from '../../src/api/gen/member_pb.js';
-import { RangeRequestSchema, TxnRequestSchema } from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/member_pb.js';
+import { RangeRequestSchema, TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import type { Cluster } from '../sim/cluster.ts';
 import {
   getOp,

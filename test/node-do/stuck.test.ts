@@ -3,7 +3,7 @@
  * virtual time, without an unnecessary election. The one-way latency is 1 ms.
  */
 import { describe, expect, it } from 'vitest';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
 import { defaultSettings } from '../../src/raft/settings.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { get, getOp, put, putOp, sendUntilServed, valueIn } from '../sim/support.ts';

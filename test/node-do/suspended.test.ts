@@ -1,9 +1,9 @@
 /** How the members of a suspended tenant handle lease requests. */
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import type { MemberRequest } from '../../src/api/gen/member_pb.js';
-import { LeaseLeasesRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { TenantSettings_State as State } from '../../src/api/gen/tenant_pb.js';
+import type { MemberRequest } from '../../src/common/gen/member_pb.js';
+import { LeaseLeasesRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import { TenantSettings_State as State } from '../../src/common/gen/tenant_pb.js';
 import { tenantChange } from '../kv/tenant/support.ts';
 import { grant, keepAliveOp, startCluster, timeToLive, timeToLiveOp } from '../sim/support.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { nodeLoad } from '../../src/api/cluster/node-load.ts';
+import { nodeLoad } from '../../src/common/cluster/node-load.ts';
 import { Timers } from '../../src/node-do/member/timers.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';
 

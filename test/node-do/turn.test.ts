@@ -4,8 +4,8 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { ChangeMembershipSchema } from '../../src/api/gen/member_pb.js';
-import { BirthRecordSchema, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
+import { ChangeMembershipSchema } from '../../src/common/gen/member_pb.js';
+import { BirthRecordSchema, EnvelopeSchema } from '../../src/common/gen/peer_pb.js';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { loadIdentity } from '../../src/node-do/storage/identity.ts';
 import type { Cluster } from '../sim/cluster.ts';

@@ -1,7 +1,7 @@
 /** When a member reports changes and problems to the registry. */
 import { expect, test } from 'vitest';
-import { AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import type { TenantUsage } from '../../src/api/usage.ts';
+import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import type { TenantUsage } from '../../src/common/reports/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { AlarmScheduler } from '../../src/node-do/upkeep/alarms.ts';
 import { UsageReports } from '../../src/node-do/upkeep/usage.ts';

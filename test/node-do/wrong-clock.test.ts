@@ -1,8 +1,8 @@
 /** One wrong clock among self-hosted nodes, together with a second fault or a correction (consensus rule 21). */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { BackupOpenSchema } from '../../src/api/gen/backup_pb.js';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { BackupOpenSchema } from '../../src/common/gen/backup_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { snapshotAgeMaxMs } from '../../src/node-do/storage/snapshot-ids.ts';
 import { bytes, put as putCommand } from '../kv/support.ts';

@@ -4,9 +4,9 @@
  */
 import { fromBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { rpcs } from '../../src/api/etcd/rpcs.ts';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { systemTenant } from '../../src/api/member.ts';
+import { rpcs } from '../../src/common/etcd/rpcs.ts';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { systemTenant } from '../../src/common/protocol/member.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { routes } from '../../src/router/rest/table.ts';
 import { beginIsolate } from '../support/isolate.ts';

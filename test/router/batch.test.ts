@@ -9,16 +9,16 @@ import {
   BatchAnswersSchema,
   type BatchedCallSchema,
   BatchRequestSchema,
-} from '../../src/api/gen/batch_pb.js';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+} from '../../src/common/gen/batch_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import {
   CompactionRequestSchema,
   PutRequestSchema,
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import type { TenantId } from '../../src/api/member.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { batchMax } from '../../src/router/etcd/batch.ts';
 import { countsOf } from '../../src/router/etcd/rpc-counts.ts';

@@ -4,7 +4,7 @@ import { transformSync } from 'esbuild';
 import { expect, it, onTestFinished } from 'vitest';
 import { type Bundle, bundleFile, compile } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
-import type { KvNamespace } from '../../src/client/entries/kv.ts';
+import type { KvNamespace } from '../../client/entries/kv.ts';
 import { type Release, releasedScript } from '../support/released-worker.ts';
 
 type Class<T> = new (ctx: object, env: object) => T;

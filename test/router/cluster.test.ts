@@ -2,8 +2,8 @@
 
 import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { MemberListResponseSchema } from '../../src/api/gen/cluster_pb.js';
-import { defaultTenant } from '../../src/api/member.ts';
+import { MemberListResponseSchema } from '../../src/common/gen/cluster_pb.js';
+import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { memberStub } from '../../src/group/post.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { failure, fakeMembers, isolateWithLeader, respondWith } from './support/members.ts';

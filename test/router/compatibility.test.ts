@@ -5,14 +5,14 @@
 import { readFileSync } from 'node:fs';
 import { createRegistry } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
-import { rpcs } from '../../src/api/etcd/rpcs.ts';
-import { file_auth } from '../../src/api/gen/auth_pb.js';
-import { file_cluster } from '../../src/api/gen/cluster_pb.js';
-import { file_maintenance } from '../../src/api/gen/maintenance_pb.js';
-import { file_mvcc } from '../../src/api/gen/mvcc_pb.js';
-import { file_rpc } from '../../src/api/gen/rpc_pb.js';
-import { file_v3election } from '../../src/api/gen/v3election_pb.js';
-import { file_v3lock } from '../../src/api/gen/v3lock_pb.js';
+import { rpcs } from '../../src/common/etcd/rpcs.ts';
+import { file_auth } from '../../src/common/gen/auth_pb.js';
+import { file_cluster } from '../../src/common/gen/cluster_pb.js';
+import { file_maintenance } from '../../src/common/gen/maintenance_pb.js';
+import { file_mvcc } from '../../src/common/gen/mvcc_pb.js';
+import { file_rpc } from '../../src/common/gen/rpc_pb.js';
+import { file_v3election } from '../../src/common/gen/v3election_pb.js';
+import { file_v3lock } from '../../src/common/gen/v3lock_pb.js';
 import { etcdMessages } from './etcd-messages.ts';
 
 const page = readFileSync('docs/etcd/compatibility.md', 'utf8');

@@ -1,6 +1,6 @@
 /** The option `onlyTenant` survives every copy and repetition of a request, and no client can set it. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -1,8 +1,8 @@
 /** A connection that was authorized for one tenant never reaches another customer. */
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { certificateHeader } from '../../src/api/auth/client-certificate.ts';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { certificateHeader } from '../../src/common/auth/client-certificate.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { acceptSockets } from '../sim/client-socket.ts';
 import { Connection, connectionKinds } from '../sim/connections.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';

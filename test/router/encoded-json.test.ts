@@ -10,15 +10,15 @@ import {
 } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { MemberListResponseSchema } from '../../src/api/gen/cluster_pb.js';
-import { AlarmResponseSchema, StatusResponseSchema } from '../../src/api/gen/maintenance_pb.js';
+import { MemberListResponseSchema } from '../../src/common/gen/cluster_pb.js';
+import { AlarmResponseSchema, StatusResponseSchema } from '../../src/common/gen/maintenance_pb.js';
 import {
   AuthRoleGetResponseSchema,
   LeaseLeasesResponseSchema,
   LeaseTimeToLiveResponseSchema,
   RangeResponseSchema,
   TxnResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { encodedToJson } from '../../src/router/etcd/encoded-json.ts';
 
 const depthMax = 4;

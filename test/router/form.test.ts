@@ -5,8 +5,8 @@ import {
   LeaseRevokeRequestSchema,
   PutRequestSchema,
   TxnRequestSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import { maxTxnOpsInAll } from '../../src/api/limits.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { maxTxnOpsInAll } from '../../src/common/protocol/limits.ts';
 import { BadMessage } from '../../src/router/etcd/bad-message.ts';
 import { JsonPayload, ProtobufPayload } from '../../src/router/etcd/format.ts';
 

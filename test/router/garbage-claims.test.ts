@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { rpcs } from '../../src/api/etcd/rpcs.ts';
+import { rpcs } from '../../src/common/etcd/rpcs.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { grant, set } from '../kv/support.ts';
 import { scaled } from '../support/settings.ts';

@@ -5,7 +5,7 @@
 import { toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { beforeEach, expect, test } from 'vitest';
-import { PutRequestSchema, RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import { PutRequestSchema, RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import { BadMessage } from '../../src/router/etcd/bad-message.ts';
 import { decodeBase64 } from '../../src/router/etcd/base64.ts';

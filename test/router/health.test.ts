@@ -1,8 +1,8 @@
 /** /health and /readyz report alarms as etcd 3.5 does. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { AlarmResponseSchema, AlarmType } from '../../src/api/gen/maintenance_pb.js';
-import { parseMemberName } from '../../src/api/member.ts';
+import { AlarmResponseSchema, AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import { parseMemberName } from '../../src/common/protocol/member.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { fakeMembers, respondWith, success } from './support/members.ts';

@@ -3,8 +3,8 @@
 
 import { fromBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
-import { Redirect_Reason } from '../../src/api/gen/member_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
+import { Redirect_Reason } from '../../src/common/gen/member_pb.js';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { signToken } from '../../src/kv/state/auth/tokens.ts';
 import { createRouter } from '../../src/router/app.ts';

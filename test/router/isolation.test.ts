@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { rpcs } from '../../src/api/etcd/rpcs.ts';
-import { systemTenant } from '../../src/api/member.ts';
+import { rpcs } from '../../src/common/etcd/rpcs.ts';
+import { systemTenant } from '../../src/common/protocol/member.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';

@@ -2,7 +2,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { TxnRequestSchema } from '../../src/api/gen/rpc_pb.js';
+import { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { readMessage } from '../../src/router/etcd/json-message.ts';
 
 const read = (text: string) => readMessage(TxnRequestSchema, text);

@@ -9,9 +9,9 @@ import {
   RangeResponseSchema,
   RangeStreamResponseSchema,
   RangeRequest_SortTarget as Target,
-} from '../../src/api/gen/rpc_pb.js';
-import { joinBytes } from '../../src/api/util/bytes.ts';
-import { protobufType } from '../../src/api/wire/frames.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import { joinBytes } from '../../src/common/util/bytes.ts';
+import { protobufType } from '../../src/common/wire/frames.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, zero } from '../kv/support.ts';

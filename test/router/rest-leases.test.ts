@@ -1,7 +1,7 @@
 /** /v1/leases, and keys that are attached to a lease with `lease=` or `ttl=`. */
 import { fromBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { rulesNeededBy } from '../../src/kv/commands/apply.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -3,7 +3,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { CommandSchema } from '../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { createRouter } from '../../src/router/app.ts';
 import { parseJson } from '../../src/router/routing/body.ts';
 import { type FakeMembers, fakeMembers, isolateWithLeader } from './support/members.ts';

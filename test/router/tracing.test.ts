@@ -1,6 +1,6 @@
 /** Request tracing and the slow request log, both of which are off by default. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { platform } from '../../src/api/tracing/spans.ts';
+import { platform } from '../../src/common/tracing/spans.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { failure, fakeMembers, success, useIsolateWithLeader } from './support/members.ts';

@@ -101,13 +101,13 @@ describe('in a checkout whose path has a space', { tags: 'posix' }, () => {
       'node_modules/.bin',
       'dist',
       'docs',
-      'src/console',
-      'src/client',
-      'src/transfer',
-      'src/api/proto',
+      'console',
+      'client',
+      'src/common/transfer',
+      'src/common/proto',
     ])
       write(`${name}/empty`);
-    for (const name of ['README.md', 'src/api/gen/console.ts']) write(name);
+    for (const name of ['README.md', 'src/common/gen/console.ts']) write(name);
     write('package.json', JSON.stringify({ scripts }));
     write('no-execve.cjs', 'delete process.execve');
     write(
@@ -159,7 +159,7 @@ describe('in a checkout whose path has a space', { tags: 'posix' }, () => {
     tags: 'long',
   }, async () => {
     expect(await launchWithout({}, 'scripts/serve.ts')).toMatchObject({ code: 9 });
-    expect(['dist', 'src/api/gen'].filter((name) => existsSync(join(cwd, name)))).toEqual([]);
+    expect(['dist', 'src/common/gen'].filter((name) => existsSync(join(cwd, name)))).toEqual([]);
   });
 
   it('installs the native code that Node 20.18 has skipped for the tests, but not for a server', {

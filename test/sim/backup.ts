@@ -12,8 +12,8 @@ import {
   RestoreReplySchema,
   type RestoreRequest,
   RestoreRequestSchema,
-} from '../../src/api/gen/backup_pb.js';
-import type { MemberReply, MemberRequest } from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/backup_pb.js';
+import type { MemberReply, MemberRequest } from '../../src/common/gen/member_pb.js';
 import type { Cluster } from './cluster.ts';
 import { responseOf } from './support.ts';
 

@@ -1,6 +1,6 @@
 /** Puts this process on the clock of one request or Durable Object on Cloudflare, in virtual time. */
 import { onTestFinished } from 'vitest';
-import { configureClock, restartSteadyClock } from '../../src/api/clock.ts';
+import { configureClock, restartSteadyClock } from '../../src/common/runtime/clock.ts';
 import { ContextClock, type ContextTimer } from '../support/context-clock.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { World } from './world.ts';

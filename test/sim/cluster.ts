@@ -10,22 +10,22 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { SteadyClock } from '../../src/api/clock.ts';
-import type { Link } from '../../src/api/cluster/link.ts';
-import { registerMember } from '../../src/api/cluster/local-members.ts';
-import type { ConversionError } from '../../src/api/conversion.ts';
+import { SteadyClock } from '../../src/common/runtime/clock.ts';
+import type { Link } from '../../src/node-do/network/link.ts';
+import { registerMember } from '../../src/common/cluster/local-members.ts';
+import type { ConversionError } from '../../src/common/reports/conversion.ts';
 import {
   type MemberReply,
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
-} from '../../src/api/gen/member_pb.js';
-import { type Envelope, EnvelopeSchema } from '../../src/api/gen/peer_pb.js';
-import { protocolVersion } from '../../src/api/limits.ts';
-import type { LocationHint } from '../../src/api/location-hints.ts';
-import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/api/member.ts';
-import type { RegistryHealth } from '../../src/api/registry-health.ts';
-import type { CountedUse, MemberReport } from '../../src/api/usage.ts';
+} from '../../src/common/gen/member_pb.js';
+import { type Envelope, EnvelopeSchema } from '../../src/common/gen/peer_pb.js';
+import { protocolVersion } from '../../src/common/protocol/limits.ts';
+import type { LocationHint } from '../../src/common/placement/location-hints.ts';
+import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/common/protocol/member.ts';
+import type { RegistryHealth } from '../../src/common/reports/registry-health.ts';
+import type { CountedUse, MemberReport } from '../../src/common/reports/usage.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { Dispatcher } from '../../src/node-do/dispatch.ts';
 import type { Tuning } from '../../src/node-do/member/host.ts';

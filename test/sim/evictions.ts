@@ -1,5 +1,5 @@
 /** Makes a group forget its stored responses as early as it may, as a busy or full tenant does. */
-import { onceRepeatedMs } from '../../src/api/limits.ts';
+import { onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { reclaimRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import type { SlotState } from '../../src/node-do/slot/state.ts';

@@ -13,15 +13,15 @@ import {
   pingStatus,
   slotsPath,
   tenantsPath,
-} from '../../src/api/cluster/nodes.ts';
-import { configOf } from '../../src/api/config.ts';
-import { RangeRequestSchema } from '../../src/api/gen/rpc_pb.js';
-import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/api/member.ts';
-import type { RegistryHealth } from '../../src/api/registry-health.ts';
-import { hintsOfSlot } from '../../src/api/spread.ts';
-import { depthHeader } from '../../src/api/subrequests.ts';
-import type { MemberReport } from '../../src/api/usage.ts';
-import { memberPathOf } from '../../src/api/wire/short-messages.ts';
+} from '../../src/common/cluster/nodes.ts';
+import { configOf } from '../../src/common/settings/config.ts';
+import { RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
+import type { RegistryHealth } from '../../src/common/reports/registry-health.ts';
+import { hintsOfSlot } from '../../src/common/placement/spread.ts';
+import { depthHeader } from '../../src/common/runtime/subrequests.ts';
+import type { MemberReport } from '../../src/common/reports/usage.ts';
+import { memberPathOf } from '../../src/common/wire/short-messages.ts';
 import { MemberControl } from '../../src/control/member-control.ts';
 import { runDueJobs } from '../../src/control/runner.ts';
 import { drain } from '../../src/kv/reads/range.ts';

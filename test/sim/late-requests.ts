@@ -1,5 +1,5 @@
 /** A client's first request for a lock or claim is held up, as in a paused node, until its retry has finished. */
-import { type Client, type ConnectOptions, connect } from '../../src/client/index.ts';
+import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
 
 type Serve = (url: string, init: RequestInit) => Promise<Response>;
 

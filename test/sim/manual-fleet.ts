@@ -9,14 +9,14 @@ import {
   ChangeMembershipSchema,
   MemberReplySchema,
   MemberRequestSchema,
-} from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/member_pb.js';
 import {
   type MemberStatus,
   memberName,
   memberPaths,
   systemTenant,
   type TenantId,
-} from '../../src/api/member.ts';
+} from '../../src/common/protocol/member.ts';
 import { runDueJobs } from '../../src/control/runner.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
 import { createRouter } from '../../src/router/app.ts';

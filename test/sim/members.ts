@@ -4,13 +4,13 @@ import {
   type Member as Listed,
   MemberAddResponseSchema,
   MemberListResponseSchema,
-} from '../../src/api/gen/cluster_pb.js';
+} from '../../src/common/gen/cluster_pb.js';
 import {
   type Cluster as Call,
   ClusterSchema,
   type MemberReply,
   type MemberRequest,
-} from '../../src/api/gen/member_pb.js';
+} from '../../src/common/gen/member_pb.js';
 import type { Cluster } from './cluster.ts';
 import { responseOf } from './support.ts';
 

@@ -1,5 +1,5 @@
 /** A simulated member uses these defaults for everything that its simulator does not model. */
-import { foundingSlots } from '../../src/api/limits.ts';
+import { foundingSlots } from '../../src/common/protocol/limits.ts';
 import type { Founding, Platform, Reports } from '../../src/node-do/platform.ts';
 
 /** Nodes never change, and any tenant may be created. */

@@ -1,20 +1,20 @@
 /** Test helpers that build client requests and decode their responses. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type Command, CommandSchema } from '../../src/api/gen/command_pb.js';
+import { type Command, CommandSchema } from '../../src/common/gen/command_pb.js';
 import {
   LeaseKeepAliveRepliesSchema,
   LeaseKeepAliveSchema,
   type MemberReply,
   type MemberRequest,
-} from '../../src/api/gen/member_pb.js';
-import { BirthQuestionSchema } from '../../src/api/gen/peer_pb.js';
+} from '../../src/common/gen/member_pb.js';
+import { BirthQuestionSchema } from '../../src/common/gen/peer_pb.js';
 import {
   LeaseTimeToLiveRequestSchema,
   LeaseTimeToLiveResponseSchema,
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
+} from '../../src/common/gen/rpc_pb.js';
 import { drain } from '../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';

@@ -6,7 +6,7 @@
  * between two events, as in a Durable Object, where a turn's continuations run before the next
  * event.
  */
-import { resetMemoryBudget } from '../../src/api/memory/budget.ts';
+import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
 import { Random } from '../support/random.ts';
 import { runningCrypto } from './virtual-crypto.ts';
 

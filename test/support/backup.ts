@@ -8,7 +8,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { ReadableStream as NodeReadableStream } from 'node:stream/web';
 import { fromBinary } from '@bufbuild/protobuf';
-import { BirthRecordSchema } from '../../src/api/gen/peer_pb.js';
+import { BirthRecordSchema } from '../../src/common/gen/peer_pb.js';
 import { framesOf } from '../../src/backup/format.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { notInBackups } from '../../src/kv/state/records.ts';

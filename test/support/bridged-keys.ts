@@ -6,8 +6,8 @@ import {
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../src/api/gen/rpc_pb.js';
-import type { Version } from '../../src/cli/linearizability/history.ts';
+} from '../../src/common/gen/rpc_pb.js';
+import type { Version } from '../../cli/linearizability/history.ts';
 import { type Bridge, GrpcClient, startBridge } from './bridge.ts';
 import type { WriteOutcome } from './gateway.ts';
 

@@ -1,4 +1,4 @@
-import type { Change } from '../../src/client/index.ts';
+import type { Change } from '../../client/index.ts';
 
 /** Collects a watch's keys, and the code of the error that ends it. It uses no imports, so that a page can run it too. */
 export function follow(watch: AsyncIterable<Change>) {

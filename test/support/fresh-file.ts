@@ -4,8 +4,8 @@
  */
 import { flushCompileCache } from 'node:module';
 import { afterAll, vi } from 'vitest';
-import { restartSteadyClock } from '../../src/api/clock.ts';
-import { enterIsolate, Isolate } from '../../src/api/isolate.ts';
+import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { beginFile, restoreClock } from './real-clock.ts';
 
 vi.useRealTimers();

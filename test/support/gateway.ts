@@ -3,7 +3,7 @@
  * /v1/status. It never retries, because the tests need the outcome of each request.
  */
 import { Agent, request } from 'node:http';
-import type { MemberStatus } from '../../src/api/member.ts';
+import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import { type HttpResponse, readResponse } from './http-response.ts';
 
 export interface KeyValue {

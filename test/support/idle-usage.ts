@@ -2,7 +2,7 @@
  * Measures the billable usage of a group's members between two times at which all of them are idle.
  */
 import { expect } from 'vitest';
-import type { MemberCounters } from '../../src/api/member.ts';
+import type { MemberCounters } from '../../src/common/protocol/member.ts';
 import type { Gateway } from './gateway.ts';
 import { membersInSync } from './members-in-sync.ts';
 

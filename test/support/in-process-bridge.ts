@@ -4,13 +4,13 @@ import {
   AdmissionControl,
   type AdmissionLimits,
   admissionLimits,
-} from '../../src/bridge/grpc/admission.ts';
-import { createServer, unaryRpcs } from '../../src/bridge/grpc/server.ts';
-import { type SessionHandlers, watchSessions } from '../../src/bridge/grpc/sessions.ts';
-import { Streams } from '../../src/bridge/grpc/streams.ts';
-import { Connections } from '../../src/bridge/listener/connections.ts';
-import { Metrics } from '../../src/bridge/metrics.ts';
-import type { Upstream } from '../../src/bridge/upstream/upstream.ts';
+} from '../../cli/bridge/grpc/admission.ts';
+import { createServer, unaryRpcs } from '../../cli/bridge/grpc/server.ts';
+import { type SessionHandlers, watchSessions } from '../../cli/bridge/grpc/sessions.ts';
+import { Streams } from '../../cli/bridge/grpc/streams.ts';
+import { Connections } from '../../cli/bridge/listener/connections.ts';
+import { Metrics } from '../../cli/bridge/metrics.ts';
+import type { Upstream } from '../../cli/bridge/upstream/upstream.ts';
 import { oneTarget } from './stub-service.ts';
 
 const hour = 3_600_000;

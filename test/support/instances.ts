@@ -1,6 +1,6 @@
 /** Stops the instances of one tenant's members in the Workers Vitest plugin. */
 import { env, evictDurableObject, runInDurableObject } from 'cloudflare:test';
-import { memberName } from '../../src/api/member.ts';
+import { memberName } from '../../src/common/protocol/member.ts';
 import type { RaftNodeBase } from '../../src/node-do/raft-node.ts';
 
 const namespace = (env as unknown as { RAFT_NODE: DurableObjectNamespace<RaftNodeBase> }).RAFT_NODE;

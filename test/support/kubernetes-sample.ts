@@ -5,8 +5,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import type { Value } from '../../src/console/formats/format.ts';
-import { textOf } from '../../src/transfer/entry.ts';
+import type { Value } from '../../console/formats/format.ts';
+import { textOf } from '../../src/common/transfer/entry.ts';
 
 export interface RecordedObject {
   readonly key: string;

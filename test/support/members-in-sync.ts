@@ -3,7 +3,7 @@
  * member, or on all of them.
  */
 import { expect, vi } from 'vitest';
-import type { MemberStatus } from '../../src/api/member.ts';
+import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import type { Gateway } from './gateway.ts';
 import { waits } from './waits.ts';
 

@@ -4,8 +4,8 @@
  */
 import { ok } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { assertLinearizable } from '../../src/cli/linearizability/check.ts';
-import { get, History, put } from '../../src/cli/linearizability/history.ts';
+import { assertLinearizable } from '../../cli/linearizability/check.ts';
+import { get, History, put } from '../../cli/linearizability/history.ts';
 import { Gateway } from './gateway.ts';
 import { assertRevisions } from './history/revisions.ts';
 import { Random } from './random.ts';

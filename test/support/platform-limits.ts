@@ -1,6 +1,6 @@
 /**
  * Cloudflare's documented limits, which neither local workerd nor node:sqlite enforces. The
- * simulators, NodeSql and the limited Worker (test/methods/e2e/limits) all check them here, independently of
+ * simulators, NodeSql and the limited Worker (test/e2e/limits) all check them here, independently of
  * the product's own bookkeeping.
  */
 

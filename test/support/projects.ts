@@ -1,8 +1,8 @@
 /** The files of each Vitest project. test/methods/architecture/ci.test.ts checks that they leave none out. */
 export const projectFiles = {
-  bridge: ['test/bridge/**/*.test.ts'],
-  workerd: ['test/node-do/workerd/**/*.test.ts'],
-  e2e: ['test/methods/{e2e,cloudflare}/**/*.test.ts'],
+  bridge: ['test/cli/bridge/**/*.test.ts'],
+  workerd: ['test/{embed,node-do}/workerd/**/*.test.ts'],
+  e2e: ['test/{e2e,methods/cloudflare}/**/*.test.ts'],
   /** These need installed programs, so they have their own configuration. */
   programs: ['test/methods/{etcd,browser}/**/*.test.ts'],
 };

@@ -1,8 +1,8 @@
 /** The client commands of `quorate`, without the build that the whole program needs. */
 import { Command } from 'commander';
-import { argumentsAsGiven } from '../../src/cli/client/arguments.ts';
-import { defineClient } from '../../src/cli/client/define.ts';
-import { useOneLineErrors } from '../../src/cli/serve.ts';
+import { argumentsAsGiven } from '../../cli/commands/arguments.ts';
+import { defineClient } from '../../cli/commands/define.ts';
+import { useOneLineErrors } from '../../cli/serve.ts';
 
 const program = new Command('quorate');
 useOneLineErrors(program);

@@ -1,4 +1,4 @@
-/** The `quorate` command of a release (test/methods/e2e/released/make-code.ts), with today's dependencies. */
+/** The `quorate` command of a release (test/e2e/released/make-code.ts), with today's dependencies. */
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readCompatibility } from '../../scripts/build-worker.ts';

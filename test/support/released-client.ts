@@ -1,16 +1,16 @@
-/** The client of a release and its adapters, as one module (test/methods/e2e/released/make-code.ts). */
+/** The client of a release and its adapters, as one module (test/e2e/released/make-code.ts). */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type * as Admin from '../../src/client/entries/admin.ts';
-import type * as BetterAuth from '../../src/client/entries/better-auth.ts';
-import type * as Hono from '../../src/client/entries/hono-rate-limiter.ts';
-import type * as Kv from '../../src/client/entries/kv.ts';
-import type * as OpenFeature from '../../src/client/entries/openfeature.ts';
-import type * as RateLimit from '../../src/client/entries/rate-limit.ts';
-import type * as Unstorage from '../../src/client/entries/unstorage.ts';
-import type * as Main from '../../src/client/index.ts';
+import type * as Admin from '../../client/entries/admin.ts';
+import type * as BetterAuth from '../../client/entries/better-auth.ts';
+import type * as Hono from '../../client/entries/hono-rate-limiter.ts';
+import type * as Kv from '../../client/entries/kv.ts';
+import type * as OpenFeature from '../../client/entries/openfeature.ts';
+import type * as RateLimit from '../../client/entries/rate-limit.ts';
+import type * as Unstorage from '../../client/entries/unstorage.ts';
+import type * as Main from '../../client/index.ts';
 import { type Release, releasedText } from './released-worker.ts';
 
 /** The types are today's, so they also list what the release lacks. */

@@ -1,5 +1,5 @@
-/** The bundled Workers of earlier releases (test/methods/e2e/released), for today's workerd configuration. */
-import { readRecording } from '../methods/e2e/released/packed.ts';
+/** The bundled Workers of earlier releases (test/e2e/released), for today's workerd configuration. */
+import { readRecording } from '../e2e/released/packed.ts';
 
 /** The releases whose Worker, client and CLI are all recorded. */
 export const releases = ['0.5.0', '0.6.0', '0.7.0', '0.8.0', '0.8.1', '0.9.0'] as const;

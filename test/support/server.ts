@@ -9,14 +9,14 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buildWorker } from '../../scripts/build-worker.ts';
-import { backupSettings } from '../../src/cli/backup-settings.ts';
-import { telemetryIn } from '../../src/cli/telemetry.ts';
-import type { NodeSettings, WorkerCode } from '../../src/serving/workerd-config.ts';
+import { backupSettings } from '../../cli/backup-settings.ts';
+import { telemetryIn } from '../../cli/telemetry.ts';
+import type { NodeSettings, WorkerCode } from '../../cli/serving/workerd-config.ts';
 import {
   type Service,
   type ServiceSettings,
   startService,
-} from '../../src/serving/workerd-process.ts';
+} from '../../cli/serving/workerd-process.ts';
 import { freePort } from './free-port.ts';
 import { checkTimers } from './stopped-timers.ts';
 

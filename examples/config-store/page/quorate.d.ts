@@ -2,4 +2,4 @@
  * `npm run example:config` serves the library as quorate.js. Outside this repository, use index.js
  * from quorate-client.
  */
-export * from '../../../src/client/index.ts';
+export * from '../../../client/index.ts';

@@ -1,11 +1,11 @@
 /** Makes one delivery attempt to ALERT_URL, following the Standard Webhooks specification. */
 
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { limited } from '../../api/subrequests.ts';
-import { abortAfter } from '../../api/util/abort-after.ts';
-import { spelled } from '../../api/variable-names.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { limited } from '../../common/runtime/subrequests.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import type { ControlEnv } from '../env.ts';
 
 const timeoutMs = 15_000;

@@ -4,7 +4,7 @@
  * restored, so a deployment that starts empty cannot be mistaken for the one that it replaces.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { type Files, StorageError } from '../../backup/files.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { KeyError } from '../../backup/keys.ts';

@@ -11,8 +11,8 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
-import type { Jurisdiction } from '../../api/jurisdiction.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
 import { BadSnapshot, framesOf } from '../../backup/format.ts';
 import { orderOf } from '../../backup/order.ts';

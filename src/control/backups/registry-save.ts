@@ -4,11 +4,11 @@
  * a known record. It does it again at its end, to record the new backups and the usage.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { type Jurisdiction, jurisdictionNames } from '../../api/jurisdiction.ts';
-import { systemTenant } from '../../api/member.ts';
-import type { Rule } from '../../api/settings.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { type Jurisdiction, jurisdictionNames } from '../../common/placement/jurisdiction.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
+import type { Rule } from '../../common/settings/settings.ts';
 import type { EncryptedFiles } from '../../backup/encryption.ts';
 import { type File, type Files, reasonOf } from '../../backup/files.ts';
 import { noKey } from '../../backup/keys.ts';

@@ -5,14 +5,14 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs, steadyMs } from '../../api/clock.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import {
   SnapshotChunkSchema,
   type SnapshotVersion,
   SnapshotVersionSchema,
-} from '../../api/gen/snapshot_pb.js';
-import { type TenantId, withHistory } from '../../api/member.ts';
-import { inTurn } from '../../api/subrequests.ts';
+} from '../../common/gen/snapshot_pb.js';
+import { type TenantId, withHistory } from '../../common/protocol/member.ts';
+import { inTurn } from '../../common/runtime/subrequests.ts';
 import type { Files } from '../../backup/files.ts';
 import {
   discardParts,

@@ -5,8 +5,8 @@
  * A stall is recorded as a failure of the registry's backup, which the end of the pass clears.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
-import { dayMs } from '../../api/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import { backoffMs, type Job } from '../jobs/job.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, readRow } from '../registry.ts';

@@ -4,11 +4,11 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { configOf } from '../../api/config.ts';
-import { SnapshotChunkSchema } from '../../api/gen/snapshot_pb.js';
-import { ApiTokensSchema, type CreateToken } from '../../api/gen/tenant_pb.js';
-import { perIsolate } from '../../api/isolate.ts';
-import type { TenantId } from '../../api/member.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { SnapshotChunkSchema } from '../../common/gen/snapshot_pb.js';
+import { ApiTokensSchema, type CreateToken } from '../../common/gen/tenant_pb.js';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { BackupSecret } from '../../backup/secret.ts';
 import { operator } from '../../group/credentials.ts';

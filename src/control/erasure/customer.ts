@@ -1,5 +1,5 @@
 /** A customer is the tenants of one name that have the same origin. Finds one from any ID that it has had. */
-import { type TenantId, tenantPattern, withMetrics } from '../../api/member.ts';
+import { type TenantId, tenantPattern, withMetrics } from '../../common/protocol/member.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { readSavedGroups } from '../backups/groups.ts';
 import { type ControlContext, readFirstOf, readRow } from '../registry.ts';

@@ -5,17 +5,17 @@
  * shown that calls to objects do not count, it is wide, and limits only the calls to buckets and the webhook.
  * Either way, no single target can take the last connection.
  */
-import { steadyMs } from '../../api/clock.ts';
-import { NotSent } from '../../api/cluster/nodes.ts';
-import { systemTenant } from '../../api/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { NotSent } from '../../common/cluster/nodes.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
 import {
   backgroundDepthMax,
   type Subrequest,
   type SubrequestKind,
   type Subrequests,
   type Target,
-} from '../../api/subrequests.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+} from '../../common/runtime/subrequests.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { ConnectionProbe } from './probe.ts';
 
 const connections = { narrow: 4, wide: 6 };

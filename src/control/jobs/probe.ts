@@ -2,7 +2,7 @@
  * Finds out whether this object can have more than six calls to objects open, by calling itself seven times and
  * holding the responses back. Cloudflare does not document whether such calls count among its six connections.
  */
-import { sleep, steadyMs } from '../../api/clock.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
 
 /** The second wave follows the arrival of the first, in case each incoming request brings its own six connections. */
 const [firstWave, secondWave] = [4, 3];

@@ -3,7 +3,7 @@
  * share the memory that `concurrency` large ones would take. The width grows only while they finish quickly, and
  * while the member's connections allow it (connections.ts).
  */
-import { steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import type { ControlContext } from '../registry.ts';
 import { hasTime, withMoreTime } from './budget.ts';
 import { JobConnections } from './connections.ts';

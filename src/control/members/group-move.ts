@@ -5,9 +5,9 @@
  */
 
 import * as v from 'valibot';
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { systemTenant, type TenantId } from '../../api/member.ts';
-import type { Move } from '../../api/responses/tenant.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import type { Move } from '../../common/responses/tenant.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { type ControlEnv, registryReplicas } from '../env.ts';

@@ -1,6 +1,6 @@
 /** Keeps a tenant's record accurate when a client changes the group's members directly. */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
 import { memberStatus } from '../../group/status.ts';
 import { regionsByMember, slotRegions } from '../placement.ts';
 import { type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';

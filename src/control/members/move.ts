@@ -1,8 +1,8 @@
 /** A move whose state is in the tenant's record, where the admin API shows it. The tenant's job drives it. */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { isReplicaSlot } from '../../api/location-hints.ts';
-import type { Move } from '../../api/responses/tenant.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { isReplicaSlot } from '../../common/placement/location-hints.ts';
+import type { Move } from '../../common/responses/tenant.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';

@@ -3,9 +3,9 @@
  * slot if it can, so that the damaged copy stays as it is. The membership loop does the rest.
  */
 import * as v from 'valibot';
-import { nodeList, nodeOf, spareSlotsAt, suffixOf } from '../../api/cluster/node-list.ts';
-import { foundingSlots } from '../../api/limits.ts';
-import { memberName, type TenantId } from '../../api/member.ts';
+import { nodeList, nodeOf, spareSlotsAt, suffixOf } from '../../common/cluster/node-list.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { memberName, type TenantId } from '../../common/protocol/member.ts';
 import { type GroupStatus, memberStatus, newestOf, type Unreachable } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { chooseReachable, type GroupView } from '../membership.ts';

@@ -6,15 +6,15 @@ import {
   nodeOf,
   slotOfJoined,
   stayingNodes,
-} from '../../api/cluster/node-list.ts';
-import { hasNodeUrl, parsePeerUrls, slotOfName, urlOfSlot } from '../../api/etcd/peer-urls.ts';
+} from '../../common/cluster/node-list.ts';
+import { hasNodeUrl, parsePeerUrls, slotOfName, urlOfSlot } from '../../common/etcd/peer-urls.ts';
 import {
   type Member,
   MemberListRequestSchema,
   MemberListResponseSchema,
-} from '../../api/gen/cluster_pb.js';
-import { ClusterSchema } from '../../api/gen/member_pb.js';
-import { defaultTenant, type TenantId } from '../../api/member.ts';
+} from '../../common/gen/cluster_pb.js';
+import { ClusterSchema } from '../../common/gen/member_pb.js';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { operator } from '../../group/credentials.ts';
 import type { GroupRequest, GroupResult } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';

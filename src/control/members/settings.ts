@@ -4,17 +4,17 @@
  */
 
 import { create, equals, fromBinary } from '@bufbuild/protobuf';
-import { sleep } from '../../api/clock.ts';
-import { SetLocalReadsSchema } from '../../api/gen/member_pb.js';
+import { sleep } from '../../common/runtime/clock.ts';
+import { SetLocalReadsSchema } from '../../common/gen/member_pb.js';
 import {
   TenantSettings_State as State,
   TenantChangedSchema,
   type TenantSettings,
   TenantSettingsSchema,
-} from '../../api/gen/tenant_pb.js';
-import { localReadsMembersMax } from '../../api/limits.ts';
-import type { TenantId } from '../../api/member.ts';
-import { settingList } from '../../api/tenant-settings.ts';
+} from '../../common/gen/tenant_pb.js';
+import { localReadsMembersMax } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { settingList } from '../../common/settings/tenant-settings.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';
 import { Unfinished } from '../jobs/job.ts';

@@ -3,17 +3,17 @@
  * Unfinished.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { isOnRemovedNode, joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
-import { slotsOnNode } from '../../api/cluster/nodes.ts';
-import { BirthQuestionSchema } from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+import { isOnRemovedNode, joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
+import { slotsOnNode } from '../../common/cluster/nodes.ts';
+import { BirthQuestionSchema } from '../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import {
   defaultTenant,
   isDefaultId,
   memberPaths,
   type TenantId,
   tenantPattern,
-} from '../../api/member.ts';
+} from '../../common/protocol/member.ts';
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { Unfinished } from '../jobs/job.ts';

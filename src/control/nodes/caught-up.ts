@@ -1,18 +1,18 @@
 /** Determines whether this node has received the data and the members that it missed while it was down. */
 
-import { steadyMs } from '../../api/clock.ts';
-import { listLocalTenants } from '../../api/cluster/local-tenants.ts';
-import { joinedNodes, nodeList, nodeOf } from '../../api/cluster/node-list.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
+import { joinedNodes, nodeList, nodeOf } from '../../common/cluster/node-list.ts';
 import {
   isAcceptedByMajority,
   isSilent,
   skipUnreachableNodes,
   tenantsOnNode,
-} from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import type { TenantId } from '../../api/member.ts';
-import { inParallel } from '../../api/util/in-parallel.ts';
+} from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { inParallel } from '../../common/util/in-parallel.ts';
 import { isExpired, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { lagsOf } from '../../group/lag.ts';
 import { hasLeader } from '../../group/leader.ts';

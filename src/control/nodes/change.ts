@@ -1,11 +1,11 @@
 /**
- * Changes to the node list (api/cluster/node-list.ts). The registry has the newest list, so two changes
+ * Changes to the node list (common/cluster/node-list.ts). The registry has the newest list, so two changes
  * cannot be made at once. A majority of the nodes must have a list before the next one is created.
  * As a result, no two lists, however old one is, let two sets of nodes create tenants
  * independently.
  */
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../api/clock.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import {
   adoptList,
   haveNodesChanged,
@@ -14,9 +14,9 @@ import {
   type NodeList,
   nodeList,
   stayingNodes,
-} from '../../api/cluster/node-list.ts';
-import { pingAllNodes, publishList } from '../../api/cluster/nodes.ts';
-import { perIsolate } from '../../api/isolate.ts';
+} from '../../common/cluster/node-list.ts';
+import { pingAllNodes, publishList } from '../../common/cluster/nodes.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { refused } from '../../group/result.ts';
 import { jobTimeMs } from '../agreed-time.ts';

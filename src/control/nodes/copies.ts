@@ -1,6 +1,6 @@
-/** Determines whether a node may delete its unused copies of a tenant's databases (serving/unused-copies.ts). */
-import type { CopyVerdict } from '../../api/cluster/nodes.ts';
-import type { TenantId } from '../../api/member.ts';
+/** Determines whether a node may delete its unused copies of a tenant's databases (cli/serving/unused-copies.ts). */
+import type { CopyVerdict } from '../../common/cluster/nodes.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { groupStatus, hasDeletionTombstone, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 

@@ -4,7 +4,7 @@
  * destroy a tenant permanently.
  */
 
-import { steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   haveNodesChanged,
   isRemoved,
@@ -13,12 +13,12 @@ import {
   type NodeList,
   nodeList,
   nodeOf,
-} from '../../api/cluster/node-list.ts';
-import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { hasNodeUrl } from '../../api/etcd/peer-urls.ts';
-import { isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
-import { inParallel } from '../../api/util/in-parallel.ts';
+} from '../../common/cluster/node-list.ts';
+import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { hasNodeUrl } from '../../common/etcd/peer-urls.ts';
+import { isDefaultId, systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import { inParallel } from '../../common/util/in-parallel.ts';
 import { type Deadline, isExpired, startDeadline } from '../../group/deadline.ts';
 import { withoutLagging } from '../../group/lag.ts';
 import { hasLeader } from '../../group/leader.ts';

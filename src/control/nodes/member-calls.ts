@@ -8,7 +8,7 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { sleep, steadyMs } from '../../api/clock.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
 import {
   firstSlotOfJoined,
   isRemoved,
@@ -16,18 +16,18 @@ import {
   type NodeList,
   nodeList,
   nodeOf,
-} from '../../api/cluster/node-list.ts';
-import { skipUnreachableNodes, tenantsOnNode } from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
+} from '../../common/cluster/node-list.ts';
+import { skipUnreachableNodes, tenantsOnNode } from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../common/etcd/peer-urls.ts';
 import {
   type Member,
   MemberListResponseSchema,
   MemberRemoveResponseSchema,
   MemberSchema,
-} from '../../api/gen/cluster_pb.js';
-import type { Cluster } from '../../api/gen/member_pb.js';
-import { isDefaultId } from '../../api/member.ts';
+} from '../../common/gen/cluster_pb.js';
+import type { Cluster } from '../../common/gen/member_pb.js';
+import { isDefaultId } from '../../common/protocol/member.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { type GroupRequest, type GroupResult, type Refused, refused } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';

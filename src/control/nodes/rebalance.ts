@@ -4,10 +4,10 @@
  */
 
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../api/clock.ts';
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { pingAllNodes, skipUnreachableNodes } from '../../api/cluster/nodes.ts';
-import { defaultTenant, isDefaultId, systemTenant, type TenantId } from '../../api/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { pingAllNodes, skipUnreachableNodes } from '../../common/cluster/nodes.ts';
+import { defaultTenant, isDefaultId, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import {

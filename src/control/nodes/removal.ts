@@ -15,16 +15,16 @@ import {
   type NodeList,
   nodeOf,
   stayingNodes,
-} from '../../api/cluster/node-list.ts';
-import { hasFullDisk, tenantsOnNode } from '../../api/cluster/nodes.ts';
+} from '../../common/cluster/node-list.ts';
+import { hasFullDisk, tenantsOnNode } from '../../common/cluster/nodes.ts';
 import {
   defaultTenant,
   isDefaultId,
   systemTenant,
   type TenantId,
   withMetrics,
-} from '../../api/member.ts';
-import { inParallel } from '../../api/util/in-parallel.ts';
+} from '../../common/protocol/member.ts';
+import { inParallel } from '../../common/util/in-parallel.ts';
 import {
   type Deadline,
   isExpired,

@@ -4,8 +4,8 @@
  */
 
 import * as v from 'valibot';
-import { hasShrunk, votersMax } from '../../api/cluster/node-list.ts';
-import { isDefaultId, type TenantId } from '../../api/member.ts';
+import { hasShrunk, votersMax } from '../../common/cluster/node-list.ts';
+import { isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';

@@ -8,15 +8,15 @@ import {
   haveNodesChanged,
   isOnRemovedNode,
   onePerNode,
-} from '../../api/cluster/node-list.ts';
-import { foundingSlots } from '../../api/limits.ts';
+} from '../../common/cluster/node-list.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import {
   defaultTenant,
   type FoundingVerdict,
   isDefaultId,
   type TenantId,
   tenantPattern,
-} from '../../api/member.ts';
+} from '../../common/protocol/member.ts';
 import { queryTransitively } from '../../group/status.ts';
 import { duePrefix, Unfinished } from '../jobs/job.ts';
 import { wipeSlots } from '../members/slots.ts';

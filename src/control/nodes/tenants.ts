@@ -1,7 +1,7 @@
 /** Lists the tenants of all nodes. */
-import { joinedNodes, type NodeList, nodeList } from '../../api/cluster/node-list.ts';
-import { tenantsOnNode } from '../../api/cluster/nodes.ts';
-import { defaultTenant, systemTenant, type TenantId } from '../../api/member.ts';
+import { joinedNodes, type NodeList, nodeList } from '../../common/cluster/node-list.ts';
+import { tenantsOnNode } from '../../common/cluster/nodes.ts';
+import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import type { ControlEnv } from '../env.ts';
 
 /**

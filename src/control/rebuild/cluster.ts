@@ -5,27 +5,27 @@
  *    reject those nodes, and create no groups.
  * 2. `finishRebuild` recovers the registry and then each tenant, and removes the mark. It may be repeated.
  */
-import { sleep, steadyMs } from '../../api/clock.ts';
-import { listLocalSlots } from '../../api/cluster/local-tenants.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { listLocalSlots } from '../../common/cluster/local-tenants.ts';
 import {
   adoptList,
   isRemoved,
   joinedNodes,
   type NodeList,
   nodeList,
-} from '../../api/cluster/node-list.ts';
+} from '../../common/cluster/node-list.ts';
 import {
   memberUrl,
   otherNode,
   pingAllNodes,
   rebuildPaths,
   skipUnreachableNodes,
-} from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { systemTenant, type TenantId } from '../../api/member.ts';
-import { abortAfter } from '../../api/util/abort-after.ts';
-import { inParallel } from '../../api/util/in-parallel.ts';
+} from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
+import { inParallel } from '../../common/util/in-parallel.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';

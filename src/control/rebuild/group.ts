@@ -1,8 +1,8 @@
 /** Recovers one group during the rebuild of a cluster (cluster.ts), or marks it as lost. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { furtherSlots, isOnRemovedNode } from '../../api/cluster/node-list.ts';
-import { BirthQuestionSchema } from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+import { furtherSlots, isOnRemovedNode } from '../../common/cluster/node-list.ts';
+import { BirthQuestionSchema } from '../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import {
   defaultTenant,
   isDefaultId,
@@ -13,7 +13,7 @@ import {
   type TenantId,
   withHistory,
   withMetrics,
-} from '../../api/member.ts';
+} from '../../common/protocol/member.ts';
 import { operator } from '../../group/credentials.ts';
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';

@@ -1,6 +1,6 @@
 /** Chooses the backup that a tenant is restored from, and explains any fallback. Nothing here writes. */
-import { dateMs } from '../../api/clock.ts';
-import { jurisdictionOf } from '../../api/jurisdiction.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
 import { type BackupOrder, orderOf, orderWarning } from '../../backup/order.ts';
 import { futureWarning, isFromFuture } from '../../backup/rule.ts';

@@ -2,7 +2,7 @@
  * Decides whether a tenant can be restored under its id and its name. The dry run and the restore
  * both use this rule. Nothing here writes, and no group is created.
  */
-import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { followSuccessors } from '../../group/successor.ts';
 import {
   type ControlContext,

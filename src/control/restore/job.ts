@@ -9,7 +9,7 @@
  * Scheduled backups pause until it is done, so a second disaster finds the same backups as the first.
  */
 
-import { dateMs, steadyMs } from '../../api/clock.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
 import { isExpired, remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { startRoundNow } from '../backups/round.ts';

@@ -1,8 +1,8 @@
 /** Sends a stored backup to a tenant's first member, and reads the API tokens in it. */
-import { dateMs } from '../../api/clock.ts';
-import type { CreateToken, TenantSettings } from '../../api/gen/tenant_pb.js';
-import type { TenantId } from '../../api/member.ts';
-import { revisionFloor, revisionsPerMs } from '../../api/revision-floor.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import type { CreateToken, TenantSettings } from '../../common/gen/tenant_pb.js';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { revisionFloor, revisionsPerMs } from '../../common/keys/revision-floor.ts';
 import { framesOfChain } from '../../backup/chain.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { inBatches } from '../../backup/parts.ts';

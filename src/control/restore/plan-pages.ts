@@ -5,8 +5,8 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
-import { fastPlanCursor } from '../../api/limits.ts';
-import { wholeNumber } from '../../api/tenant-settings.ts';
+import { fastPlanCursor } from '../../common/protocol/limits.ts';
+import { wholeNumber } from '../../common/settings/tenant-settings.ts';
 import { StorageError } from '../../backup/files.ts';
 import { partOf } from '../../backup/saved.ts';
 import { hasTime } from '../jobs/budget.ts';

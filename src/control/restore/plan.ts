@@ -1,7 +1,7 @@
 /** The dry run of a restore of the whole deployment. It writes nothing and creates no group. */
 
-import { jurisdictionOf } from '../../api/jurisdiction.ts';
-import type { Subrequests } from '../../api/subrequests.ts';
+import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
+import type { Subrequests } from '../../common/runtime/subrequests.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { destinationsToRead } from '../backups/storage.ts';
 import { type ControlContext, readRow } from '../registry.ts';

@@ -1,10 +1,10 @@
 /** The records that a restore writes. They keep nothing about the lost deployment's members. */
 
-import { dateMs } from '../../api/clock.ts';
-import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
-import { jurisdictionOf } from '../../api/jurisdiction.ts';
-import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { settingsFrom } from '../../api/tenant-settings.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
+import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
 import type { ControlEnv } from '../env.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';

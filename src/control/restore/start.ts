@@ -1,7 +1,7 @@
 /**
  * Handles the operator's requests to start a restore of the whole deployment, and to dismiss one.
  */
-import { dateMs } from '../../api/clock.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { randomId } from '../../group/snapshot/write.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import {

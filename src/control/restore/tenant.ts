@@ -5,10 +5,10 @@
  *
  * A tenant that cannot be loaded is `held`. Every step may be repeated.
  */
-import { dateMs } from '../../api/clock.ts';
-import { isSelfHosted } from '../../api/config.ts';
-import { defaultTenant } from '../../api/member.ts';
-import type { TenantUsage } from '../../api/usage.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
 import type { Backup } from '../../backup/saved.ts';
 import { groupSize } from '../../group/env.ts';

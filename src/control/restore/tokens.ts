@@ -1,5 +1,5 @@
 /** Adds a tenant's API tokens after it was restored without them, because BACKUP_SECRET was not set. */
-import { spelled } from '../../api/variable-names.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';

@@ -4,12 +4,12 @@
  * newer one is damaged, missing, or was never finished.
  */
 
-import { dateMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { isScratchId } from '../../api/drill.ts';
-import { jurisdictionNames } from '../../api/jurisdiction.ts';
-import { defaultTenant } from '../../api/member.ts';
-import { dayMs } from '../../api/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
+import { jurisdictionNames } from '../../common/placement/jurisdiction.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import type { File, Files } from '../../backup/files.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
 import type { RegistryBatch } from '../backups/registry-file.ts';

@@ -8,10 +8,10 @@
  * crash at any point, either the group is intact or nothing is left of it.
  */
 
-import { furtherSlots } from '../../api/cluster/node-list.ts';
-import { type Occupant, RestoreReply_Outcome as Outcome } from '../../api/gen/backup_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
-import type { TenantId } from '../../api/member.ts';
+import { furtherSlots } from '../../common/cluster/node-list.ts';
+import { type Occupant, RestoreReply_Outcome as Outcome } from '../../common/gen/backup_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { sendStep } from '../../group/snapshot/write.ts';
 import { hasDeletionTombstone, memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';

@@ -6,19 +6,19 @@ import {
   type ListEnv,
   nodeList,
   nodeOf,
-} from '../../api/cluster/node-list.ts';
-import { isScratchId } from '../../api/drill.ts';
-import { foundingSlots } from '../../api/limits.ts';
-import { assignedRegion } from '../../api/location-hints.ts';
-import { isDefaultId } from '../../api/member.ts';
-import { attentionReasons, type RegionRisk } from '../../api/responses/tenant.ts';
+} from '../../common/cluster/node-list.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { assignedRegion } from '../../common/placement/location-hints.ts';
+import { isDefaultId } from '../../common/protocol/member.ts';
+import { attentionReasons, type RegionRisk } from '../../common/responses/tenant.ts';
 import {
   nearlyFull,
   type TenantUsage,
   usedShareOf,
   votersOf,
   wasLimited,
-} from '../../api/usage.ts';
+} from '../../common/reports/usage.ts';
 import { regionRisk } from '../../group/region-risk.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
 import { isPlaceholder } from './tenant-restore.ts';

@@ -1,6 +1,6 @@
 /** A tenant's entry in a backup of the registry. A restore keeps it in the tenant's row (restore.ts). */
-import type { TenantId } from '../../api/member.ts';
-import type { TenantUsage } from '../../api/usage.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import type { TenantRecord } from './record.ts';
 
 export interface BackupEntry {

@@ -5,9 +5,9 @@
  * Backups omit these rows. Every write of a record renews the row of its origin, so a restore brings that one back.
  */
 import * as v from 'valibot';
-import { isScratchId } from '../../api/drill.ts';
-import { isDefaultId, type TenantId, tenantPattern } from '../../api/member.ts';
-import { originEntries } from '../../api/responses/tenant.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
+import { isDefaultId, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
+import { originEntries } from '../../common/responses/tenant.ts';
 import { parseRow } from '../parse-row.ts';
 import { type ControlContext, type RegistryChange, readFirstOf } from '../registry.ts';
 import { deletedKey, originOf, parseRecord, type Tenant } from './record.ts';

@@ -1,8 +1,8 @@
 /** Detects a record that is behind its group, because a recovery of the registry has lost a change. */
 
-import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
-import { skippedRevisions } from '../../api/limits.ts';
-import { type MemberStatus, systemTenant, type TenantId, withHistory } from '../../api/member.ts';
+import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
+import { skippedRevisions } from '../../common/protocol/limits.ts';
+import { type MemberStatus, systemTenant, type TenantId, withHistory } from '../../common/protocol/member.ts';
 import {
   currentMembers,
   type GroupStatus,

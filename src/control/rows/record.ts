@@ -8,9 +8,9 @@
  */
 
 import * as v from 'valibot';
-import { withConfig } from '../../api/config.ts';
-import { hintsIn } from '../../api/location-hints.ts';
-import type { TenantId } from '../../api/member.ts';
+import { withConfig } from '../../common/settings/config.ts';
+import { hintsIn } from '../../common/placement/location-hints.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import {
   type Move,
   moveSchema,
@@ -19,15 +19,15 @@ import {
   tenantId,
   tenantSchema,
   tenantStates,
-} from '../../api/responses/tenant.ts';
+} from '../../common/responses/tenant.ts';
 import {
   recordSettings,
   type Settings,
   type SomeSettings,
   settingsFrom,
   wholeNumber,
-} from '../../api/tenant-settings.ts';
-import type { TenantUsage } from '../../api/usage.ts';
+} from '../../common/settings/tenant-settings.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import type { ControlEnv } from '../env.ts';
 import { openEnum, parseRow } from '../parse-row.ts';
 import type { Row } from '../registry.ts';

@@ -1,6 +1,6 @@
 /** Reads and writes the records of tenants, each together with its job (record.ts). */
 
-import { isScratchId } from '../../api/drill.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey, failureKey } from '../jobs/job.ts';
 import {

@@ -3,7 +3,7 @@
  * (restore/job.ts). Each of its tenants has a row of its own (tenant-restore.ts).
  */
 import * as v from 'valibot';
-import type { Jurisdiction } from '../../api/jurisdiction.ts';
+import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
 import { parseRow } from '../parse-row.ts';
 import { type ControlContext, type Row, readRow } from '../registry.ts';
 

@@ -6,8 +6,8 @@
  */
 
 import * as v from 'valibot';
-import type { TenantId } from '../../api/member.ts';
-import { restoreResults } from '../../api/responses/admin.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { restoreResults } from '../../common/responses/admin.ts';
 import { InvalidRow, parseRow } from '../parse-row.ts';
 import {
   type ControlContext,

@@ -1,7 +1,7 @@
 /** A leader's report as the registry stores it. The earliest releases wrote none of the optional fields. */
 import * as v from 'valibot';
-import type { TokenReport } from '../../api/auth/expiring-tokens.ts';
-import type { TenantUsage } from '../../api/usage.ts';
+import type { TokenReport } from '../../common/auth/expiring-tokens.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 
 const slots = v.array(v.number());
 const token = v.object({

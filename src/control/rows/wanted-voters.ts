@@ -6,8 +6,8 @@ import {
   nodeOf,
   stayingNodes,
   votersMax,
-} from '../../api/cluster/node-list.ts';
-import { isDefaultId, type MemberStatus, systemTenant, type TenantId } from '../../api/member.ts';
+} from '../../common/cluster/node-list.ts';
+import { isDefaultId, type MemberStatus, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { hasServed, type TenantRecord } from './record.ts';
 

@@ -1,5 +1,5 @@
 /** Selects tenants' records, for lists and surveys. */
-import { defaultTenant } from '../../api/member.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
 import { ignoreInvalidRow, parseEach } from '../parse-row.ts';
 import { type ControlContext, keyAfter, prefixEnd, scanRows, tenantKey } from '../registry.ts';
 import { parseAnyRecord, scanAllRecords } from '../rows/implicit.ts';

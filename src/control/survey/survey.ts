@@ -2,7 +2,7 @@
  * A survey scans all tenants, counts them, and returns the largest or those that need attention. It holds one page
  * in memory. There is no index, because some reasons depend on the time, and earlier releases would not maintain it.
  */
-import { isSelfHosted } from '../../api/config.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import type { InvalidRow } from '../parse-row.ts';
 import type { Reason } from '../rows/alerts.ts';

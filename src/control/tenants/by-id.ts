@@ -2,12 +2,12 @@
  * Finds the group for an ID that an application has stored (docs/decisions/names.md#opening-a-tenant-by-its-id).
  * The ID leads to its own group, and later to the tenant with the same origin. It never creates a tenant.
  */
-import { steadyMs } from '../../api/clock.ts';
-import { perEnv, withConfig } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { foundingSlots } from '../../api/limits.ts';
-import { isDefaultId, isTenantId, type TenantId, withMetrics } from '../../api/member.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perEnv, withConfig } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { isDefaultId, isTenantId, type TenantId, withMetrics } from '../../common/protocol/member.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';

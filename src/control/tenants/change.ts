@@ -1,7 +1,7 @@
 /** Changes a tenant: writes the desired state into its record, and then applies it to the group. */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { defaultTenant } from '../../api/member.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
 import {
   changedSettings,
   type LabelsPatch,
@@ -10,8 +10,8 @@ import {
   regionsProblem,
   type SettingsPatch,
   settingList,
-} from '../../api/tenant-settings.ts';
-import { votersOf } from '../../api/usage.ts';
+} from '../../common/settings/tenant-settings.ts';
+import { votersOf } from '../../common/reports/usage.ts';
 import { groupSize } from '../../group/env.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';

@@ -3,8 +3,8 @@
  * and then copies (copy.ts).
  */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
 import { retiredKey, type Tenant } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';

@@ -7,10 +7,10 @@
  * begins at the same revision.
  */
 
-import { isOnRemovedNode } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import type { TenantId } from '../../api/member.ts';
+import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { operator } from '../../group/credentials.ts';
 import { causeOf } from '../../group/result.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';

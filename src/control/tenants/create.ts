@@ -1,17 +1,17 @@
 /** Creates a tenant: writes its record first, and then creates its group. */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
-import { jurisdictions, namespaceFor } from '../../api/jurisdiction.ts';
-import { defaultTenant, type TenantId, withHistory } from '../../api/member.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { jurisdictions, namespaceFor } from '../../common/placement/jurisdiction.ts';
+import { defaultTenant, type TenantId, withHistory } from '../../common/protocol/member.ts';
 import {
   changedSettings,
   newNameProblem,
   regionsProblem,
   type SomeSettings,
   settingsFrom,
-} from '../../api/tenant-settings.ts';
-import { spelled } from '../../api/variable-names.ts';
+} from '../../common/settings/tenant-settings.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { groupSize } from '../../group/env.ts';
 import {
   type GroupStatus,

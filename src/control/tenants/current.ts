@@ -3,7 +3,7 @@
  * operation that changes them. Until then they have an unwritten record, whose `modRevision` is 0.
  */
 
-import { defaultTenant, withHistory } from '../../api/member.ts';
+import { defaultTenant, withHistory } from '../../common/protocol/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { readGroupMove } from '../members/group-move.ts';

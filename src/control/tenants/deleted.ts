@@ -1,8 +1,8 @@
 /** Converts between the record of a tenant that has its name and the record of a deleted one. */
 
-import { dateMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { dayMs } from '../../api/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import { type Tenant, type TenantRecord, usageKey } from '../rows/record.ts';

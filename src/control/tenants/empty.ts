@@ -1,5 +1,5 @@
 /** Replaces a tenant by an empty one with the same settings. For `default`, this is also how it is deleted. */
-import type { TenantId } from '../../api/member.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { createObjectsInRegions } from '../members/slots.ts';

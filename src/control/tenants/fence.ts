@@ -1,7 +1,7 @@
 /** Sends the commands of a replacement to the two groups (consensus-rules.md 16). */
 
 import { fromBinary } from '@bufbuild/protobuf';
-import { TenantChangedSchema } from '../../api/gen/tenant_pb.js';
+import { TenantChangedSchema } from '../../common/gen/tenant_pb.js';
 import { operator } from '../../group/credentials.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';
 import { causeOf } from '../../group/result.ts';

@@ -11,7 +11,7 @@
  */
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { dateMs } from '../../api/clock.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import {
   furtherSlots,
   isNeededToFound,
@@ -21,11 +21,11 @@ import {
   nodeList,
   nodeOf,
   onePerNode,
-} from '../../api/cluster/node-list.ts';
-import { pingAllNodes } from '../../api/cluster/nodes.ts';
-import { type BirthAnswer, BirthAnswerSchema, BirthQuestionSchema } from '../../api/gen/peer_pb.js';
-import { foundingSlots, informedSlotsMin } from '../../api/limits.ts';
-import { memberPaths, type TenantId } from '../../api/member.ts';
+} from '../../common/cluster/node-list.ts';
+import { pingAllNodes } from '../../common/cluster/nodes.ts';
+import { type BirthAnswer, BirthAnswerSchema, BirthQuestionSchema } from '../../common/gen/peer_pb.js';
+import { foundingSlots, informedSlotsMin } from '../../common/protocol/limits.ts';
+import { memberPaths, type TenantId } from '../../common/protocol/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { randomId } from '../../group/snapshot/write.ts';

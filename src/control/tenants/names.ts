@@ -3,12 +3,12 @@
  * ID is valid until its group is reported closed. Functions that call the registry throw RegistryError.
  */
 
-import { steadyMs } from '../../api/clock.ts';
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { configOf, isSelfHosted } from '../../api/config.ts';
-import { isScratchName } from '../../api/drill.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import type { Jurisdiction } from '../../api/jurisdiction.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { configOf, isSelfHosted } from '../../common/settings/config.ts';
+import { isScratchName } from '../../common/protocol/drill.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
 import {
   defaultIdPrefix,
   defaultTenant,
@@ -16,8 +16,8 @@ import {
   systemTenant,
   type TenantId,
   tenantPattern,
-} from '../../api/member.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+} from '../../common/protocol/member.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
 import { learnFromRecord } from '../../group/layout.ts';

@@ -3,10 +3,10 @@
  * (tenants/founders.ts), but routers may still take the name for an older group that is on a node that is down.
  */
 
-import { isInherited } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
-import { type BirthAnswer, Tombstone_Kind } from '../../api/gen/peer_pb.js';
-import { spelled } from '../../api/variable-names.ts';
+import { isInherited } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { type BirthAnswer, Tombstone_Kind } from '../../common/gen/peer_pb.js';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { isSpread } from '../nodes/spread.ts';

@@ -1,12 +1,12 @@
 /**
- * Tenants for the operator's own code (src/store.ts), which needs no `/admin`: a name that no tenant
+ * Tenants for the operator's own code (src/embed/open-store.ts), which needs no `/admin`: a name that no tenant
  * has ever had becomes a tenant with its first call. HTTP finds the same tenant from then on.
  */
-import { sleep, steadyMs } from '../../api/clock.ts';
-import { beingCreated } from '../../api/errors.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { beingCreated } from '../../common/protocol/errors.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { operator } from '../../group/credentials.ts';
 import { isExpired, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { refused } from '../../group/result.ts';

@@ -5,7 +5,7 @@
  * Operations still make their own comparison (rows/outdated.ts), because they do not wait for this job.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';

@@ -1,5 +1,5 @@
 /** A tenant's job: finishes the creation, change, move or deletion that a request has left unfinished. */
-import { dateMs } from '../../api/clock.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { missingFinalBackups } from '../backups/deleted.ts';
 import { advanceRound } from '../backups/round.ts';
 import { scheduleOf } from '../backups/storage.ts';

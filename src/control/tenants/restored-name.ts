@@ -2,7 +2,7 @@
  * A snapshot is restored into a group that is reserved under a tenant ID (successor.ts). When the restore is
  * complete, this class assigns the tenant's name to that group.
  */
-import { configOf } from '../../api/config.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
 import { type ControlContext, RegistryConflict, readRow, tenantKey } from '../registry.ts';

@@ -1,8 +1,8 @@
-/** Creates, backs up and purges the scratch tenants of drills (api/drill.ts). */
-import { configOf } from '../../api/config.ts';
-import { asScratchId, scratchLifetimeMs, scratchNameOf } from '../../api/drill.ts';
-import type { TenantId } from '../../api/member.ts';
-import type { SomeSettings } from '../../api/tenant-settings.ts';
+/** Creates, backs up and purges the scratch tenants of drills (common/protocol/drill.ts). */
+import { configOf } from '../../common/settings/config.ts';
+import { asScratchId, scratchLifetimeMs, scratchNameOf } from '../../common/protocol/drill.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import type { SomeSettings } from '../../common/settings/tenant-settings.ts';
 import { reasonOf } from '../../backup/files.ts';
 import { keyProblem } from '../../backup/keys.ts';
 import { folderOf } from '../../backup/saved.ts';

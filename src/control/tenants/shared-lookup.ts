@@ -5,10 +5,10 @@
  * A request takes only the result of a lookup that began after it arrived, which is as recent as its own would be.
  * It polls, because the runtime drops a lookup whose client disconnects.
  */
-import { sleep, steadyMs } from '../../api/clock.ts';
-import { isSelfHosted } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import type { ControlEnv } from '../env.ts';
 
 /** The lookups of one key, which are numbered from 1. */

@@ -4,9 +4,9 @@
  * interrupted.
  */
 
-import { dateMs } from '../../api/clock.ts';
-import { defaultTenant, type TenantId } from '../../api/member.ts';
-import { settingsFrom } from '../../api/tenant-settings.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { dueKey, Unfinished } from '../jobs/job.ts';
 import { type ControlContext, ignoreConflict, type RegistryChange } from '../registry.ts';

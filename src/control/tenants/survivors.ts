@@ -4,7 +4,7 @@ import {
   memberPaths,
   type RecoverRequest,
   type TenantId,
-} from '../../api/member.ts';
+} from '../../common/protocol/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { type GroupStatus, isInitialized, memberStatus } from '../../group/status.ts';

@@ -3,7 +3,7 @@
  * until that group refuses a request, so every predecessor has to be closed first.
  */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import {

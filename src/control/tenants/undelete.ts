@@ -1,5 +1,5 @@
 /** Gives a deleted tenant its name back. */
-import { defaultTenant } from '../../api/member.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
 import { deletedKey, retiredKey, type TenantRecord, usageKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';

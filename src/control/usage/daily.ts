@@ -6,10 +6,10 @@
  * repeated report counts once.
  */
 
-import { configOf } from '../../api/config.ts';
-import { isScratchId } from '../../api/drill.ts';
-import type { CountedDay, CountedUse } from '../../api/usage.ts';
-import { dayMs } from '../../api/util/parse-time.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
+import type { CountedDay, CountedUse } from '../../common/reports/usage.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import {

@@ -1,5 +1,5 @@
 /** Reads the stored usage (daily.ts) as one item for each day. */
-import { dayMs } from '../../api/util/parse-time.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import { type DailyUsage, parseUsageHistory, type UsageHistory, usedKey } from '../rows/used.ts';
 

@@ -2,7 +2,7 @@
  * A member that is cut off from its peers cannot know whether they have a leader, so a member of the registry
  * checks that for it.
  */
-import { memberPaths, systemTenant, type TenantId } from '../../api/member.ts';
+import { memberPaths, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupOf } from '../../group/group.ts';
 import { hasLeader } from '../../group/leader.ts';

@@ -2,7 +2,7 @@
  * A restore retires names before it knows whether clients have written to them, and the registry discards the reports
  * of such a name. A tenant that keeps serving has to be listed again, or its backups would stop.
  */
-import { defaultTenant, type TenantId } from '../../api/member.ts';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { type ControlContext, commit, implicitKey, readAhead, tenantKey } from '../registry.ts';
 import { reportOfImplicit } from '../rows/implicit.ts';
 import { deletedKey, purgedKey, retiredKey } from '../rows/record.ts';

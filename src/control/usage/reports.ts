@@ -3,13 +3,13 @@
  * own, so a report never gets in the way of a change of the record.
  */
 
-import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
-import { dateMs, steadyMs } from '../../api/clock.ts';
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
-import { foundingSlots } from '../../api/limits.ts';
-import { assignedRegion } from '../../api/location-hints.ts';
-import { isDefaultId, memberPaths, systemTenant, type TenantId } from '../../api/member.ts';
+import { tokensInUse } from '../../common/auth/expiring-tokens.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { assignedRegion } from '../../common/placement/location-hints.ts';
+import { isDefaultId, memberPaths, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import {
   isWorthStoring,
   type MemberReport,
@@ -17,7 +17,7 @@ import {
   usageEveryMs,
   votersOf,
   wasLimited,
-} from '../../api/usage.ts';
+} from '../../common/reports/usage.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { memberStub } from '../../group/post.ts';

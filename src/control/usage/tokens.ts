@@ -1,13 +1,13 @@
-/** The registry's data on tokens that are about to expire (api/auth/expiring-tokens.ts). */
+/** The registry's data on tokens that are about to expire (common/auth/expiring-tokens.ts). */
 
 import {
   type ExpiringToken,
   type TokenReport,
   tokenState,
   tokensInUse,
-} from '../../api/auth/expiring-tokens.ts';
-import { dateMs } from '../../api/clock.ts';
-import type { TenantUsage } from '../../api/usage.ts';
+} from '../../common/auth/expiring-tokens.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, type Row, readRow } from '../registry.ts';
 import { alertsOf } from '../rows/alerts.ts';

@@ -4,16 +4,16 @@
  * another instance.
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { sleep } from '../../api/clock.ts';
+import { sleep } from '../../common/runtime/clock.ts';
 import {
   RestoreReply_Outcome as Outcome,
   type RestoreCommitSchema,
   type RestoreReply,
   RestoreReplySchema,
   RestoreRequestSchema,
-} from '../../api/gen/backup_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
-import { memberPaths, type TenantId } from '../../api/member.ts';
+} from '../../common/gen/backup_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { memberPaths, type TenantId } from '../../common/protocol/member.ts';
 import { withTimeout } from '../deadline.ts';
 import type { GroupEnv } from '../env.ts';
 import { platformFault } from '../platform-errors.ts';

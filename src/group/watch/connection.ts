@@ -10,18 +10,18 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs, jitteredBackoffMs, sleep, steadyDelay, steadyMs } from '../../api/clock.ts';
-import type { AuthCaller } from '../../api/gen/member_pb.js';
+import { dateMs, jitteredBackoffMs, sleep, steadyDelay, steadyMs } from '../../common/runtime/clock.ts';
+import type { AuthCaller } from '../../common/gen/member_pb.js';
 import {
   type LockWaiter,
   type WatchAsk,
   WatchAskSchema,
   type WatchCreate,
   WatchTellSchema,
-} from '../../api/gen/watch_pb.js';
-import { isReplicaSlot } from '../../api/location-hints.ts';
-import { firstAskHeader, type TenantId } from '../../api/member.ts';
-import type { Subrequests } from '../../api/subrequests.ts';
+} from '../../common/gen/watch_pb.js';
+import { isReplicaSlot } from '../../common/placement/location-hints.ts';
+import { firstAskHeader, type TenantId } from '../../common/protocol/member.ts';
+import type { Subrequests } from '../../common/runtime/subrequests.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';
 import type { Credentials } from '../credentials.ts';
 import { isCutOff } from '../cut-off.ts';

@@ -3,9 +3,9 @@
  * connections to the group share it, so the number of pings and probes does not grow with the
  * number of watches (docs/decisions/watch.md).
  */
-import { steadyMs } from '../../api/clock.ts';
-import type { TenantId } from '../../api/member.ts';
-import type { MemberPosition } from '../../api/wire/watch-protocols.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import type { MemberPosition } from '../../common/wire/watch-protocols.ts';
 import { type Group, groupOf } from '../group.ts';
 
 /** How often each connection checks its member. */

@@ -1,8 +1,8 @@
 /** The watches of one client, as the Worker holds them: a session on sockets to members. */
 import { fromBinary } from '@bufbuild/protobuf';
-import { type WatchTell, WatchTellSchema } from '../../api/gen/watch_pb.js';
-import type { TenantId } from '../../api/member.ts';
-import { bytesEqual } from '../../api/util/bytes.ts';
+import { type WatchTell, WatchTellSchema } from '../../common/gen/watch_pb.js';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { bytesEqual } from '../../common/util/bytes.ts';
 import type { WatchMessage } from '../../watch/message.ts';
 import { ResumableWatches, type SessionOptions } from '../../watch/session.ts';
 import { groupOf } from '../group.ts';

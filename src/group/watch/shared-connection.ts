@@ -7,10 +7,10 @@
  * others open a new socket and resume, as they do when a member fails.
  */
 import { fromBinary, toJsonString } from '@bufbuild/protobuf';
-import { steadyDelay } from '../../api/clock.ts';
-import { AuthCallerSchema } from '../../api/gen/member_pb.js';
-import { type WatchAsk, WatchTellSchema } from '../../api/gen/watch_pb.js';
-import { perIsolate } from '../../api/isolate.ts';
+import { steadyDelay } from '../../common/runtime/clock.ts';
+import { AuthCallerSchema } from '../../common/gen/member_pb.js';
+import { type WatchAsk, WatchTellSchema } from '../../common/gen/watch_pb.js';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { MultiplexedConnection, Multiplexer } from '../../watch/multiplexer.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';
 import { type ConnectionOptions, MemberConnection } from './connection.ts';

@@ -3,7 +3,7 @@
  * the command.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { AsSchema, ByTokenSchema, CommandSchema } from '../../api/gen/command_pb.js';
+import { AsSchema, ByTokenSchema, CommandSchema } from '../../common/gen/command_pb.js';
 import {
   fieldAt,
   fieldBytes,
@@ -13,7 +13,7 @@ import {
   varintBytes,
   writeField,
   writeVarint,
-} from '../../api/wire/encoded-fields.ts';
+} from '../../common/wire/encoded-fields.ts';
 import type { Caller } from './permit.ts';
 
 type EnvelopeCaller = Exclude<Caller, { kind: 'user' }>;

@@ -4,15 +4,15 @@
  * versions had holes.
  */
 
-import type { Revert } from '../../api/gen/history_pb.js';
-import type { Increments } from '../../api/gen/increment_pb.js';
+import type { Revert } from '../../common/gen/history_pb.js';
+import type { Increments } from '../../common/gen/increment_pb.js';
 import type {
   DeleteRangeRequest,
   PutRequest,
   RequestOp,
   TxnRequest,
-} from '../../api/gen/rpc_pb.js';
-import { type FastPathTxn, isWrite } from '../../api/wire/fast-path-txn.ts';
+} from '../../common/gen/rpc_pb.js';
+import { type FastPathTxn, isWrite } from '../../common/wire/fast-path-txn.ts';
 import type { Access } from '../state/auth/grants.ts';
 
 export type Need =

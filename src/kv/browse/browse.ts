@@ -2,7 +2,7 @@
  * Reads for browsing a tenant, as in the console. All of them yield between pages of bounded work.
  */
 import { create } from '@bufbuild/protobuf';
-import { checkRange } from '../../api/etcd/checks.ts';
+import { checkRange } from '../../common/etcd/checks.ts';
 import {
   type CountKeys,
   type KeyCounts,
@@ -13,9 +13,9 @@ import {
   type ListLocks,
   type LockPage,
   type SearchKeys,
-} from '../../api/gen/browse_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import type { RangeRequest, RangeResponse } from '../../api/gen/rpc_pb.js';
+} from '../../common/gen/browse_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
+import type { RangeRequest, RangeResponse } from '../../common/gen/rpc_pb.js';
 import type { Caller } from '../access/permit.ts';
 import { grantsTo } from '../access/rights.ts';
 import { boundsOf } from '../common/bounds.ts';

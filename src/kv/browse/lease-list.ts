@@ -5,8 +5,8 @@ import {
   LeasePageSchema,
   type ListLeases,
   ShownLeaseSchema,
-} from '../../api/gen/browse_pb.js';
-import { endOfKeys, fromBinaryString, type IntervalSet } from '../../api/util/intervals.ts';
+} from '../../common/gen/browse_pb.js';
+import { endOfKeys, fromBinaryString, type IntervalSet } from '../../common/util/intervals.ts';
 import { firstAttached } from '../state/attachments.ts';
 import { type AnyLease, listLeases } from '../state/key-leases.ts';
 import type { Store } from '../state/store.ts';

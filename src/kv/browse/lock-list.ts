@@ -12,16 +12,16 @@ import {
   LockPlaceSchema,
   type ShownLock,
   ShownLockSchema,
-} from '../../api/gen/browse_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+} from '../../common/gen/browse_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type RangeRequest,
   RangeRequestSchema,
   type RangeResponse,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
-} from '../../api/gen/rpc_pb.js';
-import { binaryString, fromBinaryString, type IntervalSet } from '../../api/util/intervals.ts';
+} from '../../common/gen/rpc_pb.js';
+import { binaryString, fromBinaryString, type IntervalSet } from '../../common/util/intervals.ts';
 import type { SqlValue } from '../common/sql.ts';
 import { perSet } from '../common/table-sets.ts';
 import { timeOf } from '../reads/revision-times.ts';

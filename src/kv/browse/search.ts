@@ -3,8 +3,8 @@
  * page is limited.
  */
 import { create } from '@bufbuild/protobuf';
-import { type KeyList, KeyListSchema, type SearchKeys } from '../../api/gen/browse_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import { type KeyList, KeyListSchema, type SearchKeys } from '../../common/gen/browse_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import { boundsOf } from '../common/bounds.ts';
 import { markPastFixed } from '../state/ended-leases.ts';
 import { failure, type Outcome } from '../state/outcome.ts';

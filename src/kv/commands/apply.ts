@@ -8,9 +8,9 @@
  */
 
 import { fromBinary } from '@bufbuild/protobuf';
-import { type As, type Command, CommandSchema } from '../../api/gen/command_pb.js';
-import { maxRequestBytes } from '../../api/limits.ts';
-import { bytesEqual } from '../../api/util/bytes.ts';
+import { type As, type Command, CommandSchema } from '../../common/gen/command_pb.js';
+import { maxRequestBytes } from '../../common/protocol/limits.ts';
+import { bytesEqual } from '../../common/util/bytes.ts';
 import { operatorName, versionAuthorOf } from '../access/author.ts';
 import { needsOfFastPath } from '../access/needs.ts';
 import { overdueLeases } from '../access/overdue.ts';

@@ -4,8 +4,8 @@
  * is missing.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { Permission_Type } from '../../api/gen/auth_pb.js';
-import type { AuthChange, Command } from '../../api/gen/command_pb.js';
+import { Permission_Type } from '../../common/gen/auth_pb.js';
+import type { AuthChange, Command } from '../../common/gen/command_pb.js';
 import {
   type AuditEntry,
   AuditEntrySchema,
@@ -15,7 +15,7 @@ import {
   TenantSettings_State as State,
   type TenantChange,
   TokenScope,
-} from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/tenant_pb.js';
 import { authorOf } from '../access/author.ts';
 import type { Caller } from '../access/permit.ts';
 import {

@@ -4,18 +4,18 @@
  * whether the caller may make the change.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import type { Permission } from '../../api/gen/auth_pb.js';
-import type { RoleRecord, UserRecord } from '../../api/gen/auth_records_pb.js';
-import type { AuthChange } from '../../api/gen/command_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import type { Permission } from '../../common/gen/auth_pb.js';
+import type { RoleRecord, UserRecord } from '../../common/gen/auth_records_pb.js';
+import type { AuthChange } from '../../common/gen/command_pb.js';
 import {
   type AuthEnableResponse,
   AuthEnableResponseSchema,
   type AuthRoleGrantPermissionRequest,
   type AuthRoleRevokePermissionRequest,
   type AuthUserAddRequest,
-} from '../../api/gen/rpc_pb.js';
-import { compareBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/rpc_pb.js';
+import { compareBytes } from '../../common/util/bytes.ts';
 import { rootOnly } from '../access/needs.ts';
 import { rootRole } from '../access/permit.ts';
 import { authRulesVersion } from '../common/rules-versions.ts';

@@ -6,7 +6,7 @@
  * members return the same result, even after a restart.
  */
 import { create } from '@bufbuild/protobuf';
-import { type CompactionResponse, CompactionResponseSchema } from '../../api/gen/rpc_pb.js';
+import { type CompactionResponse, CompactionResponseSchema } from '../../common/gen/rpc_pb.js';
 import { rootOnly } from '../access/needs.ts';
 import { clusterRulesVersion, recoveryRulesVersion } from '../common/rules-versions.ts';
 import type { Outcome } from '../state/outcome.ts';

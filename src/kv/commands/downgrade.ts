@@ -3,14 +3,14 @@
  * stores the announcement and waits for older binaries to join. Quorate only stores and reports it.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { loggedSeries, seriesOf } from '../../api/etcd/downgrade-target.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { loggedSeries, seriesOf } from '../../common/etcd/downgrade-target.ts';
 import {
   DowngradeRequest_DowngradeAction as Action,
   type DowngradeRequest,
   type DowngradeResponse,
   DowngradeResponseSchema,
-} from '../../api/gen/maintenance_pb.js';
+} from '../../common/gen/maintenance_pb.js';
 import { groupAdmin } from '../access/needs.ts';
 import { clusterRulesVersion } from '../common/rules-versions.ts';
 import { failure, type Outcome } from '../state/outcome.ts';

@@ -3,9 +3,9 @@
  * disappears only through an ordinary delete (consensus rule 21).
  */
 import { create } from '@bufbuild/protobuf';
-import { checkPut } from '../../api/etcd/checks.ts';
-import type { TtlPut } from '../../api/gen/expiry_pb.js';
-import { type PutRequest, PutRequestSchema } from '../../api/gen/rpc_pb.js';
+import { checkPut } from '../../common/etcd/checks.ts';
+import type { TtlPut } from '../../common/gen/expiry_pb.js';
+import { type PutRequest, PutRequestSchema } from '../../common/gen/rpc_pb.js';
 import { leaseName } from '../access/author.ts';
 import { type Needs, needsOfPut, needsOfRead, rootOnly } from '../access/needs.ts';
 import { overdueLeases } from '../access/overdue.ts';

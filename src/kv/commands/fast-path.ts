@@ -3,16 +3,16 @@
  * are like that, and decoding them as protobuf takes longer than applying them.
  */
 
-import { CommandSchema } from '../../api/gen/command_pb.js';
-import { IncrementsSchema } from '../../api/gen/increment_pb.js';
-import { fieldAt, readVarint, tagOf } from '../../api/wire/encoded-fields.ts';
+import { CommandSchema } from '../../common/gen/command_pb.js';
+import { IncrementsSchema } from '../../common/gen/increment_pb.js';
+import { fieldAt, readVarint, tagOf } from '../../common/wire/encoded-fields.ts';
 import {
   type FastPathOp,
   type FastPathTxn,
   fastPathDelete,
   fastPathPut,
   fastPathTxn,
-} from '../../api/wire/fast-path-txn.ts';
+} from '../../common/wire/fast-path-txn.ts';
 import { unwrap } from '../access/caller-envelope.ts';
 import { decodeBatch } from '../common/batch.ts';
 import {

@@ -5,17 +5,17 @@
  * The command `update` extends `increment` with deadlines, minimums and `allOrNothing`.
  */
 
-import type { Counter, Increment, Incremented, Increments } from '../../api/gen/increment_pb.js';
-import type { LeaseGrantRequest, PutRequest, TxnResponse } from '../../api/gen/rpc_pb.js';
+import type { Counter, Increment, Incremented, Increments } from '../../common/gen/increment_pb.js';
+import type { LeaseGrantRequest, PutRequest, TxnResponse } from '../../common/gen/rpc_pb.js';
 import {
   byPut,
   checkIncrements,
   counterMax,
   txnOf,
   withGrantedLease,
-} from '../../api/increments.ts';
-import { counterBytesMax, counterFlaw, isCounterText } from '../../api/util/counter-text.ts';
-import { binaryString } from '../../api/util/intervals.ts';
+} from '../../common/keys/increments.ts';
+import { counterBytesMax, counterFlaw, isCounterText } from '../../common/util/counter-text.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import { needsOfIncrements } from '../access/needs.ts';
 import { counterRulesVersion, deadlineRulesVersion } from '../common/rules-versions.ts';
 import { findLease, maxTtl } from '../state/key-leases.ts';

@@ -3,9 +3,9 @@
  * megabytes. The leader counts these bytes before the log has the command.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
-import { PutRequestSchema } from '../../api/gen/rpc_pb.js';
-import { numberTagOf, tagOf } from '../../api/wire/encoded-fields.ts';
+import { type Command, CommandSchema } from '../../common/gen/command_pb.js';
+import { PutRequestSchema } from '../../common/gen/rpc_pb.js';
+import { numberTagOf, tagOf } from '../../common/wire/encoded-fields.ts';
 import { liveValueBytes } from '../state/lookup.ts';
 import type { Store } from '../state/store.ts';
 import type { KeyOperation } from './spec.ts';

@@ -1,7 +1,7 @@
 /** Puts, deletes and transactions. The most common ones take the fast path instead (run.ts). */
 
-import { checkDelete, checkPut, checkTxn } from '../../api/etcd/checks.ts';
-import type { PutRequest, RequestOp, TxnRequest } from '../../api/gen/rpc_pb.js';
+import { checkDelete, checkPut, checkTxn } from '../../common/etcd/checks.ts';
+import type { PutRequest, RequestOp, TxnRequest } from '../../common/gen/rpc_pb.js';
 import { needsOfDelete, needsOfPut, needsOfTxn } from '../access/needs.ts';
 import { boundsOf } from '../common/bounds.ts';
 import { operatorRulesVersion } from '../common/rules-versions.ts';

@@ -6,7 +6,7 @@
  * see the lease, and the leader proposes its expiry again until no key is left.
  */
 import { create } from '@bufbuild/protobuf';
-import type { LeaseExpire } from '../../api/gen/command_pb.js';
+import type { LeaseExpire } from '../../common/gen/command_pb.js';
 import {
   type LeaseGrantRequest,
   type LeaseGrantResponse,
@@ -14,7 +14,7 @@ import {
   type LeaseRevokeRequest,
   type LeaseRevokeResponse,
   LeaseRevokeResponseSchema,
-} from '../../api/gen/rpc_pb.js';
+} from '../../common/gen/rpc_pb.js';
 import { leaseName } from '../access/author.ts';
 import { anyChange, needsOfLeases, rootOnly } from '../access/needs.ts';
 import { leaseRulesVersion, recoveryRulesVersion } from '../common/rules-versions.ts';

@@ -5,7 +5,7 @@ import {
   type Fenced,
   FencedSchema,
   TenantSettings_State as State,
-} from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/tenant_pb.js';
 import { maxRevision } from '../common/position.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import { applySettings } from '../state/settings.ts';

@@ -1,10 +1,10 @@
 /** The result of applying one command. */
 
-import type { MemberListResponse } from '../../api/gen/cluster_pb.js';
-import type { TtlPutResponse } from '../../api/gen/expiry_pb.js';
-import type { Reverted } from '../../api/gen/history_pb.js';
-import type { Incremented } from '../../api/gen/increment_pb.js';
-import type { AlarmResponse, DowngradeResponse } from '../../api/gen/maintenance_pb.js';
+import type { MemberListResponse } from '../../common/gen/cluster_pb.js';
+import type { TtlPutResponse } from '../../common/gen/expiry_pb.js';
+import type { Reverted } from '../../common/gen/history_pb.js';
+import type { Incremented } from '../../common/gen/increment_pb.js';
+import type { AlarmResponse, DowngradeResponse } from '../../common/gen/maintenance_pb.js';
 import type {
   AuthEnableResponse,
   CompactionResponse,
@@ -13,8 +13,8 @@ import type {
   LeaseRevokeResponse,
   PutResponse,
   TxnResponse,
-} from '../../api/gen/rpc_pb.js';
-import type { TenantChanged } from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/rpc_pb.js';
+import type { TenantChanged } from '../../common/gen/tenant_pb.js';
 import type { Outcome } from '../state/outcome.ts';
 
 /** `left` is true if the lease still has keys, which the next expiry command must delete. */

@@ -16,9 +16,9 @@ import {
   type Reverted,
   RevertedKeySchema,
   RevertedSchema,
-} from '../../api/gen/history_pb.js';
-import { maxVersionsPerEntry, valueBytesPerVersion } from '../../api/limits.ts';
-import { compareBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/history_pb.js';
+import { maxVersionsPerEntry, valueBytesPerVersion } from '../../common/protocol/limits.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
 import { needsOfRevert } from '../access/needs.ts';
 import { boundsOf } from '../common/bounds.ts';
 import { reclaimRulesVersion, revertRulesVersion } from '../common/rules-versions.ts';

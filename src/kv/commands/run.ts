@@ -6,8 +6,8 @@
  * those before it have written, and all versions are added at the end, or before a key gets a new TTL.
  */
 
-import type { EtcdErrorName } from '../../api/errors.ts';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type DeleteRangeResponse,
   type PutResponse,
@@ -15,10 +15,10 @@ import {
   type ResponseOp,
   Compare_CompareTarget as Target,
   type TxnResponse,
-} from '../../api/gen/rpc_pb.js';
-import { binaryString } from '../../api/util/intervals.ts';
-import { keepShape } from '../../api/util/keep-shape.ts';
-import { type FastPathCompare, type FastPathOp, isWrite } from '../../api/wire/fast-path-txn.ts';
+} from '../../common/gen/rpc_pb.js';
+import { binaryString } from '../../common/util/intervals.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
+import { type FastPathCompare, type FastPathOp, isWrite } from '../../common/wire/fast-path-txn.ts';
 import type { Position } from '../common/position.ts';
 import { isMet } from '../reads/compare.ts';
 import { eachNewest } from '../reads/newest.ts';
@@ -235,7 +235,7 @@ class Run {
     const responses: ResponseOp[] = [];
     for (const op of ops) {
       const response = this.respond(op, states[op.at] as KeyState);
-      // Nothing was written, because the operation is the only one (api/wire/fast-path-txn.ts).
+      // Nothing was written, because the operation is the only one (common/wire/fast-path-txn.ts).
       if (response === 'tooLarge') return failure(replyLimitError(this.store, this.entry));
       responses.push({ $typeName: 'etcdserverpb.ResponseOp', response });
     }

@@ -5,8 +5,8 @@
  * therefore takes a new rules version, unless only the leader uses the property.
  */
 
-import type { Command } from '../../api/gen/command_pb.js';
-import type { RequestOp } from '../../api/gen/rpc_pb.js';
+import type { Command } from '../../common/gen/command_pb.js';
+import type { RequestOp } from '../../common/gen/rpc_pb.js';
 import type { Needs } from '../access/needs.ts';
 import type { Settings } from '../state/settings.ts';
 import type { Store } from '../state/store.ts';

@@ -3,9 +3,9 @@
  * implementation. Those that wrap another command or only call into `state` are declared here.
  */
 
-import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
-import { tagOf } from '../../api/wire/encoded-fields.ts';
+import { type Command, CommandSchema } from '../../common/gen/command_pb.js';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
+import { tagOf } from '../../common/wire/encoded-fields.ts';
 import { groupAdmin, type Needs, rootOnly } from '../access/needs.ts';
 import {
   authRulesVersion,

@@ -8,7 +8,7 @@ import {
   type TenantChange,
   type TenantChanged,
   TenantChangedSchema,
-} from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/tenant_pb.js';
 import { rootOnly } from '../access/needs.ts';
 import {
   auditRulesVersion,

@@ -7,7 +7,7 @@
  * back the whole change, so a transaction is atomic and has the same effect on every member.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   type PutRequest,
   type RangeRequest,
@@ -17,9 +17,9 @@ import {
   type TxnRequest,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { valueBytesPerVersion } from '../../api/limits.ts';
-import { compareBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/rpc_pb.js';
+import { valueBytesPerVersion } from '../../common/protocol/limits.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
 import { type Bounds, boundsOf } from '../common/bounds.ts';
 import { clusterRulesVersion } from '../common/rules-versions.ts';
 import { holds } from '../reads/compare.ts';

@@ -10,16 +10,16 @@
  * the maximum. Their values are measured only if that estimate is large.
  */
 
-import type { Command } from '../../api/gen/command_pb.js';
+import type { Command } from '../../common/gen/command_pb.js';
 import {
   Compare_CompareTarget as CompareTarget,
   type DeleteRangeRequest,
   type RangeRequest,
   RangeRequest_SortTarget as SortTarget,
   type TxnRequest,
-} from '../../api/gen/rpc_pb.js';
-import { maxReplyBytes, maxRequestBytes, valueBytesPerVersion } from '../../api/limits.ts';
-import { binaryString } from '../../api/util/intervals.ts';
+} from '../../common/gen/rpc_pb.js';
+import { maxReplyBytes, maxRequestBytes, valueBytesPerVersion } from '../../common/protocol/limits.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import { boundsOf } from '../common/bounds.ts';
 import { liveValueBytes } from '../state/lookup.ts';
 import type { Store } from '../state/store.ts';

@@ -7,16 +7,16 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type DeleteRangeRequest,
   type DeleteRangeResponse,
   DeleteRangeResponseSchema,
   type PutRequest,
   type PutResponse,
-} from '../../api/gen/rpc_pb.js';
-import { maxRequestBytes } from '../../api/limits.ts';
+} from '../../common/gen/rpc_pb.js';
+import { maxRequestBytes } from '../../common/protocol/limits.ts';
 import { type Bounds, boundsOf } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';
 import { migrationRulesVersion } from '../common/rules-versions.ts';

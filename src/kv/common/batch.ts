@@ -4,7 +4,7 @@
  * result.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { EntryBatchSchema } from '../../api/gen/command_pb.js';
+import { EntryBatchSchema } from '../../common/gen/command_pb.js';
 import {
   fieldAt,
   fieldBytes,
@@ -12,7 +12,7 @@ import {
   varintBytes,
   writeField,
   writeVarint,
-} from '../../api/wire/encoded-fields.ts';
+} from '../../common/wire/encoded-fields.ts';
 import { currentRulesVersion, historyRulesVersion } from './rules-versions.ts';
 
 const rulesVersionTag = 0x08;

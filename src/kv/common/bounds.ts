@@ -1,5 +1,5 @@
 /** The key interval that a request names by `key` and `range_end`, in etcd's notation. */
-import { compareBytes, keyAfter } from '../../api/util/bytes.ts';
+import { compareBytes, keyAfter } from '../../common/util/bytes.ts';
 
 /** A half-open interval in byte order. If `end` is null, it extends to the end of the key space. */
 export interface Bounds {

@@ -13,7 +13,7 @@
  * conversion starts again later.
  */
 
-import type { ConversionError, ConversionStatus } from '../../api/conversion.ts';
+import type { ConversionError, ConversionStatus } from '../../common/reports/conversion.ts';
 import { beginning, endOf, type Position } from '../common/position.ts';
 import type { Sql } from '../common/sql.ts';
 import type { Store } from '../state/store.ts';

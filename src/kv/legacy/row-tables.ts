@@ -6,7 +6,7 @@
  * They are the source of the conversion to packed rows, and they serve the tenant until that is finished, which
  * may take days if storage or the daily row allowance runs out. The code is simple rather than fast.
  */
-import { keyAfter } from '../../api/util/bytes.ts';
+import { keyAfter } from '../../common/util/bytes.ts';
 import { endOf, maxRevision, type Position, positionOf, startOf } from '../common/position.ts';
 import type { Row, SqlValue } from '../common/sql.ts';
 import { perSet, type SetSql, type SetTables } from '../common/table-sets.ts';

@@ -13,8 +13,8 @@ import {
   type KeyChanges,
   KeyChangesSchema,
   type ReadChanges,
-} from '../../api/gen/history_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+} from '../../common/gen/history_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import { type Bounds, boundsOf } from '../common/bounds.ts';
 import { endOf, type Position, startOf } from '../common/position.ts';
 import { readValue } from '../state/lookup.ts';

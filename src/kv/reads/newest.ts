@@ -1,7 +1,7 @@
 /** Reads the current versions of many single keys. */
 
-import { compareBytes } from '../../api/util/bytes.ts';
-import { binaryString } from '../../api/util/intervals.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import type { NewestVersion } from '../state/recent-reads.ts';
 import { cachedKeyBytesMax } from '../state/recent-versions.ts';
 import type { Store } from '../state/store.ts';

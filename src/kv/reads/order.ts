@@ -6,8 +6,8 @@ import {
   type RangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
-} from '../../api/gen/rpc_pb.js';
-import { compareBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/rpc_pb.js';
+import { compareBytes } from '../../common/util/bytes.ts';
 import { readValue, type VersionSource } from '../state/lookup.ts';
 import type { LiveVersion } from '../storage/version.ts';
 

@@ -5,7 +5,7 @@
  *
  * Physical compaction changes no result, because nothing below the compact revision is read.
  */
-import type { Moment } from '../../api/gen/history_pb.js';
+import type { Moment } from '../../common/gen/history_pb.js';
 import { endOf, startOf } from '../common/position.ts';
 import { failure, type Outcome } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';

@@ -14,7 +14,7 @@ import {
   SnapshotRecordSchema,
   type SnapshotVersion,
   SnapshotVersionSchema,
-} from '../../api/gen/snapshot_pb.js';
+} from '../../common/gen/snapshot_pb.js';
 import { maxRevision } from '../common/position.ts';
 import {
   authRulesVersion,

@@ -9,7 +9,7 @@ import type {
   SnapshotOnce,
   SnapshotRecord,
   SnapshotVersion,
-} from '../../api/gen/snapshot_pb.js';
+} from '../../common/gen/snapshot_pb.js';
 import { list, perChunk, runInChunks } from '../common/bulk.ts';
 import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import type { SetSql, SetTables } from '../common/table-sets.ts';

@@ -13,7 +13,7 @@ import {
   type AlarmResponse,
   AlarmResponseSchema,
   AlarmType,
-} from '../../api/gen/maintenance_pb.js';
+} from '../../common/gen/maintenance_pb.js';
 import type { Progress } from '../storage/schema.ts';
 import { failure, type Outcome } from './outcome.ts';
 import { kinds, type Records } from './records.ts';

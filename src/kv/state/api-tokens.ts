@@ -4,15 +4,15 @@
  * a request.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { equalBytes } from '../../api/auth/constant-time.ts';
+import { equalBytes } from '../../common/auth/constant-time.ts';
 import {
   type ApiToken,
   type CreateToken,
   CreateTokenSchema,
   type ShownToken,
   TokenScope,
-} from '../../api/gen/tenant_pb.js';
-import { binaryString, endOfKeys, IntervalSet } from '../../api/util/intervals.ts';
+} from '../../common/gen/tenant_pb.js';
+import { binaryString, endOfKeys, IntervalSet } from '../../common/util/intervals.ts';
 import type { Grants } from './auth/grants.ts';
 import { failure, type Outcome } from './outcome.ts';
 import { kinds, type Records } from './records.ts';

@@ -11,8 +11,8 @@
  * key that is attached and deleted between two saves never gets a row. Nor does the first key of a
  * fixed lease, which is stored with the lease.
  */
-import { bytesEqual, compareBytes, keyAfter } from '../../api/util/bytes.ts';
-import { binaryString, fromBinaryString } from '../../api/util/intervals.ts';
+import { bytesEqual, compareBytes, keyAfter } from '../../common/util/bytes.ts';
+import { binaryString, fromBinaryString } from '../../common/util/intervals.ts';
 import { isIn } from '../common/bounds.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { defaultPageLimits } from '../storage/limits.ts';

@@ -4,8 +4,8 @@
  * Each page of a list reports how many keys the rest of the list has, and all pages are read at one
  * revision. So a count is cached with its revision.
  */
-import { binaryString } from '../../api/util/intervals.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { binaryString } from '../../common/util/intervals.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import type { Bounds } from '../common/bounds.ts';
 
 const countsMax = 256;

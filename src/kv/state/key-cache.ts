@@ -2,7 +2,7 @@
  * A cache by key, in two generations. Entries go into the younger one. When that is full, the older one is
  * dropped as a whole. The isolate's memory budget may empty both at any time.
  */
-import { CacheAccount } from '../../api/memory/account.ts';
+import { CacheAccount } from '../../common/memory/account.ts';
 
 /** Keys are named by binary strings. */
 export class KeyCache<Value> {

@@ -1,6 +1,6 @@
 /** Reads single keys and values, and counts the work (SetSql.work). */
-import { valueBytesPerVersion } from '../../api/limits.ts';
-import { compareBytes } from '../../api/util/bytes.ts';
+import { valueBytesPerVersion } from '../../common/protocol/limits.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
 import type { Position } from '../common/position.ts';
 import { valueBytesOf } from '../storage/pages.ts';
 import type { LiveVersion } from '../storage/version.ts';

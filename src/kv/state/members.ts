@@ -4,13 +4,13 @@
  * everything that depends on the configuration.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type MemberListResponse, MemberListResponseSchema } from '../../api/gen/cluster_pb.js';
+import { type MemberListResponse, MemberListResponseSchema } from '../../common/gen/cluster_pb.js';
 import {
   type MemberChange,
   type MemberRecord,
   MemberRecordSchema,
-} from '../../api/gen/command_pb.js';
-import { learnersMax } from '../../api/limits.ts';
+} from '../../common/gen/command_pb.js';
+import { learnersMax } from '../../common/protocol/limits.ts';
 import { failure, type Outcome } from './outcome.ts';
 import { kinds, type Records } from './records.ts';
 import type { Store } from './store.ts';

@@ -1,5 +1,5 @@
 /** The result of an operation: its response, or the name of an etcd error. */
-import type { EtcdErrorName } from '../../api/errors.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 
 export type Outcome<T> =
   | { readonly ok: true; readonly response: T }

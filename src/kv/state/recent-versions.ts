@@ -5,7 +5,7 @@
  * Every write of a key is reported here, and evicts the version that recent-reads.ts caches for
  * gets.
  */
-import { binaryString } from '../../api/util/intervals.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import type { Position } from '../common/position.ts';
 import { KeyCache } from './key-cache.ts';
 import { RecentReads } from './recent-reads.ts';

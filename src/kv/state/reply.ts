@@ -1,6 +1,6 @@
 /** The memory budget of a response, and the messages that all kinds of responses share. */
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import type { PutResponse, ResponseHeader } from '../../api/gen/rpc_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
+import type { PutResponse, ResponseHeader } from '../../common/gen/rpc_pb.js';
 import type { LiveVersion } from '../storage/version.ts';
 
 /**

@@ -7,9 +7,9 @@
  * A plain row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
  * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.
  */
-import { onceRepeatedMs } from '../../api/limits.ts';
-import { CacheAccount } from '../../api/memory/account.ts';
-import { bytesEqual } from '../../api/util/bytes.ts';
+import { onceRepeatedMs } from '../../common/protocol/limits.ts';
+import { CacheAccount } from '../../common/memory/account.ts';
+import { bytesEqual } from '../../common/util/bytes.ts';
 import { packedResponseRulesVersion } from '../common/rules-versions.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { ByteWriter, DamagedRow } from '../storage/bytes.ts';

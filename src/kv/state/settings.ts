@@ -3,17 +3,17 @@
  * from etcd. Together they decide whether data may be read and written at all.
  */
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import {
   type Migration,
   MigrationSchema,
   Migration_Phase as Phase,
-} from '../../api/gen/migration_pb.js';
+} from '../../common/gen/migration_pb.js';
 import {
   TenantSettings_State as State,
   type TenantSettings,
   TenantSettingsSchema,
-} from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/tenant_pb.js';
 import { deletionRulesVersion } from '../common/rules-versions.ts';
 import type { Progress } from '../storage/schema.ts';
 import type { Alarms } from './alarms.ts';

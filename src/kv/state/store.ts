@@ -9,7 +9,7 @@ import {
   maxOnceReplyBytes,
   maxReplyBytes,
   maxVisitsPerEntry,
-} from '../../api/limits.ts';
+} from '../../common/protocol/limits.ts';
 import type { SetSql } from '../common/table-sets.ts';
 import type { WordHash } from '../common/word-hash.ts';
 import {

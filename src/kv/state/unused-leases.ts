@@ -2,7 +2,7 @@
  * Finds the fixed leases that no key has at any readable revision (docs/decisions/deadlines.md). Members
  * remember different former keys of a lease, so the leader runs this search and replicates the result.
  */
-import { fromBinaryString } from '../../api/util/intervals.ts';
+import { fromBinaryString } from '../../common/util/intervals.ts';
 import { endOf, type Position } from '../common/position.ts';
 import { attachedKeys } from './attachments.ts';
 import type { FixedLease } from './fixed-leases.ts';

@@ -2,7 +2,7 @@
  * Writes and reads a sequence of integers and byte strings in one blob. Small integers take one
  * byte.
  */
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 
 const { floor } = Math;
 

@@ -16,7 +16,7 @@
  * several versions is written once. After a restart, the remaining ones are collected again.
  */
 
-import { compareBytes } from '../../api/util/bytes.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
 import { endOf, type Position, startOf } from '../common/position.ts';
 import type { PurgedKey } from './page-types.ts';
 import type { Progress } from './schema.ts';

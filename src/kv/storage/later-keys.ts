@@ -3,7 +3,7 @@
  * counted as they were then. All requests for a long list read at one revision, so the result is
  * cached for the next request.
  */
-import { binaryString } from '../../api/util/intervals.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import { type Bounds, isIn } from '../common/bounds.ts';
 import { endOf, type Position, startOf } from '../common/position.ts';
 import { keyCountDeltaOf } from './memtable.ts';

@@ -1,5 +1,5 @@
 /** Measures the current keys and values. A large tenant's size is estimated from a sample of its pages. */
-import { binaryString } from '../../api/util/intervals.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import type { Latest } from './page-types.ts';
 import { entriesFrom, KeyPages, valueBytesOf } from './pages.ts';
 import type { VersionStore } from './version-store.ts';

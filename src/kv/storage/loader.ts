@@ -5,7 +5,7 @@
  * versions, as they are for a live tenant. After a restart, the loader reads from the history what
  * the pages lack.
  */
-import { binaryString } from '../../api/util/intervals.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import { endOf, maxRevision, type Position, startOf } from '../common/position.ts';
 import type { Sql } from '../common/sql.ts';
 import type { PackedLimits } from './limits.ts';

@@ -5,9 +5,9 @@
  * Versions above the state's revision belong to an unfinished change.
  */
 
-import { Account } from '../../api/memory/account.ts';
-import { binaryString } from '../../api/util/intervals.ts';
-import { lowerBound } from '../../api/util/lower-bound.ts';
+import { Account } from '../../common/memory/account.ts';
+import { binaryString } from '../../common/util/intervals.ts';
+import { lowerBound } from '../../common/util/lower-bound.ts';
 import { type Position, startOf } from '../common/position.ts';
 import type { KeyIndex } from './tables.ts';
 import { comparePositions, type Version } from './version.ts';

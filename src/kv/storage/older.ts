@@ -2,7 +2,7 @@
  * The positions of a key's older versions, newest first. A page stores this list for each key, so
  * that a read at an old revision finds its version without a search.
  */
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 import type { Position } from '../common/position.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 

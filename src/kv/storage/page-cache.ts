@@ -3,9 +3,9 @@
  * memory budget may empty the cache at any time.
  */
 
-import { CacheAccount } from '../../api/memory/account.ts';
-import { compareBytes } from '../../api/util/bytes.ts';
-import { lowerBound } from '../../api/util/lower-bound.ts';
+import { CacheAccount } from '../../common/memory/account.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
+import { lowerBound } from '../../common/util/lower-bound.ts';
 import type { Page } from './page-types.ts';
 
 /** The memory of a page, apart from its data and its first and last key. */

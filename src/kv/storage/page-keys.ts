@@ -6,7 +6,7 @@
  * So a key can be inserted between two others without rewriting them: it shares at least as much
  * with the later key as the earlier key did.
  */
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 import { ByteReader, type ByteWriter } from './bytes.ts';
 
 /**

@@ -5,8 +5,8 @@
  * of its keys has changed. It is split when it has grown too long, and joined with its neighbour when both
  * have shrunk. Short values are in the page, too, as long as the tenant is small, so that a list reads few rows.
  */
-import { compareBytes, joinBytes } from '../../api/util/bytes.ts';
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { compareBytes, joinBytes } from '../../common/util/bytes.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 import type { Position } from '../common/position.ts';
 import type { Row, Sql } from '../common/sql.ts';
 import { parsedOnce } from '../common/table-sets.ts';

@@ -5,7 +5,7 @@
  * Packed records are found by 32-bit fingerprints of their keys, which are in the column `request`. Some
  * rows repeat the fingerprints of the rows before them, so that a few rows have the whole index.
  */
-import { bytesEqual } from '../../api/util/bytes.ts';
+import { bytesEqual } from '../../common/util/bytes.ts';
 import type { Row } from '../common/sql.ts';
 import { ByteReader, ByteWriter, DamagedRow } from './bytes.ts';
 

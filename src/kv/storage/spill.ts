@@ -8,9 +8,9 @@
  * over the rows finds a key, and only one row is in memory at a time.
  */
 
-import { compareBytes, keyAfter } from '../../api/util/bytes.ts';
-import { binaryString } from '../../api/util/intervals.ts';
-import { lowerBound } from '../../api/util/lower-bound.ts';
+import { compareBytes, keyAfter } from '../../common/util/bytes.ts';
+import { binaryString } from '../../common/util/intervals.ts';
+import { lowerBound } from '../../common/util/lower-bound.ts';
 import type { Bounds } from '../common/bounds.ts';
 import type { Sql } from '../common/sql.ts';
 import type { PackedLimits } from './limits.ts';

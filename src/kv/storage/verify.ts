@@ -1,6 +1,6 @@
 /** Compares a copy of the versions with their source. */
 
-import { compareBytes } from '../../api/util/bytes.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
 import type { Entry } from './page-types.ts';
 import { entriesFrom, valueBytesOf } from './pages.ts';
 import type { KeyIndex } from './tables.ts';

@@ -5,8 +5,8 @@
  * therefore be added to a row or removed from it without rewriting the others.
  */
 
-import { compareBytes } from '../../api/util/bytes.ts';
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { compareBytes } from '../../common/util/bytes.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 import type { Position } from '../common/position.ts';
 import { ByteReader, ByteWriter, DamagedRow } from './bytes.ts';
 

@@ -3,7 +3,7 @@
  * `RunningMember` and service, except that it takes no turns: it never votes, sends or applies anything new.
  */
 
-import type { MemberReply, MemberRequest } from '../../api/gen/member_pb.js';
+import type { MemberReply, MemberRequest } from '../../common/gen/member_pb.js';
 import type { Sql } from '../../kv/common/sql.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { ReadOutcome } from '../local-member.ts';

@@ -3,8 +3,8 @@
  * slot.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { type BirthAnswer, BirthQuestionSchema, Tombstone_Kind } from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+import { type BirthAnswer, BirthQuestionSchema, Tombstone_Kind } from '../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import { allMembers, hasQuorum } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';
 import { fromWireConfiguration } from '../codec.ts';

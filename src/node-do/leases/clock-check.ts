@@ -4,7 +4,7 @@
  * another time, a leader transfers leadership. On Cloudflare, clocks are never set.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { PingSchema, WallTimeSchema } from '../../api/gen/member_pb.js';
+import { PingSchema, WallTimeSchema } from '../../common/gen/member_pb.js';
 import type { MemberId } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
 import { callMember } from '../peers/call-member.ts';

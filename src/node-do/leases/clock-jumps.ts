@@ -3,10 +3,10 @@
  * how long it has been serving. On Cloudflare, clocks are never set.
  */
 
-import { dateMs } from '../../api/clock.ts';
-import type { ListEnv } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
-import { abortAfter } from '../../api/util/abort-after.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import type { ListEnv } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
 
 /** A slewed clock drifts by less than this between two checks. */
 const differenceMsMax = 1_000;

@@ -15,7 +15,7 @@ import {
   AskDeadlineSchema,
   type NextDeadline,
   NextDeadlineSchema,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import type { LeaseChanges, StateMachine } from '../../kv/state-machine.ts';
 import { allMembers, isJoint } from '../../raft/configuration.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';

@@ -7,7 +7,7 @@
  *
  * A busy node does both only after a few seconds without a write, because each costs a sync.
  */
-import { nodeLoad } from '../../api/cluster/node-load.ts';
+import { nodeLoad } from '../../common/cluster/node-load.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Clock } from '../platform.ts';

@@ -6,8 +6,8 @@
  * goes only when a write would otherwise fail. History is compacted by ordinary compactions, which
  * members of every version can follow. Everything else needs rules 18, which a group adopts here.
  */
-import { AlarmRequest_AlarmAction, AlarmType } from '../../api/gen/maintenance_pb.js';
-import { onceKeptMs, onceRepeatedMs } from '../../api/limits.ts';
+import { AlarmRequest_AlarmAction, AlarmType } from '../../common/gen/maintenance_pb.js';
+import { onceKeptMs, onceRepeatedMs } from '../../common/protocol/limits.ts';
 import { asCaller } from '../../kv/access/caller-envelope.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
 import { reclaimRulesVersion } from '../../kv/common/rules-versions.ts';

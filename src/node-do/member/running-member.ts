@@ -8,8 +8,8 @@
  *
  * The order of the steps within a turn matters, and should be read in one place.
  */
-import type { BirthRecord, Envelope } from '../../api/gen/peer_pb.js';
-import { CacheAccount } from '../../api/memory/account.ts';
+import type { BirthRecord, Envelope } from '../../common/gen/peer_pb.js';
+import { CacheAccount } from '../../common/memory/account.ts';
 import type { Needs } from '../../kv/access/needs.ts';
 import { reclaimRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';

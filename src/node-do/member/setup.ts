@@ -1,5 +1,5 @@
 /** Creates the parts of a member that need more than a constructor call. */
-import type { BirthRecord } from '../../api/gen/peer_pb.js';
+import type { BirthRecord } from '../../common/gen/peer_pb.js';
 import { allMembers } from '../../raft/configuration.ts';
 import { RaftCore } from '../../raft/core.ts';
 import type { MemberId } from '../../raft/types.ts';

@@ -5,8 +5,8 @@ import {
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
-} from '../../api/gen/member_pb.js';
-import { protocolVersion } from '../../api/limits.ts';
+} from '../../common/gen/member_pb.js';
+import { protocolVersion } from '../../common/protocol/limits.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { slotOf } from '../ids.ts';
 import type { Peers } from './peers.ts';

@@ -7,7 +7,7 @@
  * the same process can run.
  */
 
-import { joinBytes } from '../../api/util/bytes.ts';
+import { joinBytes } from '../../common/util/bytes.ts';
 import type { Chunk } from '../../kv/snapshot/source.ts';
 import type { MemberId, Message, Snapshot } from '../../raft/types.ts';
 import { inPages } from '../pages.ts';

@@ -1,8 +1,8 @@
 /** The part of a drill that runs in a member of a scratch tenant. It stores nothing, so a restart ends a cut-off. */
-import { type DrillAction, type DrillResult, probeParallel } from '../../api/drill.ts';
-import { memberPaths } from '../../api/member.ts';
-import type { MemberStub } from '../../api/stubs.ts';
-import { abortAfter } from '../../api/util/abort-after.ts';
+import { type DrillAction, type DrillResult, probeParallel } from '../../common/protocol/drill.ts';
+import { memberPaths } from '../../common/protocol/member.ts';
+import type { MemberStub } from '../../common/runtime/stubs.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
 import type { Platform } from '../platform.ts';
 
 type Host = Pick<Platform, 'now' | 'isTimerDue' | 'abort' | 'yieldTurn'>;

@@ -16,10 +16,10 @@ import {
   type Envelope,
   EnvelopeSchema,
   MessageSchema,
-} from '../../api/gen/peer_pb.js';
-import { keepShape } from '../../api/util/keep-shape.ts';
-import { encodedList, fieldAt, tagOf } from '../../api/wire/encoded-fields.ts';
-import { CachingDecoder } from '../../api/wire/member-messages.ts';
+} from '../../common/gen/peer_pb.js';
+import { keepShape } from '../../common/util/keep-shape.ts';
+import { encodedList, fieldAt, tagOf } from '../../common/wire/encoded-fields.ts';
+import { CachingDecoder } from '../../common/wire/member-messages.ts';
 import type { MemberId, Message } from '../../raft/types.ts';
 import { fromWire, fromWireMember, toWire, toWireMember } from '../codec.ts';
 import { memberId } from '../ids.ts';

@@ -10,12 +10,12 @@
  * cause one. The thresholds leave room for the calls that the called member makes, for the Workers
  * in front of the router, and for an alarm that is late.
  */
-import { NotSent } from '../../api/cluster/nodes.ts';
+import { NotSent } from '../../common/cluster/nodes.ts';
 import {
   backgroundDepthMax,
   type SubrequestKind,
   type Subrequests,
-} from '../../api/subrequests.ts';
+} from '../../common/runtime/subrequests.ts';
 
 const callsMax: Readonly<Record<SubrequestKind, number>> = { internal: 500, external: 25 };
 /** An object whose storage is read-only cannot set an alarm. */

@@ -1,5 +1,5 @@
 /** The messages that wait for the next call to a peer. */
-import { largeBytes } from '../../api/cluster/link.ts';
+import { largeBytes } from '../network/link.ts';
 import { payloadBytes } from '../../raft/log.ts';
 import type { Message } from '../../raft/types.ts';
 

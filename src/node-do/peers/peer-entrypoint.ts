@@ -1,15 +1,15 @@
 /**
- * The entry point for calls from other nodes (api/cluster/nodes.ts), which has its own socket. The caller
+ * The entry point for calls from other nodes (common/cluster/nodes.ts), which has its own socket. The caller
  * must know the cluster's secret and address this node, and the slot must be hosted on this node.
  */
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
-import { equalBytes } from '../../api/auth/constant-time.ts';
-import { dateMs } from '../../api/clock.ts';
-import { isDiskFull } from '../../api/cluster/disk.ts';
-import { listLocalSlots, listLocalTenants } from '../../api/cluster/local-tenants.ts';
-import { adoptList, decodeList, encodeList, hasLeft, nodeOf } from '../../api/cluster/node-list.ts';
-import { nodeLoad } from '../../api/cluster/node-load.ts';
+import { equalBytes } from '../../common/auth/constant-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { isDiskFull } from '../../common/cluster/disk.ts';
+import { listLocalSlots, listLocalTenants } from '../../common/cluster/local-tenants.ts';
+import { adoptList, decodeList, encodeList, hasLeft, nodeOf } from '../../common/cluster/node-list.ts';
+import { nodeLoad } from '../../common/cluster/node-load.ts';
 import {
   type CopyVerdict,
   copiesPath,
@@ -23,11 +23,11 @@ import {
   rotationPath,
   slotsPath,
   tenantsPath,
-} from '../../api/cluster/nodes.ts';
-import { reportedFilesMax, spareFiles } from '../../api/cluster/spare-files.ts';
-import { configOf, ownEnv } from '../../api/config.ts';
-import { parseMemberName, type TenantId } from '../../api/member.ts';
-import { stubOf } from '../../api/stubs.ts';
+} from '../../common/cluster/nodes.ts';
+import { reportedFilesMax, spareFiles } from '../../common/cluster/spare-files.ts';
+import { configOf, ownEnv } from '../../common/settings/config.ts';
+import { parseMemberName, type TenantId } from '../../common/protocol/member.ts';
+import { stubOf } from '../../common/runtime/stubs.ts';
 
 const encoder = new TextEncoder();
 

@@ -15,8 +15,8 @@
  * they stay open after their timeout, while the next call is sent beside them.
  */
 
-import { Link, largeBytes, slowestMs } from '../../api/cluster/link.ts';
-import { slowRoundTripMs } from '../../api/limits.ts';
+import { Link, largeBytes, slowestMs } from '../network/link.ts';
+import { slowRoundTripMs } from '../../common/protocol/limits.ts';
 import { transferMs } from '../../raft/reply-timeouts.ts';
 import type { Links, MemberId, Message } from '../../raft/types.ts';
 import type { Counters } from '../counters.ts';

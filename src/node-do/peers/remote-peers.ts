@@ -1,24 +1,24 @@
 /** A member's links and sockets to its peers on the other nodes of a self-hosted cluster. */
-import { dateMs, steadyMs } from '../../api/clock.ts';
-import { Link } from '../../api/cluster/link.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { Link } from '../network/link.ts';
 import {
   hasLeft,
   isHostedHere,
   isOnRemovedNode,
   nodeList,
   nodeOf,
-} from '../../api/cluster/node-list.ts';
+} from '../../common/cluster/node-list.ts';
 import {
   type NodesEnv,
   nodeHeaders,
   otherNode,
   pingNode,
   recordResponse,
-} from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { type MemberName, memberPaths } from '../../api/member.ts';
-import { stubOf } from '../../api/stubs.ts';
-import { unknownPathResponse } from '../../api/wire/short-messages.ts';
+} from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { type MemberName, memberPaths } from '../../common/protocol/member.ts';
+import { stubOf } from '../../common/runtime/stubs.ts';
+import { unknownPathResponse } from '../../common/wire/short-messages.ts';
 import { PeerSocket, serveSocket } from './peer-sockets.ts';
 
 /** Keyed by the number of the other node. All members of a self-hosted node run in one isolate. */

@@ -10,11 +10,11 @@ import {
   type Succession,
   SuccessionSchema,
   Tombstone_Kind,
-} from '../../api/gen/peer_pb.js';
-import { foundingSlots, informedSlotsMin } from '../../api/limits.ts';
-import { assignedRegion, hintsIn, type LocationHint } from '../../api/location-hints.ts';
-import type { TenantId } from '../../api/member.ts';
-import { hintsOfSlot } from '../../api/spread.ts';
+} from '../../common/gen/peer_pb.js';
+import { foundingSlots, informedSlotsMin } from '../../common/protocol/limits.ts';
+import { assignedRegion, hintsIn, type LocationHint } from '../../common/placement/location-hints.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { hintsOfSlot } from '../../common/placement/spread.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { MembershipTarget } from '../../raft/membership.ts';
 import type { MemberId } from '../../raft/types.ts';

@@ -2,7 +2,7 @@
  * Records a member's slow commits and round trips, and derives the slack that all of its
  * adaptive timeouts add (consensus-rules.md 25). Nothing here needs a timer or is stored.
  */
-import { slowCommitMs, slowRoundTripMs } from '../../api/limits.ts';
+import { slowCommitMs, slowRoundTripMs } from '../../common/protocol/limits.ts';
 import type { MemberId } from '../../raft/types.ts';
 
 export const slackMaxMs = 10_000;

@@ -1,5 +1,5 @@
 /** Counts a member's calls to one peer, for its status and metrics. */
-import { roundTripBoundsMs } from '../../api/member.ts';
+import { roundTripBoundsMs } from '../../common/protocol/member.ts';
 
 /** This instance's traffic with one peer. */
 export interface Traffic {

@@ -6,7 +6,7 @@
  * back to an earlier release, which also restores its backups: 0.1.0 supports rules 14, 0.2.0 rules
  * 15, and 0.3.0 rules 16.
  */
-import type { Envelope } from '../../api/gen/peer_pb.js';
+import type { Envelope } from '../../common/gen/peer_pb.js';
 import {
   currentRulesVersion,
   migrationRulesVersion,

@@ -1,6 +1,6 @@
 /** Decides whether entries that may be committed could change the result of a read (consensus rule 24). */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../api/gen/command_pb.js';
+import { CommandSchema } from '../../common/gen/command_pb.js';
 import type { Needs } from '../../kv/access/needs.ts';
 import { innermost, needsOfCommand } from '../../kv/commands/table.ts';
 import { decodeBatch } from '../../kv/common/batch.ts';

@@ -4,9 +4,9 @@
  * member, because the router compares it.
  */
 import { create, type DescMessage, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { LoginAttempts } from '../../api/auth/login-attempts.ts';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { Permission_Type, PermissionSchema } from '../../api/gen/auth_pb.js';
+import { LoginAttempts } from '../../common/auth/login-attempts.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { Permission_Type, PermissionSchema } from '../../common/gen/auth_pb.js';
 import {
   type AuthBegin,
   AuthBegunSchema,
@@ -15,7 +15,7 @@ import {
   type AuthQuery,
   CallerRightsSchema,
   type MemberReply,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import {
   AuthenticateResponseSchema,
   AuthRoleGetResponseSchema,
@@ -23,7 +23,7 @@ import {
   AuthStatusResponseSchema,
   AuthUserGetResponseSchema,
   AuthUserListResponseSchema,
-} from '../../api/gen/rpc_pb.js';
+} from '../../common/gen/rpc_pb.js';
 import { anyUser, type Needs, rootOnly } from '../../kv/access/needs.ts';
 import { rootRole } from '../../kv/access/permit.ts';
 import type { Auth } from '../../kv/state/auth/auth.ts';

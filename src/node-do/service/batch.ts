@@ -5,19 +5,19 @@
  */
 
 import { fromBinary, isFieldSet, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   type MemberReply,
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
-} from '../../api/gen/member_pb.js';
-import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../api/limits.ts';
-import { largeReplyBytes } from '../../api/memory/send.ts';
-import { Reservation } from '../../api/memory/share.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
-import { keyOfRange, putOfCounted } from '../../api/wire/fast-path-messages.ts';
-import { CachingDecoder, joinReply, splitRequest } from '../../api/wire/member-messages.ts';
+} from '../../common/gen/member_pb.js';
+import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
+import { largeReplyBytes } from '../../common/memory/send.ts';
+import { Reservation } from '../../common/memory/share.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
+import { keyOfRange, putOfCounted } from '../../common/wire/fast-path-messages.ts';
+import { CachingDecoder, joinReply, splitRequest } from '../../common/wire/member-messages.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
 import { needsAuth } from '../../kv/access/permit.ts';
 import { fastPathCommandIn } from '../../kv/commands/fast-path.ts';

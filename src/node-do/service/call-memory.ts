@@ -4,9 +4,9 @@
  * A router's call waits before its body is read. If it is rejected, the member has seen none of its
  * commands, so the client may retry (consensus-rules.md 1). Messages of other members never wait.
  */
-import { maxRequestTimeoutMs } from '../../api/limits.ts';
-import { largeReplyBytes, sendCounted } from '../../api/memory/send.ts';
-import { Reservation, Share } from '../../api/memory/share.ts';
+import { maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
+import { largeReplyBytes, sendCounted } from '../../common/memory/send.ts';
+import { Reservation, Share } from '../../common/memory/share.ts';
 import {
   bodyOf,
   noMemory,
@@ -14,7 +14,7 @@ import {
   shortMessageIn,
   sizeHeader,
   timeoutHeader,
-} from '../../api/wire/short-messages.ts';
+} from '../../common/wire/short-messages.ts';
 import type { Platform } from '../platform.ts';
 
 /** A command is in memory as the body, with its caller added, and as a log entry. */

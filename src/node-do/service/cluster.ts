@@ -6,20 +6,20 @@
  * change is made. Once something has changed, a later failure is reported as an unknown outcome.
  */
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
-import { nameOfSlot, type PeerUrls, parsePeerUrls } from '../../api/etcd/peer-urls.ts';
+import { nameOfSlot, type PeerUrls, parsePeerUrls } from '../../common/etcd/peer-urls.ts';
 import {
   MemberAddResponseSchema,
   MemberListResponseSchema,
   MemberSchema,
-} from '../../api/gen/cluster_pb.js';
+} from '../../common/gen/cluster_pb.js';
 import {
   MemberChangeSchema,
   type MemberRecord,
   type MemberRecordSchema,
-} from '../../api/gen/command_pb.js';
-import type { ChangeMembership, Cluster, MemberReply } from '../../api/gen/member_pb.js';
-import { learnersMax } from '../../api/limits.ts';
-import { isReplicaSlot } from '../../api/location-hints.ts';
+} from '../../common/gen/command_pb.js';
+import type { ChangeMembership, Cluster, MemberReply } from '../../common/gen/member_pb.js';
+import { learnersMax } from '../../common/protocol/limits.ts';
+import { isReplicaSlot } from '../../common/placement/location-hints.ts';
 import { groupAdmin } from '../../kv/access/needs.ts';
 import { clusterRulesVersion } from '../../kv/common/rules-versions.ts';
 import { isMember, isVoter } from '../../raft/configuration.ts';

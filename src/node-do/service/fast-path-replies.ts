@@ -3,9 +3,9 @@
  */
 
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { type TtlPutResponse, TtlPutResponseSchema } from '../../api/gen/expiry_pb.js';
-import { CounterSchema, type Incremented, IncrementedSchema } from '../../api/gen/increment_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import { type TtlPutResponse, TtlPutResponseSchema } from '../../common/gen/expiry_pb.js';
+import { CounterSchema, type Incremented, IncrementedSchema } from '../../common/gen/increment_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type DeleteRangeResponse,
   DeleteRangeResponseSchema,
@@ -17,8 +17,8 @@ import {
   ResponseOpSchema,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { joinBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/rpc_pb.js';
+import { joinBytes } from '../../common/util/bytes.ts';
 import {
   encodedField,
   encodedNumber,
@@ -30,7 +30,7 @@ import {
   writeFieldHeader,
   writeLong,
   writeVarint,
-} from '../../api/wire/encoded-fields.ts';
+} from '../../common/wire/encoded-fields.ts';
 import type { NewestVersion } from '../../kv/state/recent-reads.ts';
 import { keyValue } from '../../kv/state/reply.ts';
 import { withRecords } from './large-replies.ts';

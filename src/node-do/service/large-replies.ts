@@ -3,12 +3,12 @@
  * larger and larger buffers, and once more to trim the result.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { type MemberReply, MemberReplySchema } from '../../api/gen/member_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
-import { type RangeResponse, RangeResponseSchema } from '../../api/gen/rpc_pb.js';
-import { tagOf } from '../../api/wire/encoded-fields.ts';
-import { joinReply } from '../../api/wire/member-messages.ts';
-import { recordFieldBytes, writeRecordField } from '../../api/wire/records.ts';
+import { type MemberReply, MemberReplySchema } from '../../common/gen/member_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
+import { type RangeResponse, RangeResponseSchema } from '../../common/gen/rpc_pb.js';
+import { tagOf } from '../../common/wire/encoded-fields.ts';
+import { joinReply } from '../../common/wire/member-messages.ts';
+import { recordFieldBytes, writeRecordField } from '../../common/wire/records.ts';
 
 const kvsTag = tagOf(RangeResponseSchema.field.kvs);
 /** For fewer records than this, `toBinary` is just as fast. */

@@ -2,8 +2,8 @@
  * The group's members as a reply reports them, so that the router can choose the nearest
  * (src/group/layout.ts).
  */
-import type { Server } from '../../api/gen/member_pb.js';
-import { assignedRegion, isReplicaSlot } from '../../api/location-hints.ts';
+import type { Server } from '../../common/gen/member_pb.js';
+import { assignedRegion, isReplicaSlot } from '../../common/placement/location-hints.ts';
 import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';

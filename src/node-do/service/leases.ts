@@ -3,19 +3,19 @@
  * live, lists, and the queries of other members' watchdogs.
  */
 import { create, type DescMessage, type MessageShape, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   LeaseKeepAliveRepliesSchema,
   type MemberReply,
   NextDeadlineSchema,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import {
   LeaseKeepAliveResponseSchema,
   LeaseLeasesResponseSchema,
   type LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { leasesMax } from '../../api/limits.ts';
+} from '../../common/gen/rpc_pb.js';
+import { leasesMax } from '../../common/protocol/limits.ts';
 import {
   anyChange,
   anyUser,

@@ -1,6 +1,6 @@
 /** Turns read leases on or off on behalf of a client (docs/decisions/read-leases.md). */
-import type { SetLocalReads } from '../../api/gen/member_pb.js';
-import { localReadsMembersMax } from '../../api/limits.ts';
+import type { SetLocalReads } from '../../common/gen/member_pb.js';
+import { localReadsMembersMax } from '../../common/protocol/limits.ts';
 import { readLeaseRulesVersion } from '../../kv/common/rules-versions.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { LocalMember, ProposeOutcome } from '../local-member.ts';

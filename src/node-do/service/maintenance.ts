@@ -4,10 +4,10 @@
  * operator needs the state of a member that lags or has no leader.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { etcdErrors } from '../../api/errors.ts';
-import { reportedTarget } from '../../api/etcd/downgrade-target.ts';
-import { etcdSeries, etcdVersions } from '../../api/etcd/version.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { etcdErrors } from '../../common/protocol/errors.ts';
+import { reportedTarget } from '../../common/etcd/downgrade-target.ts';
+import { etcdSeries, etcdVersions } from '../../common/etcd/version.ts';
 import {
   type AlarmMember,
   AlarmResponseSchema,
@@ -19,13 +19,13 @@ import {
   HashResponseSchema,
   MoveLeaderResponseSchema,
   StatusResponseSchema,
-} from '../../api/gen/maintenance_pb.js';
+} from '../../common/gen/maintenance_pb.js';
 import {
   HistoryHashSchema,
   type MaintenanceQuery,
   type MemberReply,
-} from '../../api/gen/member_pb.js';
-import { mayBeOutdated } from '../../api/outdated-refusals.ts';
+} from '../../common/gen/member_pb.js';
+import { mayBeOutdated } from '../../common/protocol/outdated-refusals.ts';
 import { anyUser, type Needs, rootOnly } from '../../kv/access/needs.ts';
 import { foldTo32Bits } from '../../kv/hashes/logical.ts';
 import { allMembers } from '../../raft/configuration.ts';
@@ -123,7 +123,7 @@ export class MaintenanceService {
     }
   }
 
-  /** Cloudflare manages its files itself. On a self-hosted node, see serving/defragment.ts. */
+  /** Cloudflare manages its files itself. On a self-hosted node, see cli/serving/defragment.ts. */
   private async defragment(deadline: number): Promise<MemberReply> {
     const { member } = this;
     const { disk, log } = this.platform;

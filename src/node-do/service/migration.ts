@@ -2,7 +2,7 @@
  * The state that `quorate migrate` reads from a tenant, even while the tenant refuses other reads.
  */
 import { create } from '@bufbuild/protobuf';
-import { isVerifiableBcrypt } from '../../api/auth/bcrypt.ts';
+import { isVerifiableBcrypt } from '../../common/auth/bcrypt.ts';
 import {
   MigrationState_Ending as Ending,
   MigratedLeaseSchema,
@@ -10,9 +10,9 @@ import {
   type MigrationQuery_Keys,
   type MigrationState,
   MigrationStateSchema,
-} from '../../api/gen/migration_pb.js';
-import { RangeRequestSchema } from '../../api/gen/rpc_pb.js';
-import { ReadAuditSchema } from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/migration_pb.js';
+import { RangeRequestSchema } from '../../common/gen/rpc_pb.js';
+import { ReadAuditSchema } from '../../common/gen/tenant_pb.js';
 import { failure, type Outcome } from '../../kv/state/outcome.ts';
 import { kinds } from '../../kv/state/records.ts';
 import type { RangeResult, StateReader } from '../../kv/state-reader.ts';

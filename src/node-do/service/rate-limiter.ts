@@ -6,7 +6,7 @@
  * together share commits. In small portions they cost the process more, and other tenants in it
  * wait longer.
  */
-import type { RateBucket } from '../../api/rate-buckets.ts';
+import type { RateBucket } from '../../common/protocol/rate-buckets.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Counters } from '../counters.ts';
 import type { Platform } from '../platform.ts';

@@ -4,7 +4,7 @@
  *
  * The keys (src/control/rows) decide, not a flag, so the writes of earlier releases are treated alike.
  */
-import type { Command } from '../../api/gen/command_pb.js';
+import type { Command } from '../../common/gen/command_pb.js';
 import { operationsOf } from '../../kv/commands/table.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 

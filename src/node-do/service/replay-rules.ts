@@ -4,11 +4,11 @@
  * the regular use of idempotent commands. No request waits for it.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../api/gen/command_pb.js';
-import type { Increments } from '../../api/gen/increment_pb.js';
-import type { TxnResponse } from '../../api/gen/rpc_pb.js';
-import { systemTenant } from '../../api/member.ts';
-import { binaryString } from '../../api/util/intervals.ts';
+import { CommandSchema } from '../../common/gen/command_pb.js';
+import type { Increments } from '../../common/gen/increment_pb.js';
+import type { TxnResponse } from '../../common/gen/rpc_pb.js';
+import { systemTenant } from '../../common/protocol/member.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import { packedResponseRulesVersion, replayRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember } from '../local-member.ts';

@@ -7,25 +7,25 @@ import {
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { etcdSeries } from '../../api/etcd/version.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { etcdSeries } from '../../common/etcd/version.ts';
 import {
   type KeyCounts,
   KeyCountsSchema,
   type KeyList,
   KeyListSchema,
-} from '../../api/gen/browse_pb.js';
-import { MemberListResponseSchema } from '../../api/gen/cluster_pb.js';
-import { TtlPutResponseSchema } from '../../api/gen/expiry_pb.js';
+} from '../../common/gen/browse_pb.js';
+import { MemberListResponseSchema } from '../../common/gen/cluster_pb.js';
+import { TtlPutResponseSchema } from '../../common/gen/expiry_pb.js';
 import {
   type KeyChanges,
   KeyChangesSchema,
   type Reverted,
   RevertedSchema,
   RevisionThenSchema,
-} from '../../api/gen/history_pb.js';
-import { IncrementedSchema } from '../../api/gen/increment_pb.js';
-import { AlarmResponseSchema, DowngradeResponseSchema } from '../../api/gen/maintenance_pb.js';
+} from '../../common/gen/history_pb.js';
+import { IncrementedSchema } from '../../common/gen/increment_pb.js';
+import { AlarmResponseSchema, DowngradeResponseSchema } from '../../common/gen/maintenance_pb.js';
 import {
   type MemberReply,
   MemberReplySchema,
@@ -33,7 +33,7 @@ import {
   type RedirectSchema,
   type Server,
   ServerSchema,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import {
   AuthEnableResponseSchema,
   CompactionResponseSchema,
@@ -47,10 +47,10 @@ import {
   ResponseHeaderSchema,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { TenantChangedSchema } from '../../api/gen/tenant_pb.js';
-import { protocolVersion } from '../../api/limits.ts';
-import { joinBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/rpc_pb.js';
+import { TenantChangedSchema } from '../../common/gen/tenant_pb.js';
+import { protocolVersion } from '../../common/protocol/limits.ts';
+import { joinBytes } from '../../common/util/bytes.ts';
 import type { TruncatedRange } from '../../kv/browse/browse.ts';
 import type { CommandResponse } from '../../kv/state-machine.ts';
 import { numericId, slotOf } from '../ids.ts';

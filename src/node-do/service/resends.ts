@@ -4,8 +4,8 @@
  * propose it.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../api/gen/command_pb.js';
-import { onceRepeatedMs } from '../../api/limits.ts';
+import { CommandSchema } from '../../common/gen/command_pb.js';
+import { onceRepeatedMs } from '../../common/protocol/limits.ts';
 import { needsOfCommand } from '../../kv/commands/table.ts';
 import type { Credentials } from '../callers.ts';
 import type { LocalMember, ProposeOutcome } from '../local-member.ts';

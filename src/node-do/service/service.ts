@@ -5,8 +5,8 @@
  * command is proposed twice, and an unknown outcome is reported as unknown (consensus rule 1).
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { LeasePageSchema, LockPageSchema } from '../../api/gen/browse_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { LeasePageSchema, LockPageSchema } from '../../common/gen/browse_pb.js';
 import {
   type Cluster,
   type MaintenanceQuery,
@@ -15,10 +15,10 @@ import {
   type MemberRequest,
   MemberRequestSchema,
   WallTimeSchema,
-} from '../../api/gen/member_pb.js';
-import { NoteSchema, TenantChangeSchema } from '../../api/gen/tenant_pb.js';
-import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../api/limits.ts';
-import { rateBucketOf } from '../../api/rate-buckets.ts';
+} from '../../common/gen/member_pb.js';
+import { NoteSchema, TenantChangeSchema } from '../../common/gen/tenant_pb.js';
+import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
+import { rateBucketOf } from '../../common/protocol/rate-buckets.ts';
 import { groupAdmin, type Needs, rootOnly } from '../../kv/access/needs.ts';
 import type { RemainingTtlOf } from '../../kv/browse/lease-list.ts';
 import { auditRulesVersion } from '../../kv/common/rules-versions.ts';

@@ -1,16 +1,16 @@
-/** A member's status and metrics, as for `GET /v1/status` (src/api/member.ts). */
+/** A member's status and metrics, as for `GET /v1/status` (src/common/protocol/member.ts). */
 
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
-import { Migration_Phase as Phase } from '../../api/gen/migration_pb.js';
-import { Tombstone_Kind } from '../../api/gen/peer_pb.js';
-import { assignedRegion } from '../../api/location-hints.ts';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
+import { Migration_Phase as Phase } from '../../common/gen/migration_pb.js';
+import { Tombstone_Kind } from '../../common/gen/peer_pb.js';
+import { assignedRegion } from '../../common/placement/location-hints.ts';
 import type {
   LagQuery,
   MemberLag,
   MemberMetrics,
   MemberStatus,
   TenantId,
-} from '../../api/member.ts';
+} from '../../common/protocol/member.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { Counters } from '../counters.ts';

@@ -2,14 +2,14 @@
  * Serves queries about the group's service records: tokens, audit log and migration (tenant.proto).
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import type { MemberReply } from '../../api/gen/member_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import type { MemberReply } from '../../common/gen/member_pb.js';
 import {
   ApiTokensSchema,
   AuditPageSchema,
   TenantChangedSchema,
   type TenantQuery,
-} from '../../api/gen/tenant_pb.js';
+} from '../../common/gen/tenant_pb.js';
 import type { Outcome } from '../../kv/state/outcome.ts';
 import type { LocalMember } from '../local-member.ts';
 import { migrationState } from './migration.ts';

@@ -3,10 +3,10 @@
  * key's lease is applied. Only the leader knows when that is due.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../api/gen/command_pb.js';
-import type { Incremented, Increments } from '../../api/gen/increment_pb.js';
-import { leasesMax } from '../../api/limits.ts';
-import { tagOf } from '../../api/wire/encoded-fields.ts';
+import { CommandSchema } from '../../common/gen/command_pb.js';
+import type { Incremented, Increments } from '../../common/gen/increment_pb.js';
+import { leasesMax } from '../../common/protocol/limits.ts';
+import { tagOf } from '../../common/wire/encoded-fields.ts';
 import type { LeaseKeeper } from '../leases/leases.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Clock } from '../platform.ts';

@@ -10,14 +10,14 @@
  * lease beyond the number that a leader keeps in memory.
  */
 
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { mayWriteKeyTwice } from '../../api/etcd/checks.ts';
-import { type Command, CommandSchema } from '../../api/gen/command_pb.js';
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
-import { leasesMax, maxOnceReplyBytes, maxVersionsPerEntry } from '../../api/limits.ts';
-import { systemTenant } from '../../api/member.ts';
-import { tagOf } from '../../api/wire/encoded-fields.ts';
-import { tryDecode } from '../../api/wire/try-decode.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { mayWriteKeyTwice } from '../../common/etcd/checks.ts';
+import { type Command, CommandSchema } from '../../common/gen/command_pb.js';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
+import { leasesMax, maxOnceReplyBytes, maxVersionsPerEntry } from '../../common/protocol/limits.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
+import { tagOf } from '../../common/wire/encoded-fields.ts';
+import { tryDecode } from '../../common/wire/try-decode.ts';
 import { needsOfRevert } from '../../kv/access/needs.ts';
 import {
   bytesAdded,

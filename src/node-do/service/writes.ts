@@ -4,11 +4,11 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type EtcdErrorName, heldByResponses } from '../../api/errors.ts';
-import { CommandSchema } from '../../api/gen/command_pb.js';
-import type { MemberReply, MemberRequest } from '../../api/gen/member_pb.js';
-import { defaultRequestTimeoutMs } from '../../api/limits.ts';
-import { joinBytes } from '../../api/util/bytes.ts';
+import { type EtcdErrorName, heldByResponses } from '../../common/protocol/errors.ts';
+import { CommandSchema } from '../../common/gen/command_pb.js';
+import type { MemberReply, MemberRequest } from '../../common/gen/member_pb.js';
+import { defaultRequestTimeoutMs } from '../../common/protocol/limits.ts';
+import { joinBytes } from '../../common/util/bytes.ts';
 import { asCaller } from '../../kv/access/caller-envelope.ts';
 import { needsAuth } from '../../kv/access/permit.ts';
 import { rulesNeededBy } from '../../kv/commands/apply.ts';

@@ -3,7 +3,7 @@
  * create one (docs/decisions/membership.md, consensus rule 2).
  */
 import { create } from '@bufbuild/protobuf';
-import { type MemberReply, Redirect_Reason } from '../../api/gen/member_pb.js';
+import { type MemberReply, Redirect_Reason } from '../../common/gen/member_pb.js';
 import {
   type BirthAnswer,
   type Configuration,
@@ -11,8 +11,8 @@ import {
   type Tombstone,
   Tombstone_Kind,
   TombstoneSchema,
-} from '../../api/gen/peer_pb.js';
-import { lostGroup } from '../../api/member.ts';
+} from '../../common/gen/peer_pb.js';
+import { lostGroup } from '../../common/protocol/member.ts';
 import { isMember, sameMembers } from '../../raft/configuration.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { fromWireConfiguration } from '../codec.ts';

@@ -1,20 +1,20 @@
 /**
  * A lost database is never a new tenant. SQLite opens a missing or emptied file as a new database, and a file
  * without its write-ahead log as an older one. So a slot compares its database with a note that is stored
- * elsewhere (api/cluster/slot-notes.ts), and which is never ahead of what was durable.
+ * elsewhere (common/cluster/slot-notes.ts), and which is never ahead of what was durable.
  *
  * A slot that has lost data acts as if it had a tombstone. It writes nothing until its group adds it again, so
  * an operator can still put the file back, or accept the loss by deleting the note.
  */
 import { create, fromJson, type JsonValue, toJson } from '@bufbuild/protobuf';
-import { type MemberReply, type MemberRequest, Redirect_Reason } from '../../api/gen/member_pb.js';
+import { type MemberReply, type MemberRequest, Redirect_Reason } from '../../common/gen/member_pb.js';
 import {
   type BirthAnswer,
   type Tombstone,
   Tombstone_Kind,
   TombstoneSchema,
-} from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+} from '../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import type { Sql } from '../../kv/common/sql.ts';
 import { fromWireConfiguration, toWireConfiguration } from '../codec.ts';
 import { remedy } from '../damage/damaged-slot.ts';

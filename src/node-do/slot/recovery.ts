@@ -5,8 +5,8 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { type BirthAnswer, BirthRecordSchema } from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
+import { type BirthAnswer, BirthRecordSchema } from '../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import { allMembers, withReadLease } from '../../raft/configuration.ts';
 import { dropMark } from '../damage/mark.ts';
 import { memberId, slotOf } from '../ids.ts';

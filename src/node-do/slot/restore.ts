@@ -17,9 +17,9 @@ import {
   type RestoreReply,
   RestoreReplySchema,
   type RestoreRequest,
-} from '../../api/gen/backup_pb.js';
-import { type BirthRecord, BirthRecordSchema, type Configuration } from '../../api/gen/peer_pb.js';
-import { fromHex } from '../../api/util/bytes.ts';
+} from '../../common/gen/backup_pb.js';
+import { type BirthRecord, BirthRecordSchema, type Configuration } from '../../common/gen/peer_pb.js';
+import { fromHex } from '../../common/util/bytes.ts';
 import { installable } from '../../kv/snapshot/format.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';

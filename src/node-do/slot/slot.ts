@@ -8,23 +8,23 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../api/errors.ts';
-import { RestoreReplySchema, RestoreRequestSchema } from '../../api/gen/backup_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { RestoreReplySchema, RestoreRequestSchema } from '../../common/gen/backup_pb.js';
 import {
   type MemberReply,
   type MemberRequest,
   MemberRequestSchema,
   Redirect_Reason,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import {
   BirthAnswerSchema,
   BirthQuestionSchema,
   EnvelopeSchema,
   type Retirement,
-} from '../../api/gen/peer_pb.js';
-import { foundingSlots } from '../../api/limits.ts';
-import { lostGroup, type MemberStatus, type RecoverRequest } from '../../api/member.ts';
-import { joinReplies, splitRequests } from '../../api/wire/member-messages.ts';
+} from '../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { lostGroup, type MemberStatus, type RecoverRequest } from '../../common/protocol/member.ts';
+import { joinReplies, splitRequests } from '../../common/wire/member-messages.ts';
 import { groupAdmin } from '../../kv/access/needs.ts';
 import { credentialsOf } from '../callers.ts';
 import { fromWireMember, toWireConfiguration } from '../codec.ts';

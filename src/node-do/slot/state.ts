@@ -12,7 +12,7 @@ import {
   type Tombstone,
   Tombstone_Kind,
   TombstoneSchema,
-} from '../../api/gen/peer_pb.js';
+} from '../../common/gen/peer_pb.js';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import { fromWireConfiguration, toWireConfiguration, toWireMember } from '../codec.ts';

@@ -2,7 +2,7 @@
  * A member's trace spans: one for each traced client request and, on a follower, one for each
  * traced command from the leader.
  */
-import type { MemberReply, MemberRequest } from '../../api/gen/member_pb.js';
+import type { MemberReply, MemberRequest } from '../../common/gen/member_pb.js';
 import type { Platform } from '../platform.ts';
 
 export async function traceRequest(

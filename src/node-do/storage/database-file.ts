@@ -1,12 +1,12 @@
 /**
- * A slot's access to its database file on a self-hosted node: its note (api/cluster/slot-notes.ts), and its
+ * A slot's access to its database file on a self-hosted node: its note (common/cluster/slot-notes.ts), and its
  * requests to `quorate serve`. The Worker must never open the file itself, because closing it would
  * release SQLite's locks.
  */
-import { databaseRoom } from '../../api/cluster/database-room.ts';
-import { hasRoomFor, isDiskFull } from '../../api/cluster/disk.ts';
-import type { ListEnv } from '../../api/cluster/node-list.ts';
-import { filePaths, noteNameOf, slotNotesDirectory } from '../../api/cluster/slot-notes.ts';
+import { databaseRoom } from '../../common/cluster/database-room.ts';
+import { hasRoomFor, isDiskFull } from '../../common/cluster/disk.ts';
+import type { ListEnv } from '../../common/cluster/node-list.ts';
+import { filePaths, noteNameOf, slotNotesDirectory } from '../../common/cluster/slot-notes.ts';
 import type { NodeDisk, Platform, SlotNote } from '../platform.ts';
 import { hasSchema } from './schema.ts';
 

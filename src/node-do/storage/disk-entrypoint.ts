@@ -1,16 +1,16 @@
-/** Receives the reports of `quorate serve` about the disk (api/cluster/disk.ts), on a private socket. */
+/** Receives the reports of `quorate serve` about the disk (common/cluster/disk.ts), on a private socket. */
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
-import { databaseRoom } from '../../api/cluster/database-room.ts';
-import { type DiskSpace, diskPaths, setDiskSpace } from '../../api/cluster/disk.ts';
-import { listLocalSlots } from '../../api/cluster/local-tenants.ts';
-import { nodeOf } from '../../api/cluster/node-list.ts';
-import type { NodesEnv } from '../../api/cluster/nodes.ts';
-import { closeAllSockets } from '../../api/cluster/open-sockets.ts';
-import { type FilesReport, spareFiles } from '../../api/cluster/spare-files.ts';
-import { configOf, ownEnv } from '../../api/config.ts';
-import { memberPaths } from '../../api/member.ts';
-import { stubOf } from '../../api/stubs.ts';
+import { databaseRoom } from '../../common/cluster/database-room.ts';
+import { type DiskSpace, diskPaths, setDiskSpace } from '../../common/cluster/disk.ts';
+import { listLocalSlots } from '../../common/cluster/local-tenants.ts';
+import { nodeOf } from '../../common/cluster/node-list.ts';
+import type { NodesEnv } from '../../common/cluster/nodes.ts';
+import { closeAllSockets } from '../network/open-sockets.ts';
+import { type FilesReport, spareFiles } from '../../common/cluster/spare-files.ts';
+import { configOf, ownEnv } from '../../common/settings/config.ts';
+import { memberPaths } from '../../common/protocol/member.ts';
+import { stubOf } from '../../common/runtime/stubs.ts';
 
 export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
   override async fetch(request: Request): Promise<Response> {

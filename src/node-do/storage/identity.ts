@@ -10,7 +10,7 @@ import {
   BirthRecordSchema,
   type Tombstone,
   TombstoneSchema,
-} from '../../api/gen/peer_pb.js';
+} from '../../common/gen/peer_pb.js';
 import type { Sql } from '../../kv/common/sql.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { addLeaderColumns, checkSchema, createSchema, hasSchema } from './schema.ts';

@@ -5,7 +5,7 @@
  * log, the effects of committed entries, and the turn's other writes. If it throws, the core is
  * ahead of the disk, so the member must stop.
  */
-import { maxVersionsPerEntry } from '../../api/limits.ts';
+import { maxVersionsPerEntry } from '../../common/protocol/limits.ts';
 import { decodeBatch, rulesVersionOf } from '../../kv/common/batch.ts';
 import type { CommandResult, StateMachine } from '../../kv/state-machine.ts';
 import {

@@ -3,7 +3,7 @@
  * (consensus rule 18). A member that joined later or installed a snapshot has copied a leader's
  * data, including any wrong values. It is not a witness until a later check finds all voters equal.
  */
-import type { BirthRecord } from '../../api/gen/peer_pb.js';
+import type { BirthRecord } from '../../common/gen/peer_pb.js';
 import type { Sql } from '../../kv/common/sql.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { fromWireMember } from '../codec.ts';

@@ -9,7 +9,7 @@
  * for a whole period. Between two notes, the revisions' own times decide, if they have any.
  */
 
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import { asCaller } from '../../kv/access/caller-envelope.ts';
 import { noValues } from '../../kv/commands/kept-values.ts';
 import type { Sql } from '../../kv/common/sql.ts';

@@ -2,8 +2,8 @@
  * Logs changes of tenants, with a rate limit, because a failed node changes many tenants in the
  * same way.
  */
-import { dateMs, steadyMs } from '../../api/clock.ts';
-import { systemTenant } from '../../api/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
 
 /** This many tenants are named for each kind of change within `namingMs`. */
 const namedMax = 10;

@@ -3,7 +3,7 @@
  * and converts a store of version 0.1.0 to packed rows (kv/legacy/conversion.ts). Each step is a bounded transaction
  * in an event of its own, so that no turn gets longer. After a restart the work continues.
  */
-import type { ConversionError } from '../../api/conversion.ts';
+import type { ConversionError } from '../../common/reports/conversion.ts';
 import type { Component } from '../component.ts';
 import type { LocalMember } from '../local-member.ts';
 import { inPages } from '../pages.ts';

@@ -11,8 +11,8 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { RangeRequestSchema } from '../../api/gen/rpc_pb.js';
-import { systemTenant } from '../../api/member.ts';
+import { RangeRequestSchema } from '../../common/gen/rpc_pb.js';
+import { systemTenant } from '../../common/protocol/member.ts';
 import { drain } from '../../kv/reads/range.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';

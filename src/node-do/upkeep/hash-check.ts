@@ -9,12 +9,12 @@
  * member computes its hash (history-hashes.ts): the leader polls.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import {
   type HistoryHash,
   HistoryHashSchema,
   MaintenanceQuerySchema,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import { clusterRulesVersion } from '../../kv/common/rules-versions.ts';
 import { historyHashAlgorithm } from '../../kv/hashes/keys.ts';
 import { allMembers, hasQuorum, isVoter } from '../../raft/configuration.ts';

@@ -1,8 +1,8 @@
 /** Decides how much history a tenant keeps (consensus-rules.md 20). */
-import { type AlarmMember, AlarmType } from '../../api/gen/maintenance_pb.js';
-import { type HistoryStatus, systemTenant } from '../../api/member.ts';
-import type { AutoCompaction } from '../../api/settings.ts';
-import { durationMs } from '../../api/util/parse-time.ts';
+import { type AlarmMember, AlarmType } from '../../common/gen/maintenance_pb.js';
+import { type HistoryStatus, systemTenant } from '../../common/protocol/member.ts';
+import type { AutoCompaction } from '../../common/settings/settings.ts';
+import { durationMs } from '../../common/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { quotaBytesOf } from './quota.ts';

@@ -9,8 +9,8 @@
  * PREFERRED_LEADERS takes precedence, and the Raft core handles it. So does a transfer that a client has
  * requested: it pins the term that it begins, and the pin ends with the next election.
  */
-import type { TenantSettings } from '../../api/gen/tenant_pb.js';
-import { assignedRegion } from '../../api/location-hints.ts';
+import type { TenantSettings } from '../../common/gen/tenant_pb.js';
+import { assignedRegion } from '../../common/placement/location-hints.ts';
 import type { Configuration, MemberId } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
 import { slotOf } from '../ids.ts';

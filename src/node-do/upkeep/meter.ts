@@ -13,10 +13,10 @@
  * A row for each instance would add a quarter to the cost of a sparse read. So a tenant that nobody
  * has registered counts only a random sample of such instances, and reports them less often.
  */
-import { nodeLoad } from '../../api/cluster/node-load.ts';
-import { systemTenant } from '../../api/member.ts';
-import type { CountedDay, CountedUse } from '../../api/usage.ts';
-import { dayMs } from '../../api/util/parse-time.ts';
+import { nodeLoad } from '../../common/cluster/node-load.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
+import type { CountedDay, CountedUse } from '../../common/reports/usage.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { usedDayTable } from '../storage/schema.ts';

@@ -1,6 +1,6 @@
 /** Returns the tenant's own quota, or else the deployment's default. */
 
-import { maxQuotaBytes } from '../../api/limits.ts';
+import { maxQuotaBytes } from '../../common/protocol/limits.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 

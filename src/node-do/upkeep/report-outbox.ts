@@ -7,7 +7,7 @@
  * Counters need no such row, because the meter keeps them until the registry has them.
  */
 
-import type { TenantUsage } from '../../api/usage.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { lastReportTable } from '../storage/schema.ts';

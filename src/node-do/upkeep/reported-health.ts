@@ -3,7 +3,7 @@
  * expiring tokens. A new instance starts from the last report, and clears a problem only on evidence.
  */
 
-import { type TenantUsage, usageEveryMs } from '../../api/usage.ts';
+import { type TenantUsage, usageEveryMs } from '../../common/reports/usage.ts';
 import type { MemberId } from '../../raft/types.ts';
 import { slotOf } from '../ids.ts';
 import type { LocalMember } from '../local-member.ts';

@@ -2,8 +2,8 @@
  * Measures this member's commits. A leader whose commits stay slow hands over if a majority of the
  * voters is clearly faster (docs/decisions/core.md).
  */
-import { nodeLoad } from '../../api/cluster/node-load.ts';
-import { slowCommitMs } from '../../api/limits.ts';
+import { nodeLoad } from '../../common/cluster/node-load.ts';
+import { slowCommitMs } from '../../common/protocol/limits.ts';
 import type { MemberId } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
 import type { LocalMember } from '../local-member.ts';

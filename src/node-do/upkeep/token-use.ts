@@ -4,9 +4,9 @@ import {
   expiresSoon,
   type TokenReport,
   tokensInUse,
-} from '../../api/auth/expiring-tokens.ts';
-import type { ApiToken, ShownToken } from '../../api/gen/tenant_pb.js';
-import { usageEveryMs } from '../../api/usage.ts';
+} from '../../common/auth/expiring-tokens.ts';
+import type { ApiToken, ShownToken } from '../../common/gen/tenant_pb.js';
+import { usageEveryMs } from '../../common/reports/usage.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Platform } from '../platform.ts';
 

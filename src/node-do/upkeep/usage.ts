@@ -17,10 +17,10 @@
  * backup is newer than its last report, so none counts as current.
  */
 
-import { AlarmType } from '../../api/gen/maintenance_pb.js';
-import { TenantSettings_State as State } from '../../api/gen/tenant_pb.js';
-import { systemTenant } from '../../api/member.ts';
-import { isWorthStoring, type TenantUsage, usageEveryMs } from '../../api/usage.ts';
+import { AlarmType } from '../../common/gen/maintenance_pb.js';
+import { TenantSettings_State as State } from '../../common/gen/tenant_pb.js';
+import { systemTenant } from '../../common/protocol/member.ts';
+import { isWorthStoring, type TenantUsage, usageEveryMs } from '../../common/reports/usage.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { Configuration } from '../../raft/types.ts';
 import type { Component } from '../component.ts';

@@ -8,7 +8,7 @@ import {
   AttachedWatchSchema,
   type WatchAttachment,
   WatchAttachmentSchema,
-} from '../../api/gen/watch_pb.js';
+} from '../../common/gen/watch_pb.js';
 import type { WatchSocket } from '../platform.ts';
 import { areAllStreamsSynced, type Client, type Stream, type Watch } from './watches.ts';
 

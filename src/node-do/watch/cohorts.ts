@@ -3,8 +3,8 @@
  * form a cohort, whose events are encoded once for all its clients.
  */
 
-import { maxReplyBytes } from '../../api/limits.ts';
-import { binaryString } from '../../api/util/intervals.ts';
+import { maxReplyBytes } from '../../common/protocol/limits.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import { endOf } from '../../kv/common/position.ts';
 import type { WatchChange } from '../../kv/reads/change-page.ts';
 import { type History, pageBytes } from './history.ts';

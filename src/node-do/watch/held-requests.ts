@@ -3,7 +3,7 @@
  * behind the leader. It waits until it has everything that was committed when the request arrived.
  * Later requests on the same socket wait too, so that they stay in order.
  */
-import type { WatchAsk } from '../../api/gen/watch_pb.js';
+import type { WatchAsk } from '../../common/gen/watch_pb.js';
 import type { Client } from './watches.ts';
 
 /**

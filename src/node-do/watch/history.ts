@@ -1,5 +1,5 @@
 /** Watches read history in pages, at the pace of their clients. */
-import { binaryString } from '../../api/util/intervals.ts';
+import { binaryString } from '../../common/util/intervals.ts';
 import type { Bounds } from '../../kv/common/bounds.ts';
 import type { Position } from '../../kv/common/position.ts';
 import type { ChangePage, WatchChange } from '../../kv/reads/change-page.ts';

@@ -1,5 +1,5 @@
 /** The services that the hub needs from its member. */
-import type { EtcdErrorName } from '../../api/errors.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { Needs } from '../../kv/access/needs.ts';
 import type { Caller } from '../../kv/access/permit.ts';
 import type { History } from './history.ts';
@@ -22,7 +22,7 @@ export interface HubHost {
   yieldTurn(): Promise<void>;
   /** Counts the events that have been sent. */
   onEvents(count: number): void;
-  /** Updates the response to pings (api/wire/watch-protocols.ts). Called only while there are sockets. */
+  /** Updates the response to pings (common/wire/watch-protocols.ts). Called only while there are sockets. */
   publishPosition(): void;
   /** Applies the committed entries, which a member without watches may defer. */
   catchUp(): void;

@@ -7,18 +7,18 @@
  * they reach that revision. Nothing here writes a row.
  */
 
-import type { EtcdErrorName } from '../../api/errors.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   type AttachedWatch,
   type WatchAsk,
   WatchAskSchema,
   type WatchCreate,
   type WatchTell,
-} from '../../api/gen/watch_pb.js';
-import { skippedRevisions } from '../../api/limits.ts';
-import { Account } from '../../api/memory/account.ts';
-import { mayBeOutdated } from '../../api/outdated-refusals.ts';
-import { tryDecode } from '../../api/wire/try-decode.ts';
+} from '../../common/gen/watch_pb.js';
+import { skippedRevisions } from '../../common/protocol/limits.ts';
+import { Account } from '../../common/memory/account.ts';
+import { mayBeOutdated } from '../../common/protocol/outdated-refusals.ts';
+import { tryDecode } from '../../common/wire/try-decode.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';
 import { endOf, type Position } from '../../kv/common/position.ts';
 import { watchBounds } from '../../kv/reads/events.ts';

@@ -2,7 +2,7 @@
  * A map from half-open intervals of keys to values that finds all intervals which contain a key.
  *
  * It is a treap ordered by (begin, end), and each node knows the largest end below it. Intervals of
- * a single key are in a map. Keys are binary strings (src/api/util/intervals.ts). Adding and removing
+ * a single key are in a map. Keys are binary strings (src/common/util/intervals.ts). Adding and removing
  * take O(log n) expected; a lookup takes as much, and as much again for each interval that it
  * finds.
  */

@@ -1,6 +1,6 @@
 /** How many sockets, watches and watched keys one member accepts. */
-import type { WatchCreate } from '../../api/gen/watch_pb.js';
-import type { Account } from '../../api/memory/account.ts';
+import type { WatchCreate } from '../../common/gen/watch_pb.js';
+import type { Account } from '../../common/memory/account.ts';
 import { keyBytesOf } from './watches.ts';
 
 export const socketsMax = 32_000;

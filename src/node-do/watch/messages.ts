@@ -1,7 +1,7 @@
-/** Encodes the hub's messages (src/api/proto/watch.proto). */
+/** Encodes the hub's messages (src/common/proto/watch.proto). */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { type WatchTell, WatchTellSchema } from '../../api/gen/watch_pb.js';
-import { joinBytes } from '../../api/util/bytes.ts';
+import { type WatchTell, WatchTellSchema } from '../../common/gen/watch_pb.js';
+import { joinBytes } from '../../common/util/bytes.ts';
 import type { HubHost } from './hub-host.ts';
 import type { Watch } from './watches.ts';
 

@@ -3,8 +3,8 @@
  * reporting how much has drained, so the member assumes a fixed rate. A watch beyond the limit
  * reads history instead, one page whenever its Worker requests it.
  */
-import { memoryBudget } from '../../api/memory/budget.ts';
-import { Share } from '../../api/memory/share.ts';
+import { memoryBudget } from '../../common/memory/budget.ts';
+import { Share } from '../../common/memory/share.ts';
 import { turnBytesMax } from './cohorts.ts';
 import { pageBytes } from './history.ts';
 import type { Client, Watch } from './watches.ts';

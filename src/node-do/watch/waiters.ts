@@ -3,8 +3,8 @@
  * cannot do that, because a Worker's request that is canceled runs no more code.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import type { MemberReply, MemberRequest } from '../../api/gen/member_pb.js';
-import { RangeRequestSchema, RangeResponseSchema } from '../../api/gen/rpc_pb.js';
+import type { MemberReply, MemberRequest } from '../../common/gen/member_pb.js';
+import { RangeRequestSchema, RangeResponseSchema } from '../../common/gen/rpc_pb.js';
 import type { Platform, WatchSocket } from '../platform.ts';
 import { attachmentOf } from './attachments.ts';
 

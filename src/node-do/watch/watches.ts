@@ -1,5 +1,5 @@
 /** A member's state for its clients' watches. */
-import type { WatchCreate } from '../../api/gen/watch_pb.js';
+import type { WatchCreate } from '../../common/gen/watch_pb.js';
 import type { Bounds } from '../../kv/common/bounds.ts';
 import { endOf, type Position } from '../../kv/common/position.ts';
 import type { WatchChange } from '../../kv/reads/change-page.ts';

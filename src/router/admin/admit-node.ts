@@ -1,15 +1,15 @@
 /**
- * The peer route for joining nodes (serving/joining.ts). A node that was added with `member add`
+ * The peer route for joining nodes (cli/serving/joining.ts). A node that was added with `member add`
  * requests the cluster secret here, and reports when it has stored it. Unexpected nodes are
  * refused, and so are callers that do not listen at the added URL. A node that restarts requests the
  * newest node list.
  */
 
-import { equalBytes } from '../../api/auth/constant-time.ts';
-import { steadyMs } from '../../api/clock.ts';
-import { proofRefusal, proofTimeoutMs } from '../../api/cluster/url-proof.ts';
-import { configOf } from '../../api/config.ts';
-import { abortAfter } from '../../api/util/abort-after.ts';
+import { equalBytes } from '../../common/auth/constant-time.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { proofRefusal, proofTimeoutMs } from '../../common/cluster/url-proof.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
 import { changeNodes, newestNodes, withJoinedNode } from '../../control/nodes/change.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
@@ -30,7 +30,7 @@ interface JoinRequest {
   readonly takesToken?: boolean;
   /** Empty if the node does not have the secret yet. */
   readonly secret: string;
-  /** Stands in for the secret (api/cluster/url-proof.ts). */
+  /** Stands in for the secret (common/cluster/url-proof.ts). */
   readonly proof?: unknown;
   /** True once the node has stored the secret on disk and starts serving. */
   readonly isReady: boolean;

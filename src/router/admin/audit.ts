@@ -3,7 +3,7 @@
  * own group.
  */
 import { create } from '@bufbuild/protobuf';
-import { AuditPageSchema } from '../../api/gen/tenant_pb.js';
+import { AuditPageSchema } from '../../common/gen/tenant_pb.js';
 import { registryExists } from '../../control/registry.ts';
 import { type auditQuery, auditResponse, readAudit } from '../rest/access/audit.ts';
 import type { Call } from '../routing/call.ts';

@@ -1,9 +1,9 @@
 /** GET /admin/backups: the newest backup of each tenant, or all backups of one. It wakes no tenant. */
 
-import { configOf } from '../../api/config.ts';
-import { type Jurisdiction, jurisdictionNames, jurisdictionOf } from '../../api/jurisdiction.ts';
-import { defaultTenant, type TenantId, tenantPattern } from '../../api/member.ts';
-import type { Admin } from '../../api/responses/admin.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { type Jurisdiction, jurisdictionNames, jurisdictionOf } from '../../common/placement/jurisdiction.ts';
+import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
+import type { Admin } from '../../common/responses/admin.ts';
 import { framesOfChain } from '../../backup/chain.ts';
 import type { EncryptedFiles } from '../../backup/encryption.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';

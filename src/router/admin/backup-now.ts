@@ -1,4 +1,4 @@
-import { spelled } from '../../api/variable-names.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { advanceRound } from '../../control/backups/round.ts';
 import { allDestinations, noDestination, scheduleOf } from '../../control/backups/storage.ts';
 import { isRunning, readRestore } from '../../control/rows/restore.ts';

@@ -1,17 +1,17 @@
 /** The handlers of /admin/drills, which `quorate check --drill` uses. They accept only scratch tenants. */
 
 import * as v from 'valibot';
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
 import {
   type DrillAction,
   type DrillResult,
   isScratchId,
   probeParallel,
   type Scratch,
-} from '../../api/drill.ts';
-import { memberPaths, tenantPattern, tenantRule } from '../../api/member.ts';
-import { spelled } from '../../api/variable-names.ts';
+} from '../../common/protocol/drill.ts';
+import { memberPaths, tenantPattern, tenantRule } from '../../common/protocol/member.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { folderOf } from '../../backup/saved.ts';
 import type { TenantRef } from '../../control/backups/save.ts';
 import { destinationFor } from '../../control/backups/storage.ts';

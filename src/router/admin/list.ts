@@ -3,11 +3,11 @@
  * contacted, except to learn its regions.
  */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { pingAllNodes } from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { defaultTenant, systemTenant } from '../../api/member.ts';
-import { tenantStates } from '../../api/responses/tenant.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { pingAllNodes } from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
+import { tenantStates } from '../../common/responses/tenant.ts';
 import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
 import { registryAttention } from '../../control/registry-attention.ts';
 import { readAnyRecord } from '../../control/rows/implicit.ts';

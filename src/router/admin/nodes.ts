@@ -3,9 +3,9 @@
  * tenant.
  */
 
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { pingAllNodes } from '../../api/cluster/nodes.ts';
-import type { Admin } from '../../api/responses/admin.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { pingAllNodes } from '../../common/cluster/nodes.ts';
+import type { Admin } from '../../common/responses/admin.ts';
 import { type Call, json } from '../routing/call.ts';
 
 export async function listNodes({ env }: Call): Promise<Response> {

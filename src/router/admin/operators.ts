@@ -6,18 +6,18 @@
 
 import { create, fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { steadyMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { AuthWhoIsSchema } from '../../api/gen/member_pb.js';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { AuthWhoIsSchema } from '../../common/gen/member_pb.js';
 import {
   type ApiToken,
   ApiTokensSchema,
   ListTokensSchema,
   TokenScope,
-} from '../../api/gen/tenant_pb.js';
-import { defaultTenant, systemTenant } from '../../api/member.ts';
-import { operatorScopes } from '../../api/responses/admin.ts';
-import { spelled } from '../../api/variable-names.ts';
+} from '../../common/gen/tenant_pb.js';
+import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
+import { operatorScopes } from '../../common/responses/admin.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { type ControlContext, RegistryError, registryExists } from '../../control/registry.ts';
 import { anonymous, operator } from '../../group/credentials.ts';
 import { startDeadline } from '../../group/deadline.ts';

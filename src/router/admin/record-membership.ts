@@ -2,7 +2,7 @@
  * After a PUT /v1/members for a registered tenant, records the size and regions of the chosen
  * voters as the tenant's desired state.
  */
-import { steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { recordVoters } from '../../control/members/manual.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';

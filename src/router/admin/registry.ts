@@ -1,7 +1,7 @@
 import * as v from 'valibot';
-import { nodeList } from '../../api/cluster/node-list.ts';
-import { regionWarning } from '../../api/location-hints.ts';
-import { regions, regionsProblem, size } from '../../api/tenant-settings.ts';
+import { nodeList } from '../../common/cluster/node-list.ts';
+import { regionWarning } from '../../common/placement/location-hints.ts';
+import { regions, regionsProblem, size } from '../../common/settings/tenant-settings.ts';
 import { moveRegistry, registryPlacement } from '../../control/members/registry-move.ts';
 import { groupSize } from '../../group/env.ts';
 import { type Call, json } from '../routing/call.ts';

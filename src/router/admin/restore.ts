@@ -7,12 +7,12 @@
  */
 
 import * as v from 'valibot';
-import { steadyMs } from '../../api/clock.ts';
-import { haveNodesChanged } from '../../api/cluster/node-list.ts';
-import { configOf } from '../../api/config.ts';
-import type { Jurisdiction } from '../../api/jurisdiction.ts';
-import { defaultTenant, systemTenant, type TenantId, tenantPattern } from '../../api/member.ts';
-import { spelled } from '../../api/variable-names.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { haveNodesChanged } from '../../common/cluster/node-list.ts';
+import { configOf } from '../../common/settings/config.ts';
+import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
+import { defaultTenant, systemTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { ownerOf } from '../../backup/saved.ts';
 import { originOfId } from '../../control/erasure/customer.ts';
 import { readRow } from '../../control/registry.ts';

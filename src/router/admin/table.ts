@@ -1,14 +1,14 @@
 /** The route table of /admin, in the same format as that of /v1 (rest/table.ts). */
 
 import * as v from 'valibot';
-import { configOf } from '../../api/config.ts';
-import { drillAction, drillResult, scratchSchema } from '../../api/drill.ts';
-import { systemTenant } from '../../api/member.ts';
-import { adminSchemas } from '../../api/responses/admin.ts';
-import { tenantSchema } from '../../api/responses/tenant.ts';
-import { responseSchemas } from '../../api/responses/v1.ts';
-import { tenantPatch } from '../../api/tenant-settings.ts';
-import { spelled } from '../../api/variable-names.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { drillAction, drillResult, scratchSchema } from '../../common/protocol/drill.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
+import { adminSchemas } from '../../common/responses/admin.ts';
+import { tenantSchema } from '../../common/responses/tenant.ts';
+import { responseSchemas } from '../../common/responses/v1.ts';
+import { tenantPatch } from '../../common/settings/tenant-settings.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { compareClock } from '../../control/agreed-time.ts';
 import { type RequestRuntime, type RouterEnv, trustedEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';

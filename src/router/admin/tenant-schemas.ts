@@ -1,9 +1,9 @@
 /** The request bodies, path names and responses of /admin/tenants. */
 import * as v from 'valibot';
-import { regionWarning } from '../../api/location-hints.ts';
-import { isTenantId, tenantPattern, tenantRule } from '../../api/member.ts';
-import { tenantId } from '../../api/responses/tenant.ts';
-import { creationSettings, labels } from '../../api/tenant-settings.ts';
+import { regionWarning } from '../../common/placement/location-hints.ts';
+import { isTenantId, tenantPattern, tenantRule } from '../../common/protocol/member.ts';
+import { tenantId } from '../../common/responses/tenant.ts';
+import { creationSettings, labels } from '../../common/settings/tenant-settings.ts';
 import type { Tenant } from '../../control/rows/record.ts';
 import { percentDecode, utf8Text } from '../http/query.ts';
 import { json } from '../routing/call.ts';

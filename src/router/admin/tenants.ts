@@ -1,5 +1,5 @@
 /** The handlers that create, change, clone, replace, delete and undelete tenants. 202 means that a job finishes the work. */
-import type { TenantId } from '../../api/member.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { type ErasureSpec, eraseCustomer } from '../../control/erasure/erase.ts';
 import { originOf } from '../../control/rows/record.ts';
 import {

@@ -1,15 +1,15 @@
-/** Reads the client certificate that a bridge reports (api/auth/client-certificate.ts). admission.ts enforces it. */
+/** Reads the client certificate that a bridge reports (common/auth/client-certificate.ts). admission.ts enforces it. */
 import { create } from '@bufbuild/protobuf';
 import {
   certificateHeader,
   parseCertificateHeader,
   type Subject,
-} from '../../api/auth/client-certificate.ts';
-import { IdentitySchema, TokenScope } from '../../api/gen/tenant_pb.js';
-import { perIsolate } from '../../api/isolate.ts';
-import { systemTenant, tenantPattern, tenantRule } from '../../api/member.ts';
-import { logThrottle } from '../../api/util/log-throttle.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+} from '../../common/auth/client-certificate.ts';
+import { IdentitySchema, TokenScope } from '../../common/gen/tenant_pb.js';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { systemTenant, tenantPattern, tenantRule } from '../../common/protocol/member.ts';
+import { logThrottle } from '../../common/util/log-throttle.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import {
   type CertificateSelector,
   type Selection,

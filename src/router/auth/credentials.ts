@@ -5,12 +5,12 @@
 
 import { fromBinary } from '@bufbuild/protobuf';
 import { base64Decode } from '@bufbuild/protobuf/wire';
-import { userIn } from '../../api/auth/client-certificate.ts';
-import { configOf } from '../../api/config.ts';
-import { type TokenClaims, TokenClaimsSchema } from '../../api/gen/auth_records_pb.js';
-import type { Identity } from '../../api/gen/tenant_pb.js';
-import { perIsolate } from '../../api/isolate.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { userIn } from '../../common/auth/client-certificate.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { type TokenClaims, TokenClaimsSchema } from '../../common/gen/auth_records_pb.js';
+import type { Identity } from '../../common/gen/tenant_pb.js';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { anonymous, type Credentials, operator } from '../../group/credentials.ts';
 import type { RouterEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';

@@ -4,9 +4,9 @@
  * which names exist. The members decide what a tenant's own users may do (docs/decisions/auth.md).
  */
 
-import { withoutBearer } from '../../api/auth/bearer.ts';
-import { equalText } from '../../api/auth/constant-time.ts';
-import { configOf } from '../../api/config.ts';
+import { withoutBearer } from '../../common/auth/bearer.ts';
+import { equalText } from '../../common/auth/constant-time.ts';
+import { configOf } from '../../common/settings/config.ts';
 import type { RouterEnv } from '../env.ts';
 import { offeredProtocols } from '../http/web-socket.ts';
 

@@ -3,8 +3,8 @@
  * becomes an identity like a JWT's, which the members enforce.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../api/clock.ts';
-import { dayMs } from '../../api/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import { anonymous, type Credentials } from '../../group/credentials.ts';
 import { parseDuration } from '../../group/deadline.ts';
 import type { Grant } from '../env.ts';

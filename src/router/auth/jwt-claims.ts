@@ -3,8 +3,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { JWTPayload } from 'jose';
 import * as v from 'valibot';
-import { type Identity, IdentitySchema, TokenScope } from '../../api/gen/tenant_pb.js';
-import { spelled } from '../../api/variable-names.ts';
+import { type Identity, IdentitySchema, TokenScope } from '../../common/gen/tenant_pb.js';
+import { spelled } from '../../common/settings/variable-names.ts';
 
 /** The caller's identity may add at most this much to a command (src/kv/commands/apply.ts). */
 export const identityBytesMax = 2_048;

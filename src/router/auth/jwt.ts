@@ -11,11 +11,11 @@ import {
   type JWTVerifyResult,
   jwtVerify,
 } from 'jose';
-import { dateMs, steadyMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
-import { spelled } from '../../api/variable-names.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { RegistryError } from '../../control/registry.ts';
 import type { RouterEnv } from '../env.ts';
 import { requestUrl } from '../http/target.ts';

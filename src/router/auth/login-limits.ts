@@ -7,10 +7,10 @@
  * concurrent logins succeeds, the others find the password cached (password-cache.ts) and cost
  * nothing.
  */
-import { LoginAttempts } from '../../api/auth/login-attempts.ts';
-import { jitteredBackoffMs, sleep, steadyMs } from '../../api/clock.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { LoginAttempts } from '../../common/auth/login-attempts.ts';
+import { jitteredBackoffMs, sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
 import { InFlightCounter } from '../../group/in-flight.ts';
 

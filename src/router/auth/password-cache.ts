@@ -3,16 +3,16 @@
  * this isolate has.
  *
  * - Recently rejected passwords: a program that keeps using an old password is not guessing, and
- *   must not use up the attempts of all clients with the same address (src/api/auth/login-attempts.ts).
+ *   must not use up the attempts of all clients with the same address (src/common/auth/login-attempts.ts).
  * - Accepted passwords, with the hash that the group stores: a client that logs in for every
  *   stream, as etcd's clients do, costs one hash and one attempt. The password stays valid while
  *   the stored hash is unchanged.
  */
 import { hmac } from '@noble/hashes/hmac.js';
 import { sha256 } from '@noble/hashes/sha2.js';
-import { steadyMs } from '../../api/clock.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 
 /**
  * Longer than the interval between allowed attempts, so that other clients with the same address

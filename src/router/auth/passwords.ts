@@ -7,9 +7,9 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { compare } from 'bcryptjs';
-import { bcryptCostOf, isVerifiableBcrypt } from '../../api/auth/bcrypt.ts';
-import { equalBytes } from '../../api/auth/constant-time.ts';
-import { endTimeSliceAfter } from '../../api/clock.ts';
+import { bcryptCostOf, isVerifiableBcrypt } from '../../common/auth/bcrypt.ts';
+import { equalBytes } from '../../common/auth/constant-time.ts';
+import { endTimeSliceAfter } from '../../common/runtime/clock.ts';
 
 const rounds = 100_000;
 const saltBytes = 16;

@@ -12,11 +12,11 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { sha256 } from '@noble/hashes/sha2.js';
-import { withoutBearer } from '../../api/auth/bearer.ts';
-import { certificateHeader } from '../../api/auth/client-certificate.ts';
-import { type SealedClaims, SealedClaimsSchema } from '../../api/gen/tenant_pb.js';
-import { perIsolate } from '../../api/isolate.ts';
-import { RecentMap } from '../../api/util/recent-map.ts';
+import { withoutBearer } from '../../common/auth/bearer.ts';
+import { certificateHeader } from '../../common/auth/client-certificate.ts';
+import { type SealedClaims, SealedClaimsSchema } from '../../common/gen/tenant_pb.js';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { presentedSecret } from './gate.ts';
 
 type Kind = 'quorate' | 'ticket' | 'link' | 'login' | 'operator';

@@ -9,7 +9,7 @@ import {
   AuthBegunSchema,
   AuthIssueSchema,
   AuthWhoIsSchema,
-} from '../../api/gen/member_pb.js';
+} from '../../common/gen/member_pb.js';
 import {
   AuthenticateRequestSchema,
   AuthenticateResponseSchema,
@@ -17,8 +17,8 @@ import {
   AuthUserAddResponseSchema,
   AuthUserChangePasswordRequestSchema,
   AuthUserChangePasswordResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { isDefaultId, type TenantId } from '../../api/member.ts';
+} from '../../common/gen/rpc_pb.js';
+import { isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import { currentIdOf, learnClosed } from '../../control/tenants/names.ts';
 import { afterRefusal } from '../../control/tenants/refusal.ts';
 import { anonymous } from '../../group/credentials.ts';

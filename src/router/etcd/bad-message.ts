@@ -1,4 +1,4 @@
-import { etcdErrors } from '../../api/errors.ts';
+import { etcdErrors } from '../../common/protocol/errors.ts';
 
 /**
  * Thrown if a body, or a part of it, is not a valid message for its call. The error message is

@@ -4,18 +4,18 @@
  * alone. The response streams the results as the calls complete.
  */
 
-import { steadyMs } from '../../api/clock.ts';
-import { GrpcCode } from '../../api/errors.ts';
-import { rpcAt } from '../../api/etcd/rpcs.ts';
-import { BatchRequestSchema } from '../../api/gen/batch_pb.js';
-import { isDefaultId, type TenantId } from '../../api/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { GrpcCode } from '../../common/protocol/errors.ts';
+import { rpcAt } from '../../common/etcd/rpcs.ts';
+import { BatchRequestSchema } from '../../common/gen/batch_pb.js';
+import { isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import {
   type CallFields,
   decodeCalls,
   type EncodedResponse,
   encodeResponses,
-} from '../../api/wire/batch-messages.ts';
-import { frame } from '../../api/wire/frames.ts';
+} from '../../common/wire/batch-messages.ts';
+import { frame } from '../../common/wire/frames.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { afterRefusal } from '../../control/tenants/refusal.ts';
 import type { Selector } from '../../control/tenants/verdict.ts';

@@ -4,7 +4,7 @@
  * number of messages. Other calls accept one, and the socket closes after the response.
  */
 
-import { maxMessageBytes } from '../../api/limits.ts';
+import { maxMessageBytes } from '../../common/protocol/limits.ts';
 import type { RequestRuntime } from '../env.ts';
 import { ClientSocket, unreadLimitReason } from '../http/client-socket.ts';
 import { offeredProtocols, upgradeResponse } from '../http/web-socket.ts';

@@ -11,14 +11,14 @@ import {
   fromBinary,
   type MessageShape,
 } from '@bufbuild/protobuf';
-import { steadyMs } from '../../api/clock.ts';
-import { nodeList, nodeOf } from '../../api/cluster/node-list.ts';
-import { clientUrlOf } from '../../api/cluster/nodes.ts';
-import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../api/etcd/peer-urls.ts';
-import { Cluster as ClusterService, type Member } from '../../api/gen/cluster_pb.js';
-import { type Cluster, ClusterSchema } from '../../api/gen/member_pb.js';
-import { maxRequestBytes } from '../../api/limits.ts';
-import { isDefaultId } from '../../api/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { nodeList, nodeOf } from '../../common/cluster/node-list.ts';
+import { clientUrlOf } from '../../common/cluster/nodes.ts';
+import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../common/etcd/peer-urls.ts';
+import { Cluster as ClusterService, type Member } from '../../common/gen/cluster_pb.js';
+import { type Cluster, ClusterSchema } from '../../common/gen/member_pb.js';
+import { maxRequestBytes } from '../../common/protocol/limits.ts';
+import { isDefaultId } from '../../common/protocol/member.ts';
 import { joiningNodes } from '../../control/nodes/health.ts';
 import { sendClusterRequest } from '../../control/nodes/member-calls.ts';
 import { type Deadline, isExpired } from '../../group/deadline.ts';

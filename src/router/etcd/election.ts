@@ -1,14 +1,14 @@
 /** /v3/election: etcd's Election service. A blocked call waits in the Worker, on a watch. */
 
-import type { EtcdErrorName } from '../../api/errors.ts';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   Election,
   type LeaderKey,
   LeaderRequestSchema,
   LeaderResponseSchema,
-} from '../../api/gen/v3election_pb.js';
-import { bytesEqual } from '../../api/util/bytes.ts';
+} from '../../common/gen/v3election_pb.js';
+import { bytesEqual } from '../../common/util/bytes.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { keepAliveAfterMs, streamResponse } from '../http/response-stream.ts';
 import { type Caller, RequestFailed, WaitOver, withWatchSession } from '../locks/caller.ts';

@@ -7,7 +7,7 @@ import {
   type EtcdErrorName,
   etcdErrors,
   GrpcCode,
-} from '../../api/errors.ts';
+} from '../../common/protocol/errors.ts';
 import { rateHeaders } from '../../group/rate.ts';
 import { gatewayHeaders } from './headers.ts';
 

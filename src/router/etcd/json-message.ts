@@ -14,8 +14,8 @@ import {
   ScalarType,
   toBinary,
 } from '@bufbuild/protobuf';
-import { maxMessageBytes } from '../../api/limits.ts';
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { maxMessageBytes } from '../../common/protocol/limits.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 import { BadMessage } from './bad-message.ts';
 import { decodeBase64 } from './base64.ts';
 import { type FieldNames, findDuplicateField, type NamedField } from './json-names.ts';

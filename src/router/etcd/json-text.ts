@@ -1,10 +1,10 @@
 /**
  * Reads a JSON value from a body as etcd's gateway does. Only the first value counts, and an empty
  * body is `{}`. Comments and trailing commas are refused (see the recorded exchanges `json-*`).
- * Unlike etcd's gateway, it accepts the text encodings that Windows tools write (api/util/text.ts).
+ * Unlike etcd's gateway, it accepts the text encodings that Windows tools write (common/util/text.ts).
  */
-import { maxTxnOpsInAll } from '../../api/limits.ts';
-import { decodeText as textOf } from '../../api/util/text.ts';
+import { maxTxnOpsInAll } from '../../common/protocol/limits.ts';
+import { decodeText as textOf } from '../../common/util/text.ts';
 import { BadMessage, tooManyOps } from './bad-message.ts';
 import { stringEnd } from './json-names.ts';
 

@@ -1,7 +1,7 @@
 /** `/v3/lock`: etcd's Lock service. A blocked call waits in the Worker, on a watch. */
 import { create } from '@bufbuild/protobuf';
-import { DeleteRangeRequestSchema, DeleteRangeResponseSchema } from '../../api/gen/rpc_pb.js';
-import { Lock } from '../../api/gen/v3lock_pb.js';
+import { DeleteRangeRequestSchema, DeleteRangeResponseSchema } from '../../common/gen/rpc_pb.js';
+import { Lock } from '../../common/gen/v3lock_pb.js';
 import { prepareDelete } from '../../group/prepare.ts';
 import { sendRequest } from '../locks/caller.ts';
 import { prefixOf } from '../locks/keys.ts';

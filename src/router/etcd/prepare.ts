@@ -1,19 +1,19 @@
 /** Prepares the /v3 calls that map to a single request to the group. */
 import { create, type MessageShape } from '@bufbuild/protobuf';
-import { loggedTarget } from '../../api/etcd/downgrade-target.ts';
-import type { Methods, Rpc } from '../../api/etcd/rpcs.ts';
-import { type AuthChange, AuthChangeSchema } from '../../api/gen/command_pb.js';
+import { loggedTarget } from '../../common/etcd/downgrade-target.ts';
+import type { Methods, Rpc } from '../../common/etcd/rpcs.ts';
+import { type AuthChange, AuthChangeSchema } from '../../common/gen/command_pb.js';
 import {
   AlarmRequest_AlarmAction,
   DowngradeRequest_DowngradeAction,
-} from '../../api/gen/maintenance_pb.js';
+} from '../../common/gen/maintenance_pb.js';
 import {
   type AuthQuery,
   AuthQuerySchema,
   type MaintenanceQuery,
   MaintenanceQuerySchema,
-} from '../../api/gen/member_pb.js';
-import { maxMessageBytes } from '../../api/limits.ts';
+} from '../../common/gen/member_pb.js';
+import { maxMessageBytes } from '../../common/protocol/limits.ts';
 import type { RequestKind } from '../../group/prepare.ts';
 import {
   type PreparedRequest,

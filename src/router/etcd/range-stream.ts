@@ -7,17 +7,17 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
-import { steadyMs } from '../../api/clock.ts';
-import { type EtcdErrorName, GrpcCode } from '../../api/errors.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { type EtcdErrorName, GrpcCode } from '../../common/protocol/errors.ts';
 import {
   RangeRequest_SortOrder as Order,
   type RangeRequest,
   RangeRequestSchema,
   RangeResponseSchema,
   RangeStreamResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { joinBytes } from '../../api/util/bytes.ts';
-import { isPageable, type PageSizes, pagesOf, type RangePage } from '../../api/wire/range-pages.ts';
+} from '../../common/gen/rpc_pb.js';
+import { joinBytes } from '../../common/util/bytes.ts';
+import { isPageable, type PageSizes, pagesOf, type RangePage } from '../../common/wire/range-pages.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import { prepareRange } from '../../group/prepare.ts';

@@ -1,11 +1,11 @@
 /**
  * Relays between a socket of the gRPC bridge and a socket of a member. The sessions of all watch
- * streams live in the bridge (src/bridge/watches/shared-watches.ts). The Worker adds the caller's
+ * streams live in the bridge (cli/bridge/watches/shared-watches.ts). The Worker adds the caller's
  * credentials, and finds another member after a failure.
  */
-import { type WatchAsk, WatchAskSchema } from '../../api/gen/watch_pb.js';
-import { tryDecode } from '../../api/wire/try-decode.ts';
-import { sharedWatch } from '../../api/wire/watch-protocols.ts';
+import { type WatchAsk, WatchAskSchema } from '../../common/gen/watch_pb.js';
+import { tryDecode } from '../../common/wire/try-decode.ts';
+import { sharedWatch } from '../../common/wire/watch-protocols.ts';
 import { type ConnectionOptions, MemberConnection } from '../../group/watch/connection.ts';
 import type { RequestRuntime } from '../env.ts';
 import { ClientSocket } from '../http/client-socket.ts';

@@ -6,8 +6,8 @@
  * `{}`, which would stall all other clients of the isolate and the member.
  */
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
-import { GrpcCode } from '../../api/errors.ts';
-import { maxMessageBytes } from '../../api/limits.ts';
+import { GrpcCode } from '../../common/protocol/errors.ts';
+import { maxMessageBytes } from '../../common/protocol/limits.ts';
 import { BadMessage } from './bad-message.ts';
 import { badStream, gatewayError, messageTooLarge } from './errors.ts';
 import type { Payload } from './format.ts';

@@ -1,5 +1,5 @@
 /** The interval at which watches with `progress_notify` receive progress notifications. */
-import { timerMaxMs } from '../../api/limits.ts';
+import { timerMaxMs } from '../../common/protocol/limits.ts';
 import { parseDuration } from '../../group/deadline.ts';
 import { notifyEveryMsDefault } from '../../watch/etcd-stream.ts';
 

@@ -2,7 +2,7 @@
  * Merges the responses of a watch stream while an earlier chunk is being sent. In workerd each
  * chunk costs an iteration of the process's event loop, which takes 100 ms or more under load.
  */
-import type { WatchResponse } from '../../api/gen/rpc_pb.js';
+import type { WatchResponse } from '../../common/gen/rpc_pb.js';
 
 /** The size limit for queued responses. A single response may exceed it. */
 const waitingBytesMax = 64 * 1024;

@@ -10,10 +10,10 @@ import {
   WatchRequestSchema,
   type WatchResponse,
   WatchResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { maxMessageBytes } from '../../api/limits.ts';
-import type { TenantId } from '../../api/member.ts';
-import { pacedWatch, sharedWatch } from '../../api/wire/watch-protocols.ts';
+} from '../../common/gen/rpc_pb.js';
+import { maxMessageBytes } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { pacedWatch, sharedWatch } from '../../common/wire/watch-protocols.ts';
 import { WatchSession } from '../../group/watch/session.ts';
 import { EtcdWatchStream } from '../../watch/etcd-stream.ts';
 import { credentialsOf } from '../auth/credentials.ts';

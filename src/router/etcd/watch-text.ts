@@ -1,7 +1,7 @@
 /** Formats watch responses as JSON. */
 import { toJsonString } from '@bufbuild/protobuf';
-import { EventSchema } from '../../api/gen/mvcc_pb.js';
-import { type WatchResponse, WatchResponseSchema } from '../../api/gen/rpc_pb.js';
+import { EventSchema } from '../../common/gen/mvcc_pb.js';
+import { type WatchResponse, WatchResponseSchema } from '../../common/gen/rpc_pb.js';
 import { formatOncePerEvent } from '../../watch/large-events.ts';
 import { oncePerResponse } from '../../watch/once-per-response.ts';
 import { jsonFormat, jsonOptions, type MessageFormat, toBytes } from './format.ts';

@@ -1,4 +1,4 @@
-import { GrpcCode } from '../../api/errors.ts';
+import { GrpcCode } from '../../common/protocol/errors.ts';
 import { recordMembership } from '../admin/record-membership.ts';
 import { restoreAsClient, restoreAsOperator } from '../admin/restore.ts';
 import { serveAdmin } from '../admin/table.ts';

@@ -1,4 +1,4 @@
-import { GrpcCode } from '../../api/errors.ts';
+import { GrpcCode } from '../../common/protocol/errors.ts';
 import { isGuess, isWrongGuess } from '../../control/tenants/guess.ts';
 import { countRequest } from '../../group/counters.ts';
 import { admit, type RequestContext, type Serve } from '../admission.ts';

@@ -1,6 +1,6 @@
 /** Counts the requests that the shared port's relay has refused. The relay knows a request's head, but not its tenant. */
-import { configOf } from '../../api/config.ts';
-import type { BacklogReport } from '../../api/wire/relay-frames.ts';
+import { configOf } from '../../common/settings/config.ts';
+import type { BacklogReport } from '../../common/wire/relay-frames.ts';
 import { gate } from '../../group/admission/gate.ts';
 import { admit, type Serve } from '../admission.ts';
 import { presentedCredentials } from '../auth/token-format.ts';

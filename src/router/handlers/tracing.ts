@@ -1,4 +1,4 @@
-import { rpcAt } from '../../api/etcd/rpcs.ts';
+import { rpcAt } from '../../common/etcd/rpcs.ts';
 import { adminRoutes } from '../admin/table.ts';
 import type { RequestContext } from '../admission.ts';
 import { batchPath } from '../etcd/batch.ts';

@@ -4,7 +4,7 @@
  * While a body arrives it holds only its own size, so a slow client holds little. When it is complete, it
  * waits for the memory that serving the request takes. No member has seen the request until then.
  */
-import { joinBytes } from '../../api/util/bytes.ts';
+import { joinBytes } from '../../common/util/bytes.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 import { framedOf } from './framed-request.ts';

@@ -2,7 +2,7 @@
  * Streams a response body at the client's pace. The next piece is requested when the client has
  * read the previous one, so only one piece is in memory.
  */
-import { Share } from '../../api/memory/share.ts';
+import { Share } from '../../common/memory/share.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { endOfWriter, trackEnd } from './stream-ends.ts';
 

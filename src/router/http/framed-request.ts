@@ -1,6 +1,6 @@
 /** A request that has arrived as a frame (frames.ts). It has only those parts of a Request that its routes use. */
-import { steadyMs } from '../../api/clock.ts';
-import type { RequestHead } from '../../api/wire/relay-frames.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import type { RequestHead } from '../../common/wire/relay-frames.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 
 type Body = string | Uint8Array<ArrayBuffer>;

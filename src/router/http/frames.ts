@@ -2,13 +2,13 @@
  * Serves the small requests that the shared port's relay sends as frames (docs/decisions/bridge.md). They pass the same
  * router as all others, but need no invocation or connection of their own.
  */
-import { countedLengthOf } from '../../api/memory/send.ts';
+import { countedLengthOf } from '../../common/memory/send.ts';
 import {
   decodeFrame,
   encodeFrame,
   type ToRelay,
   type ToRouter,
-} from '../../api/wire/relay-frames.ts';
+} from '../../common/wire/relay-frames.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 import { FramedRequest } from './framed-request.ts';
 import { textOf } from './in-memory.ts';

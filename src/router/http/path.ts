@@ -1,4 +1,4 @@
-import { defaultTenant } from '../../api/member.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
 import type { Selector } from '../../control/tenants/verdict.ts';
 import type { Credentials } from '../../group/credentials.ts';
 import type { OnlyTenant } from '../env.ts';

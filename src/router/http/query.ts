@@ -2,7 +2,7 @@
  * Decodes percent-encoded strings to bytes. Keys are bytes, so decodeURIComponent and
  * URLSearchParams are unsuitable: they drop or replace everything that is not UTF-8.
  */
-import { equalBytes } from '../../api/auth/constant-time.ts';
+import { equalBytes } from '../../common/auth/constant-time.ts';
 
 const plus = 0x2b;
 const percent = 0x25;

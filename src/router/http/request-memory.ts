@@ -4,9 +4,9 @@
  * response holds nothing.
  */
 
-import { type LargeBody, largeReplyBytes, sendCounted } from '../../api/memory/send.ts';
-import { Reservation, Share } from '../../api/memory/share.ts';
-import { keepShape } from '../../api/util/keep-shape.ts';
+import { type LargeBody, largeReplyBytes, sendCounted } from '../../common/memory/send.ts';
+import { Reservation, Share } from '../../common/memory/share.ts';
+import { keepShape } from '../../common/util/keep-shape.ts';
 import { type Deadline, remainingMs } from '../../group/deadline.ts';
 import { copiesOfReply } from '../../group/post.ts';
 import { endOf } from './stream-ends.ts';

@@ -2,7 +2,7 @@
  * Streams a response at the client's pace, one chunk per piece. Each side is notified when the
  * other ends the stream.
  */
-import { joinBytes } from '../../api/util/bytes.ts';
+import { joinBytes } from '../../common/util/bytes.ts';
 import { ChunkStream } from './chunk-stream.ts';
 import { trackEnd } from './stream-ends.ts';
 

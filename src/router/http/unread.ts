@@ -8,8 +8,8 @@
  * are sent sooner, and the client with the most unread data is evicted. A closing client's buffer
  * stays in memory until its socket is closed, so those buffers have a limit too.
  */
-import { memoryBudget } from '../../api/memory/budget.ts';
-import { Share } from '../../api/memory/share.ts';
+import { memoryBudget } from '../../common/memory/budget.ts';
+import { Share } from '../../common/memory/share.ts';
 
 /** Data that was sent this long ago has probably been read, so other requests no longer wait for it. */
 const countedMs = 60_000;

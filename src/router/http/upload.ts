@@ -3,7 +3,7 @@
  * rest of the body is then read and discarded for a while, because a client that reads only after
  * it has sent everything would miss the response if the connection closed first.
  */
-import { steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { TimeIsUp, withTimeout } from '../../group/deadline.ts';
 
 /** A client that sends nothing for this long is considered disconnected. */

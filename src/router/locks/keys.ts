@@ -11,8 +11,8 @@ import {
   Compare_CompareResult as Result,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
-} from '../../api/gen/rpc_pb.js';
-import { joinBytes } from '../../api/util/bytes.ts';
+} from '../../common/gen/rpc_pb.js';
+import { joinBytes } from '../../common/util/bytes.ts';
 import { compareOf } from '../txn-parts.ts';
 
 export interface Prefix {

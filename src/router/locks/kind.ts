@@ -3,7 +3,7 @@
  * marks the ID of the lease that it creates for them. Without a mark, etcd's convention decides:
  * locks have an empty value, and candidates publish one.
  */
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import { randomLeaseId } from '../../group/lease-id.ts';
 
 type Kind = 'lock' | 'election';

@@ -3,12 +3,12 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { type KeyValue, Event_EventType as Kind } from '../../api/gen/mvcc_pb.js';
+import { type KeyValue, Event_EventType as Kind } from '../../common/gen/mvcc_pb.js';
 import {
   RangeResponseSchema,
   type ResponseHeader,
   ResponseHeaderSchema,
-} from '../../api/gen/rpc_pb.js';
+} from '../../common/gen/rpc_pb.js';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { prepareRange } from '../../group/prepare.ts';
 import type { WatchSession } from '../../group/watch/session.ts';

@@ -8,11 +8,11 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { sleep } from '../../api/clock.ts';
-import { isEtcdErrorName } from '../../api/errors.ts';
-import { checkTxn } from '../../api/etcd/checks.ts';
-import { LeaseKeepAliveRepliesSchema } from '../../api/gen/member_pb.js';
-import type { KeyValue } from '../../api/gen/mvcc_pb.js';
+import { sleep } from '../../common/runtime/clock.ts';
+import { isEtcdErrorName } from '../../common/protocol/errors.ts';
+import { checkTxn } from '../../common/etcd/checks.ts';
+import { LeaseKeepAliveRepliesSchema } from '../../common/gen/member_pb.js';
+import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   RangeRequestSchema,
   RangeResponseSchema,
@@ -23,7 +23,7 @@ import {
   TxnRequestSchema,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../api/gen/rpc_pb.js';
+} from '../../common/gen/rpc_pb.js';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { prepareRange, prepareRead, prepareWrite } from '../../group/prepare.ts';
 import type { WatchSession } from '../../group/watch/session.ts';

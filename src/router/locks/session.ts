@@ -8,8 +8,8 @@ import {
   LeaseGrantRequestSchema,
   LeaseGrantResponseSchema,
   LeaseRevokeResponseSchema,
-} from '../../api/gen/rpc_pb.js';
-import { timerMaxMs } from '../../api/limits.ts';
+} from '../../common/gen/rpc_pb.js';
+import { timerMaxMs } from '../../common/protocol/limits.ts';
 import { randomLeaseId } from '../../group/lease-id.ts';
 import { prepareGrant, prepareWrite } from '../../group/prepare.ts';
 import { type Caller, sendRequest } from './caller.ts';

@@ -3,13 +3,13 @@
  * until the registry changes, so scrapes of an idle cluster do not wake the registry.
  */
 
-import { tokensInUse } from '../../api/auth/expiring-tokens.ts';
-import { dateMs, steadyMs } from '../../api/clock.ts';
-import { configOf } from '../../api/config.ts';
-import { perIsolate } from '../../api/isolate.ts';
-import { defaultTenant, systemTenant } from '../../api/member.ts';
-import type { RegistryHealth } from '../../api/registry-health.ts';
-import type { TenantUsage } from '../../api/usage.ts';
+import { tokensInUse } from '../../common/auth/expiring-tokens.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
+import type { RegistryHealth } from '../../common/reports/registry-health.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import { roundDueMs } from '../../control/backups/round.ts';
 import {
   type BackupStatus,

@@ -3,14 +3,14 @@
  * (docs/reference/metrics.md). Counters reset when a member restarts, which Prometheus expects.
  */
 
-import { etcdVersions } from '../../api/etcd/version.ts';
+import { etcdVersions } from '../../common/etcd/version.ts';
 import {
   type MemberCounters,
   type MemberMetrics,
   type MemberStatus,
   type MemberTotals,
   roundTripBoundsMs,
-} from '../../api/member.ts';
+} from '../../common/protocol/member.ts';
 import { type Distribution, family, histogram, type Labels, type Sample } from './text.ts';
 
 /** `value` is the field that holds the metric, or a function that computes it. */

@@ -7,13 +7,13 @@ import {
   localMembers,
   type MemberSample,
   processMetricsPath,
-} from '../../api/cluster/local-members.ts';
-import { joinedNodes, nodeList } from '../../api/cluster/node-list.ts';
-import { nodeLoad } from '../../api/cluster/node-load.ts';
-import { pingAllNodes } from '../../api/cluster/nodes.ts';
-import { configOf } from '../../api/config.ts';
-import { systemTenant } from '../../api/member.ts';
-import { abortAfter } from '../../api/util/abort-after.ts';
+} from '../../common/cluster/local-members.ts';
+import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
+import { nodeLoad } from '../../common/cluster/node-load.ts';
+import { pingAllNodes } from '../../common/cluster/nodes.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
 import { gate } from '../../group/admission/gate.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import type { RouterEnv } from '../env.ts';

@@ -2,12 +2,12 @@
  * The metrics of this isolate's router. A deployment has many isolates, and any of them may serve a
  * scrape. The label `isolate` separates their series, so that no counter appears to decrease.
  */
-import { isDiskFull } from '../../api/cluster/disk.ts';
-import { rpcLabels } from '../../api/etcd/rpcs.ts';
-import { etcdSeries } from '../../api/etcd/version.ts';
-import type { TenantId } from '../../api/member.ts';
-import { memoryBudget } from '../../api/memory/budget.ts';
-import { spanCounts } from '../../api/tracing/otlp.ts';
+import { isDiskFull } from '../../common/cluster/disk.ts';
+import { rpcLabels } from '../../common/etcd/rpcs.ts';
+import { etcdSeries } from '../../common/etcd/version.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { memoryBudget } from '../../common/memory/budget.ts';
+import { spanCounts } from '../../common/tracing/otlp.ts';
 import { counters, requestCounts } from '../../group/counters.ts';
 import { countsOf, durationBounds, type RpcCounts, totalRpcCounts } from '../etcd/rpc-counts.ts';
 import { type Distribution, family, histogram, type Labels, type Sample } from './text.ts';

@@ -2,7 +2,7 @@
  * The documentation for AI assistants. `/llms.txt` lists its pages and all operations, and each
  * page has its own path, such as `/docs/quickstart.md`.
  */
-import { pages } from '../../api/gen/console.ts';
+import { pages } from '../../common/gen/console.ts';
 import { unpacked } from '../http/packed.ts';
 import type { OpenApi } from './document.ts';
 

@@ -2,7 +2,7 @@
 
 import { toJsonSchema } from '@valibot/to-json-schema';
 import type { GenericSchema } from 'valibot';
-import { settingList } from '../../api/tenant-settings.ts';
+import { settingList } from '../../common/settings/tenant-settings.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 

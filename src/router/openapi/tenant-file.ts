@@ -1,6 +1,6 @@
 /** The JSON Schema of the file that `quorate apply` reads, for editors. */
-import { tenantPattern } from '../../api/member.ts';
-import { declaredSettings } from '../../api/tenant-settings.ts';
+import { tenantPattern } from '../../common/protocol/member.ts';
+import { declaredSettings } from '../../common/settings/tenant-settings.ts';
 import { schemaOf } from './fields.ts';
 
 export function tenantFileSchema(): object {

@@ -2,7 +2,7 @@
  * CORS for /v1. It is off unless CORS_ORIGINS lists origins, because a page that may read may also
  * write. A caller is identified only by its token, and cookies are never accepted across origins.
  */
-import { configOf } from '../../api/config.ts';
+import { configOf } from '../../common/settings/config.ts';
 import type { RouterEnv } from '../env.ts';
 
 const methods = 'GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS';

@@ -5,15 +5,15 @@
 
 import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { isEtcdErrorName } from '../../api/errors.ts';
-import { LeasePageSchema } from '../../api/gen/browse_pb.js';
-import { LeaseKeepAliveRepliesSchema } from '../../api/gen/member_pb.js';
+import { isEtcdErrorName } from '../../common/protocol/errors.ts';
+import { LeasePageSchema } from '../../common/gen/browse_pb.js';
+import { LeaseKeepAliveRepliesSchema } from '../../common/gen/member_pb.js';
 import {
   LeaseGrantRequestSchema,
   LeaseGrantResponseSchema,
   LeaseRevokeResponseSchema,
   LeaseTimeToLiveResponseSchema,
-} from '../../api/gen/rpc_pb.js';
+} from '../../common/gen/rpc_pb.js';
 import { leaseIdFrom, randomLeaseId } from '../../group/lease-id.ts';
 import {
   type IdempotencyMark,

@@ -1,5 +1,5 @@
 /** The entry point of /v1, which serves the routes in table.ts. */
-import type { TenantId } from '../../api/member.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import type { RequestRuntime, RouterEnv } from '../env.ts';
 import type { Site } from '../http/path.ts';
 import { createRouteFinder } from '../routing/find.ts';

@@ -3,9 +3,9 @@
  * request may contain and what it returns. router/routing/route.ts explains the fields.
  */
 
-import { maxRequestTimeoutMs } from '../../api/limits.ts';
-import { overviewSchema } from '../../api/responses/overview.ts';
-import { responseSchemas } from '../../api/responses/v1.ts';
+import { maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
+import { overviewSchema } from '../../common/responses/overview.ts';
+import { responseSchemas } from '../../common/responses/v1.ts';
 import { base64, eventSourceQuery, flag, text, timeout } from '../routing/params.ts';
 import { pointInTimeParam } from '../routing/point-in-time.ts';
 import { type Content, type Route, route } from '../routing/route.ts';

@@ -3,8 +3,8 @@
  * so that `curl -d` works without a header.
  */
 import * as v from 'valibot';
-import { maxMessageBytes } from '../../api/limits.ts';
-import { decodeText } from '../../api/util/text.ts';
+import { maxMessageBytes } from '../../common/protocol/limits.ts';
+import { decodeText } from '../../common/util/text.ts';
 import { hasTooManyValues, valuesMax } from '../etcd/json-text.ts';
 import { type Body, type BodySource, loginBytesMax, readBody } from '../http/body.ts';
 import type { Call } from './call.ts';

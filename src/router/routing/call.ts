@@ -5,16 +5,16 @@
  */
 
 import { create, type DescMessage, fromBinary, type MessageShape } from '@bufbuild/protobuf';
-import { steadyMs } from '../../api/clock.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   AuthCallerSchema,
   AuthWhoIsSchema,
   type LockRetirement,
   type Server,
-} from '../../api/gen/member_pb.js';
-import type { ResponseHeader } from '../../api/gen/rpc_pb.js';
-import type { TenantId } from '../../api/member.ts';
-import { parseTraceparent } from '../../api/tracing/spans.ts';
+} from '../../common/gen/member_pb.js';
+import type { ResponseHeader } from '../../common/gen/rpc_pb.js';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { parseTraceparent } from '../../common/tracing/spans.ts';
 import { servedByHeader } from '../../group/call.ts';
 import type { Credentials } from '../../group/credentials.ts';
 import { type Deadline, startDeadline } from '../../group/deadline.ts';

@@ -2,7 +2,7 @@
  * Parses the query of a request. Each route declares its parameters. Any other parameter is
  * rejected, because a client that sends an option relies on its effect.
  */
-import { maxRequestTimeoutMs } from '../../api/limits.ts';
+import { maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { parseDuration } from '../../group/deadline.ts';
 import { decodeBase64 } from '../etcd/base64.ts';
 import { percentDecode, utf8Text } from '../http/query.ts';

@@ -1,6 +1,6 @@
 /** Parameters and fields that name a point in the history of the keys: a revision or a time. */
-import { dateMs } from '../../api/clock.ts';
-import { endOfRange, type PointInTime, parsePointInTime } from '../../api/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { endOfRange, type PointInTime, parsePointInTime } from '../../common/util/parse-time.ts';
 import { param } from './params.ts';
 import { Refusal } from './problems.ts';
 

@@ -1,8 +1,8 @@
 /** Serves a request from a route table, and converts errors into problem documents. */
 
-import { warnOnce } from '../../api/config.ts';
-import type { TenantId } from '../../api/member.ts';
-import { spelled } from '../../api/variable-names.ts';
+import { warnOnce } from '../../common/settings/config.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { StorageError } from '../../backup/files.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { SourceError, TenantError } from '../../control/tenants/errors.ts';

@@ -1,6 +1,6 @@
 /** Turns this process into a page whose requests and WebSockets pass through the gateway. */
 import { onTestFinished, vi } from 'vitest';
-import { type ConnectOptions, connect } from '../../../src/client/index.ts';
+import { type ConnectOptions, connect } from '../../../client/index.ts';
 import { acceptSockets, type ClientSocket, socketOf } from '../../sim/client-socket.ts';
 import type { Site } from './gateway.ts';
 

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** Crosses every kind of call with every kind of failure, and checks the retry and the outcome. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { type Client, connect } from '../../../src/client/index.ts';
+import { type Client, connect } from '../../../client/index.ts';
 import {
   fakeService,
   fakeTime,

@@ -1,6 +1,6 @@
 /** The calls that read and then write: each change is applied once, or its outcome is reported truthfully. */
 import { describe, expect, test } from 'vitest';
-import type { CallOptions, Client } from '../../../src/client/index.ts';
+import type { CallOptions, Client } from '../../../client/index.ts';
 import { lost, problem } from '../fake.ts';
 import { errorOf, page } from './failures.ts';
 import { behindGateway, losesResponse } from './gateway.ts';

@@ -1,5 +1,5 @@
 /** A simulated deployment behind a gateway, which can replace, delay or lose any response. */
-import { type ConnectOptions, connect } from '../../../src/client/index.ts';
+import { type ConnectOptions, connect } from '../../../client/index.ts';
 import type { SentRequest } from '../fake.ts';
 import { type Simulated, simulated } from '../simulated.ts';
 

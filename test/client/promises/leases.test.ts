@@ -1,6 +1,6 @@
 /** Crosses everything that the client renews with every kind of failure. */
 import { describe, expect, test } from 'vitest';
-import type { Client } from '../../../src/client/index.ts';
+import type { Client } from '../../../client/index.ts';
 import { hang, refused } from '../fake.ts';
 import { errorOf, failures } from './failures.ts';
 import { behindGateway, losesResponse } from './gateway.ts';

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** Tests the manual's promises about acquiring a lock, waiting for it, and writing under it. */
 import { describe, expect, test } from 'vitest';
-import type { ManualLock } from '../../../src/client/index.ts';
+import type { ManualLock } from '../../../client/index.ts';
 import { hang, lost, problem, refused } from '../fake.ts';
 import { errorOf, failures, page } from './failures.ts';
 import { behindGateway, losesResponse, type Site } from './gateway.ts';

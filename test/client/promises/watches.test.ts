@@ -1,6 +1,6 @@
 /** Tests the manual's promises about watches, on each kind of connection to the real router. */
 import { describe, expect, test } from 'vitest';
-import type { Client, ConnectOptions } from '../../../src/client/index.ts';
+import type { Client, ConnectOptions } from '../../../client/index.ts';
 import { follow } from '../../support/follow.ts';
 import { hang, refused } from '../fake.ts';
 import { openPage } from './browser.ts';

@@ -1,6 +1,6 @@
 /** `tx.create` writes a key that must not exist. */
 import { expect, test } from 'vitest';
-import { type Client, Conflict, type Transaction } from '../../../src/client/index.ts';
+import { type Client, Conflict, type Transaction } from '../../../client/index.ts';
 import { inProcess } from '../in-process.ts';
 
 const exists = (key: string) => ({

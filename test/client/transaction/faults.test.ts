@@ -5,7 +5,7 @@ import {
   type ClientEvent,
   connect,
   type Transaction,
-} from '../../../src/client/index.ts';
+} from '../../../client/index.ts';
 import { Fleet } from '../../sim/fleet.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 

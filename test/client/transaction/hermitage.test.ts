@@ -3,7 +3,7 @@
  * database prevents all of them. The table is the keys `t/1` and `t/2`, with the values 10 and 20.
  */
 import { beforeEach, expect, test } from 'vitest';
-import type { Client, Transaction } from '../../../src/client/index.ts';
+import type { Client, Transaction } from '../../../client/index.ts';
 import { inProcess } from '../in-process.ts';
 
 let db: Client;

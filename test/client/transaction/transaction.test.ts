@@ -1,7 +1,7 @@
 /** The behavior of `db.transaction` on a healthy service. */
 import * as v from 'valibot';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { Client, Item, Transaction } from '../../../src/client/index.ts';
+import type { Client, Item, Transaction } from '../../../client/index.ts';
 import { inProcess } from '../in-process.ts';
 
 const invalid = { code: 'invalid-value', outcome: 'not-applied' };

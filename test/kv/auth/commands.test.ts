@@ -3,8 +3,8 @@
  * (server/auth/store.go).
  */
 import { describe, expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
-import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
+import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
+import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import { authRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { raise } from '../maintenance.ts';

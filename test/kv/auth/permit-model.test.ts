@@ -5,7 +5,7 @@ import {
   type Permission,
   PermissionSchema,
   Permission_Type as Type,
-} from '../../../src/api/gen/auth_pb.js';
+} from '../../../src/common/gen/auth_pb.js';
 import { grantsOf, intervalOf, isGrantable } from '../../../src/kv/state/auth/grants.ts';
 import { Random } from '../../support/random.ts';
 

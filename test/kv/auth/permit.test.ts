@@ -3,14 +3,14 @@
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
-import { CommandSchema, OnceSchema } from '../../../src/api/gen/command_pb.js';
+import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
+import { CommandSchema, OnceSchema } from '../../../src/common/gen/command_pb.js';
 import {
   Compare_CompareResult,
   RangeRequestSchema,
   TxnRequestSchema,
   WatchCreateRequestSchema,
-} from '../../../src/api/gen/rpc_pb.js';
+} from '../../../src/common/gen/rpc_pb.js';
 import { needsOfLeases, needsOfRead, needsOfTxn } from '../../../src/kv/access/needs.ts';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import { sizeLimitRulesVersion } from '../../../src/kv/common/rules-versions.ts';

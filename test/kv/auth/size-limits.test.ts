@@ -2,7 +2,7 @@
 
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { PermissionSchema, Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
+import { PermissionSchema, Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import { clusterRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { bytes, Machine, set } from '../support.ts';

@@ -1,6 +1,6 @@
 /** A snapshot carries users and roles as they were when it was opened, and the hash covers them. */
 import { describe, expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
+import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
 import { Machine, set } from '../support.ts';
 import { clearAll, Transfer } from '../transfer.ts';
 import {

@@ -10,7 +10,7 @@ import { join, resolve } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import { addRole, addUser, allow, deleteRole, grantRole } from '../auth/support.ts';
 import { anyDelete, anyGrant, anyPut, anyRevoke, anyTxn } from '../generate.ts';
 import { compact, expire, set } from '../support.ts';

@@ -1,9 +1,9 @@
 /** Hashes an entry's results, in a way that does not depend on the release that produced them. */
 import { createHash } from 'node:crypto';
 import { createRegistry, type Message, toBinary } from '@bufbuild/protobuf';
-import { file_cluster } from '../../../src/api/gen/cluster_pb.js';
-import { file_maintenance } from '../../../src/api/gen/maintenance_pb.js';
-import { file_rpc } from '../../../src/api/gen/rpc_pb.js';
+import { file_cluster } from '../../../src/common/gen/cluster_pb.js';
+import { file_maintenance } from '../../../src/common/gen/maintenance_pb.js';
+import { file_rpc } from '../../../src/common/gen/rpc_pb.js';
 import type { CommandResult } from '../../../src/kv/state-machine.ts';
 
 const registry = createRegistry(file_rpc, file_maintenance, file_cluster);

@@ -1,10 +1,10 @@
 /** The audit log in the tenant's state records each change once, in log order. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
-import { type Command, CommandSchema, OriginSchema } from '../../../src/api/gen/command_pb.js';
-import { Compare_CompareTarget, TxnRequestSchema } from '../../../src/api/gen/rpc_pb.js';
-import { AuditEntrySchema, ReadAuditSchema } from '../../../src/api/gen/tenant_pb.js';
+import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
+import { type Command, CommandSchema, OriginSchema } from '../../../src/common/gen/command_pb.js';
+import { Compare_CompareTarget, TxnRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import { AuditEntrySchema, ReadAuditSchema } from '../../../src/common/gen/tenant_pb.js';
 import { auditEntriesMax } from '../../../src/kv/commands/audit.ts';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import { auditRulesVersion, operatorRulesVersion } from '../../../src/kv/common/rules-versions.ts';

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import {
   MigratedEventsSchema,
   type MigrationStepSchema,
-} from '../../../src/api/gen/migration_pb.js';
+} from '../../../src/common/gen/migration_pb.js';
 import { anyUser, needsOfRead } from '../../../src/kv/access/needs.ts';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import { migrationRulesVersion } from '../../../src/kv/common/rules-versions.ts';

@@ -1,7 +1,7 @@
 /** The operator's settings for a tenant, as the group stores and enforces them. */
 import { expect, test } from 'vitest';
-import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
-import { TenantSettings_State as State } from '../../../src/api/gen/tenant_pb.js';
+import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
+import { TenantSettings_State as State } from '../../../src/common/gen/tenant_pb.js';
 import { anyUser, needsOfRead, rootOnly } from '../../../src/kv/access/needs.ts';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import {

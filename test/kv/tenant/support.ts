@@ -1,11 +1,11 @@
 /** Helpers that encode token changes, and the commands of clients that present a token. */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import {
   type ApiTokenSchema,
   TenantChangeSchema,
   TokenScope,
-} from '../../../src/api/gen/tenant_pb.js';
+} from '../../../src/common/gen/tenant_pb.js';
 import { bytes } from '../support.ts';
 
 type TenantChangeInit = NonNullable<MessageInitShape<typeof TenantChangeSchema>['change']>;

@@ -1,7 +1,7 @@
 /** API tokens in the tenant's state: their permissions and their lifetime. */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from 'vitest';
-import { IdentitySchema } from '../../../src/api/gen/tenant_pb.js';
+import { IdentitySchema } from '../../../src/common/gen/tenant_pb.js';
 import { asCaller } from '../../../src/kv/access/caller-envelope.ts';
 import { groupAdmin, needsOfRead, rootOnly } from '../../../src/kv/access/needs.ts';
 import type { Caller } from '../../../src/kv/access/permit.ts';

@@ -26,7 +26,7 @@ it('every test file belongs to a Vitest project', () => {
   const included = [...units, ...find(Object.values(projectFiles).flat())];
   const all = find([
     '*.{test,spec}.*',
-    '{bench,deploy,docs,examples,scripts,src,test}/**/*.{test,spec}.*',
+    '{bench,cli,client,console,deploy,docs,examples,scripts,src,test}/**/*.{test,spec}.*',
   ]);
   expect(all.length).toBeGreaterThan(0);
   expect([...included, ...examples].toSorted()).toEqual(all.toSorted());
@@ -101,8 +101,8 @@ it('.ci/nightly skips tests only after they have passed on the same clean commit
 it.each([
   ['test/kv/model.test.ts', true],
   ['test/raft/random.test.ts', true],
-  ['test/methods/e2e/package.test.ts', true],
-  ['test/methods/e2e/dev.test.ts', false],
+  ['test/e2e/package.test.ts', true],
+  ['test/e2e/dev.test.ts', false],
 ])('%s has further cases at night: %s', (file, expected) => {
   expect(hasFurtherCases(file)).toBe(expected);
 });

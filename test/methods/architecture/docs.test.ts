@@ -18,7 +18,7 @@ const headingsOf = (page: string) =>
 
 describe('the documentation', () => {
   it('links only to files that exist', () => {
-    const pages = find('*.md', '{docs,src,test,examples,bench}/**/*.md');
+    const pages = find('*.md', '{docs,cli,client,console,src,test,examples,bench}/**/*.md');
     const broken = pages.flatMap((page) =>
       [...read(page).matchAll(/\]\(([^)#:]+)(?:#[^)]*)?\)/g)]
         .map(([, target = '']) => target)
@@ -30,7 +30,7 @@ describe('the documentation', () => {
   });
 
   it('links only to headings that exist', () => {
-    const broken = find('*.md', '{docs,src}/**/*.md').flatMap((page) =>
+    const broken = find('*.md', '{docs,cli,client,console,src}/**/*.md').flatMap((page) =>
       [...read(page).matchAll(/\]\(([^)#:]*\.md)?#([^)]+)\)/g)]
         .filter(([, target, id = '']) => {
           const file = target ? join(dirname(page), target) : page;
@@ -42,7 +42,7 @@ describe('the documentation', () => {
   });
 
   it('has every page and section that the console links to', () => {
-    const links = find('src/console/**/*.tsx').flatMap((source) => [
+    const links = find('console/**/*.tsx').flatMap((source) => [
       ...read(source).matchAll(/docs\/#\/([\w-]+)\/([\w-]*)/g),
     ]);
     const broken = links.filter(
@@ -54,7 +54,7 @@ describe('the documentation', () => {
   });
 
   it('has every page that a comment refers to', () => {
-    const sources = find('{src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}');
+    const sources = find('{cli,client,console,src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}');
     const broken = sources.flatMap((source) =>
       [...read(source).matchAll(/(?<![\w/])docs\/[\w/-]+\.md\b/g)]
         .filter(([page]) => !existsSync(join(root, page)))
@@ -69,7 +69,7 @@ describe('the documentation', () => {
     const rows = [...page.matchAll(/^\|[^|]+\| (`[^|]+`) \| `([^`|]+)` \|$/gm)];
     const steps = [...page.matchAll(/`(\w+)`\s+\(`([\w/.-]+\.ts)`\)/g)];
     const wrong = [...rows, ...steps].flatMap(([, names = '', path = '']) => {
-      const file = join('src', path);
+      const file = path.startsWith('cli/') ? path : join('src', path);
       if (!existsSync(join(root, file))) return [`no ${file}`];
       const source = read(file);
       return (names.match(/\w+/g) ?? [])

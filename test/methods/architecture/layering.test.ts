@@ -3,20 +3,20 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { findFiles } from '../../support/find-files.ts';
-import { importCycles, importsOf, layers, violations } from './rules.ts';
+import { importCycles, importsOf, layerOf, layers, violations } from './rules.ts';
 
-const sourceRoot = join(import.meta.dirname, '..', '..', '..', 'src');
+const sourceRoot = join(import.meta.dirname, '..', '..', '..');
 
 function sources(): string[] {
-  return findFiles('**/*.{ts,tsx}', { cwd: sourceRoot })
+  return findFiles('{cli,client,console,src}/**/*.{ts,tsx}', { cwd: sourceRoot })
     .map((path) => path.replaceAll('\\', '/'))
-    .filter((path) => !path.startsWith('api/gen/'));
+    .filter((path) => !path.startsWith('src/common/gen/'));
 }
 
-describe('src', () => {
+describe('the source', () => {
   it('has sources in each core layer', () => {
-    const built = new Set(sources().map((path) => path.split('/')[0]));
-    for (const layer of ['api', 'raft', 'kv', 'node-do', 'router']) expect(built).toContain(layer);
+    const built = new Set(sources().map(layerOf));
+    for (const layer of ['common', 'raft', 'kv', 'node-do', 'router']) expect(built).toContain(`src/${layer}`);
   });
 
   it('follows the layering, and raft and kv use no clock or randomness', () => {
@@ -34,38 +34,44 @@ describe('src', () => {
 
 describe('the rules themselves', () => {
   it.each([
-    ['raft/core.ts', `import { x } from '../api/limits.ts';`],
-    ['raft/core.ts', `import type { X } from '../kv/sql.ts';`],
-    ['raft/core.ts', `import { create } from '@bufbuild/protobuf';`],
-    ['raft/core.ts', `import assert from 'node:assert';`],
-    ['kv/store.ts', `import { x } from '../raft/types.ts';`],
-    ['kv/store.ts', `import { x } from '../node-do/raft-node.ts';`],
-    ['kv/deep/store.ts', `export * from '../../router/app.ts';`],
-    ['kv/store.ts', `import { Hono } from 'hono';`],
-    ['kv/store.ts', `const x = await import('cloudflare:workers');`],
-    ['node-do/raft-node.ts', `import { x } from '../router/app.ts';`],
-    ['node-do/raft-node.ts', `import { Hono } from 'hono';`],
-    ['router/app.ts', `import { RaftNode } from '../node-do/raft-node.ts';`],
-    ['router/app.ts', `import {\n  x,\n  y,\n} from '../kv/sql.ts';`],
-    ['group/send.ts', `import type { RouterEnv } from '../router/env.ts';`],
-    ['group/send.ts', `import { commit } from '../control/registry.ts';`],
-    ['control/alerts.ts', `import { problem } from '../router/routing/problems.ts';`],
-    ['control/alerts.ts', `import { Hono } from 'hono';`],
-    ['member-node.ts', `import { x } from './router/app.ts';`],
-    ['member-node.ts', `import { x } from './store.ts';`],
-    ['router/app.ts', `import { z } from 'zod';`],
-    ['api/limits.ts', `import { x } from '../kv/sql.ts';`],
-    ['api/limits.ts', `import x from '../../support/server.ts';\nimport '../../../x.ts';`],
-    ['client/index.ts', `import { problems } from '../router/routing/problems.ts';`],
+    ['src/raft/core.ts', `import { x } from '../common/limits.ts';`],
+    ['src/raft/core.ts', `import type { X } from '../kv/sql.ts';`],
+    ['src/raft/core.ts', `import { create } from '@bufbuild/protobuf';`],
+    ['src/raft/core.ts', `import assert from 'node:assert';`],
+    ['src/kv/store.ts', `import { x } from '../raft/types.ts';`],
+    ['src/kv/store.ts', `import { x } from '../node-do/raft-node.ts';`],
+    ['src/kv/deep/store.ts', `export * from '../../router/app.ts';`],
+    ['src/kv/store.ts', `import { Hono } from 'hono';`],
+    ['src/kv/store.ts', `const x = await import('cloudflare:workers');`],
+    ['src/node-do/raft-node.ts', `import { x } from '../router/app.ts';`],
+    ['src/node-do/raft-node.ts', `import { Hono } from 'hono';`],
+    ['src/router/app.ts', `import { RaftNode } from '../node-do/raft-node.ts';`],
+    ['src/router/app.ts', `import {\n  x,\n  y,\n} from '../kv/sql.ts';`],
+    ['src/group/send.ts', `import type { RouterEnv } from '../router/env.ts';`],
+    ['src/group/send.ts', `import { commit } from '../control/registry.ts';`],
+    ['src/control/alerts.ts', `import { problem } from '../router/routing/problems.ts';`],
+    ['src/control/alerts.ts', `import { Hono } from 'hono';`],
+    ['src/entrypoints/member.ts', `import { x } from '../router/app.ts';`],
+    ['src/entrypoints/member.ts', `import { x } from '../embed/open-store.ts';`],
+    ['src/router/app.ts', `import { z } from 'zod';`],
+    ['src/common/protocol/limits.ts', `import { x } from '../kv/sql.ts';`],
+    ['src/common/protocol/limits.ts', `import x from '../../support/server.ts';\nimport '../../../x.ts';`],
+    ['client/index.ts', `import { problems } from '../src/router/routing/problems.ts';`],
     ['client/index.ts', `import { setTimeout } from 'node:timers/promises';`],
-    ['index.ts', `import { RaftCore } from './raft/core.ts';`],
-    ['router/app.ts', `if (env.OPEN_TENANTS === 'true') open();`],
-    ['router/app.ts', 'const value = call.env?.NEW_SETTING;'],
-    ['control/env.ts', 'function f({ BACKUP_EVERY: every }: ControlEnv) {}'],
-    ['api/stubs.ts', 'const { RAFT_NODE, NODE } = env;'],
-    ['worker.ts', `serve({ ...env, OPEN_DEFAULT: 'true' });`],
-    ['control/x.ts', 'fetch(url, { signal: AbortSignal.timeout(1) });'],
-    ['surprise/x.ts', `export {};`],
+    ['src/index.ts', `import { RaftCore } from './raft/core.ts';`],
+    ['src/router/app.ts', `if (env.OPEN_TENANTS === 'true') open();`],
+    ['src/router/app.ts', 'const value = call.env?.NEW_SETTING;'],
+    ['src/control/env.ts', 'function f({ BACKUP_EVERY: every }: ControlEnv) {}'],
+    ['src/common/runtime/stubs.ts', 'const { RAFT_NODE, NODE } = env;'],
+    ['src/worker.ts', `serve({ ...env, OPEN_DEFAULT: 'true' });`],
+    ['src/control/x.ts', 'fetch(url, { signal: AbortSignal.timeout(1) });'],
+    ['src/entrypoints/member.ts', `import { x } from './kv.ts';`],
+    ['src/router/app.ts', `import { x } from '../../cli/serving/urls.ts';`],
+    ['src/kv/store.ts', `import { x } from '../common/transfer/import.ts';`],
+    ['client/index.ts', `import { x } from '../src/common/util/text.ts';`],
+    ['cli/bridge/run.ts', `import { x } from '../commands/run.ts';`],
+    ['src/loose.ts', `export {};`],
+    ['src/surprise/x.ts', `export {};`],
   ])('refuse in %s: %s', (path, source) => {
     expect(violations(path, source)).not.toEqual([]);
   });
@@ -85,21 +91,21 @@ describe('the rules themselves', () => {
     ['kv', 'const s = `at ${Date.now()}`;'],
     ['kv', `const url = 'http://x'; const at = Date.now();`],
   ])('refuse in %s: %s', (layer, source) => {
-    expect(violations(`${layer}/x.ts`, source)).not.toEqual([]);
+    expect(violations(`src/${layer}/x.ts`, source)).not.toEqual([]);
   });
 
   it.each([
-    ['raft/core.ts', `import { x } from './log.ts';\n// No Date, no Math.random().`],
-    ['raft/core.ts', `/* crypto and console are for others */ const text = 'a Promise';`],
+    ['src/raft/core.ts', `import { x } from './log.ts';\n// No Date, no Math.random().`],
+    ['src/raft/core.ts', `/* crypto and console are for others */ const text = 'a Promise';`],
     [
-      'kv/store.ts',
-      `import { x } from '../api/gen/rpc_pb.js';\nimport { create } from '@bufbuild/protobuf';`,
+      'src/kv/store.ts',
+      `import { x } from '../common/gen/rpc_pb.js';\nimport { create } from '@bufbuild/protobuf';`,
     ],
-    ['kv/deep/x.ts', `import { x } from '../sql.ts';`],
-    ['node-do/raft-node.ts', `import { DurableObject } from 'cloudflare:workers';\nDate.now();`],
-    ['router/app.ts', `import { Hono } from 'hono';\nimport { x } from '../api/errors.ts';`],
+    ['src/kv/deep/x.ts', `import { x } from '../sql.ts';`],
+    ['src/node-do/raft-node.ts', `import { DurableObject } from 'cloudflare:workers';\nDate.now();`],
+    ['src/router/app.ts', `import { Hono } from 'hono';\nimport { x } from '../common/errors.ts';`],
     [
-      'index.ts',
+      'src/index.ts',
       `import { x } from './router/app.ts';\nexport { RaftNode } from './node-do/raft-node.ts';`,
     ],
   ])('accept in %s: %s', (path, source) => {
@@ -128,25 +134,6 @@ describe('the rules themselves', () => {
   });
 
   it('cover every layer', () => {
-    expect(Object.keys(layers).sort()).toEqual([
-      'api',
-      'backup',
-      'bridge',
-      'cli',
-      'client',
-      'console',
-      'control',
-      'etcd-file',
-      'group',
-      'kv',
-      'node-do',
-      'raft',
-      'router',
-      'serving',
-      'store',
-      'testing',
-      'transfer',
-      'watch',
-    ]);
+    expect(Object.keys(layers).sort()).toEqual([...new Set(sources().map(layerOf))].sort());
   });
 });

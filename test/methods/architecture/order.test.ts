@@ -35,6 +35,7 @@ const orders: Readonly<Record<string, Order>> = {
     ['watch'],
     ['queues', 'storage'],
     ['*'],
+    ['network'],
   ],
   control: [
     ['member-control.ts'],

@@ -1,11 +1,11 @@
 /**
- * The layers of src, and what each may import and use. The rules are data and pure functions, so
+ * The layers of the source, and what each may import and use. The rules are data and pure functions, so
  * that they can be tested on sources that break them.
  */
-import { settings } from '../../../src/api/settings.ts';
+import { settings } from '../../../src/common/settings/settings.ts';
 
 export interface Layer {
-  /** The other directories of src that the layer may import. */
+  /** The other layers that the layer may import. */
   readonly layers: readonly string[];
   /** The packages that the layer may import, by exact name or, with a trailing star, by prefix. */
   readonly packages: readonly string[];
@@ -16,45 +16,51 @@ export interface Layer {
 const protobuf = ['@bufbuild/protobuf', '@bufbuild/protobuf/*'];
 const hono = ['hono', 'hono/*', 'valibot', '@valibot/to-json-schema'];
 
+const entry: Layer = {
+  layers: ['src/entrypoints', 'src/embed', 'src/router', 'src/control', 'src/node-do', 'src/common'],
+  packages: ['cloudflare:workers'],
+  deterministic: false,
+};
+
 /** The import rules that docs/contribute/architecture.md lists under "Source layout". */
 export const layers: Readonly<Record<string, Layer>> = {
-  raft: { layers: [], packages: [], deterministic: true },
-  kv: { layers: ['api'], packages: [...protobuf, '@noble/hashes/*'], deterministic: true },
-  'node-do': {
-    layers: ['raft', 'kv', 'api'],
+  'src/raft': { layers: [], packages: [], deterministic: true },
+  'src/kv': { layers: ['src/common'], packages: [...protobuf, '@noble/hashes/*'], deterministic: true },
+  'src/node-do': {
+    layers: ['src/raft', 'src/kv', 'src/common'],
     packages: [...protobuf, 'cloudflare:*'],
     deterministic: false,
   },
   // workerd:unsafe is used only to evict an object on request, while CHAOS is set.
-  router: {
-    layers: ['control', 'group', 'backup', 'watch', 'api'],
+  'src/router': {
+    layers: ['src/control', 'src/group', 'src/backup', 'src/watch', 'src/common'],
     packages: [...hono, ...protobuf, '@noble/hashes/*', 'bcryptjs', 'jose', 'workerd:unsafe'],
     deterministic: false,
   },
   // The parts of `openStore`.
-  store: {
-    layers: ['router', 'control', 'client', 'api'],
+  'src/embed': {
+    layers: ['src/router', 'src/control', 'client', 'src/common'],
     packages: ['cloudflare:workers', '@bufbuild/protobuf/wire'],
     deterministic: false,
   },
   // The control plane runs in Durable Objects as well as in the router, and serves no HTTP.
-  control: {
-    layers: ['group', 'backup', 'api'],
+  'src/control': {
+    layers: ['src/group', 'src/backup', 'src/common'],
     packages: [...protobuf, 'valibot'],
     deterministic: false,
   },
   // The client of one Raft group.
-  group: { layers: ['backup', 'watch', 'api'], packages: protobuf, deterministic: false },
+  'src/group': { layers: ['src/backup', 'src/watch', 'src/common'], packages: protobuf, deterministic: false },
   // The watches of one client, in the Worker and in the bridge.
-  watch: { layers: ['api'], packages: protobuf, deterministic: false },
-  bridge: {
-    layers: ['api', 'etcd-file', 'serving', 'watch'],
+  'src/watch': { layers: ['src/common'], packages: protobuf, deterministic: false },
+  'cli/bridge': {
+    layers: ['src/common', 'cli/etcd-file', 'cli/serving', 'src/watch'],
     packages: [...protobuf, '@grpc/grpc-js', 'commander', 'prom-client', 'undici', 'ws', 'node:*'],
     deterministic: false,
   },
   // Runs local processes: workerd with its data directory, and their shutdown.
-  serving: {
-    layers: ['api'],
+  'cli/serving': {
+    layers: ['src/common'],
     // The second entry is an import inside workerd's generated configuration.
     packages: [
       'workerd',
@@ -68,7 +74,7 @@ export const layers: Readonly<Record<string, Layer>> = {
     deterministic: false,
   },
   cli: {
-    layers: ['api', 'backup', 'etcd-file', 'serving', 'bridge', 'node-do', 'client', 'transfer'],
+    layers: ['src/common', 'src/backup', 'cli/etcd-file', 'cli/serving', 'cli/bridge', 'src/node-do', 'client', 'src/common/transfer'],
     packages: [
       ...protobuf,
       '@grpc/grpc-js',
@@ -82,30 +88,30 @@ export const layers: Readonly<Record<string, Layer>> = {
     deterministic: false,
   },
   // The snapshot file format, for the Worker and for programs.
-  backup: {
-    layers: ['api'],
+  'src/backup': {
+    layers: ['src/common'],
     packages: [...protobuf, '@noble/hashes/*', 'aws4fetch'],
     deterministic: false,
   },
   // Converts between Quorate's and etcd's snapshot files, in Node.js.
-  'etcd-file': {
-    layers: ['backup', 'api'],
+  'cli/etcd-file': {
+    layers: ['src/backup', 'src/common'],
     packages: [...protobuf, 'node:*'],
     deterministic: false,
   },
   // The client library also runs in browsers, so it uses only web APIs.
   client: { layers: [], packages: [], deterministic: false },
   // Imports and exports keys, for the CLI and the console.
-  transfer: { layers: ['client', 'api'], packages: ['yaml'], deterministic: false },
+  'src/common/transfer': { layers: ['client', 'src/common'], packages: ['yaml'], deterministic: false },
   // Starts a server for the tests of users' applications.
-  testing: {
-    layers: ['client', 'serving', 'api'],
+  'cli/testing': {
+    layers: ['client', 'cli/serving', 'src/common'],
     packages: ['/workerd/workerd.capnp', 'node:*'],
     deterministic: false,
   },
   // The web console uses the service like any other client.
   console: {
-    layers: ['client', 'transfer'],
+    layers: ['client', 'src/common/transfer'],
     packages: [
       'preact',
       'preact/*',
@@ -118,31 +124,24 @@ export const layers: Readonly<Record<string, Layer>> = {
     ],
     deterministic: false,
   },
-  api: { layers: [], packages: [...protobuf, 'valibot'], deterministic: false },
+  'src/common': { layers: [], packages: [...protobuf, 'valibot'], deterministic: false },
+  'src/index.ts': entry,
+  'src/worker.ts': entry,
+  'src/entrypoints': entry,
 };
 
-/** The top-level files of src: index.ts, worker.ts and the files that they import. */
-const entry: Layer = {
-  layers: [
-    'store.ts',
-    'store',
-    'kv-entrypoint.ts',
-    'member-node.ts',
-    'node-entrypoint.ts',
-    'router',
-    'control',
-    'node-do',
-    'api',
-  ],
-  packages: ['cloudflare:workers'],
-  deterministic: false,
+/** Entry points with rules of their own. */
+const entryFiles: Readonly<Record<string, Layer>> = {
+  // The entry point for Workers KV applications is a client of the router.
+  'src/entrypoints/kv.ts': { ...entry, layers: ['client', 'src/common/transfer', 'src/router', 'src/common'] },
+  // None of the Durable Object's layers can reach the router.
+  'src/entrypoints/member.ts': { ...entry, layers: ['src/control', 'src/node-do', 'src/common'] },
 };
 
-/** The entry point for Workers KV applications is a client of the router. */
-const kvEntry: Layer = { ...entry, layers: ['client', 'transfer', 'router', 'api'] };
-
-/** The Durable Object's entry point. None of its layers can reach the router. */
-const memberEntry: Layer = { ...entry, layers: ['control', 'node-do', 'api'] };
+/** Returns the innermost layer that contains the path, or '' if there is none. */
+export function layerOf(path: string): string {
+  return path === '' || path in layers ? path : layerOf(path.replace(/\/?[^/]*$/, ''));
+}
 
 /** Sources of time, randomness, nondeterministic order or side effects. */
 const forbiddenNames: readonly RegExp[] = [
@@ -167,10 +166,10 @@ const forbiddenNames: readonly RegExp[] = [
 ];
 
 /** The console may import the types of the API's responses, which add nothing to its bundle, and its utilities. */
-const consoleApiImports = /^import (type [^;]*\/api\/responses|[^;]*\/api\/util)\/[^;]*;/gm;
+const consoleApiImports = /^import (type [^;]*\/common\/responses|[^;]*\/common\/util)\/[^;]*;/gm;
 
 /** The code outside the Worker reads the environment of its own process. */
-const workerLayers = [null, 'api', 'control', 'group', 'node-do', 'router', 'store', 'watch'];
+const workerCode = /^src\/(?!raft\/|kv\/|backup\/)/;
 const variables = [
   ...Object.values(settings).map(({ name }) => name),
   'NODES?|SERVING_SINCE|CLUSTER_\\w+|CLIENT_URL|DIRECTORY_ID|PEERS_HAVE_CERTIFICATES|AWS_\\w+',
@@ -182,22 +181,21 @@ const variableUse = new RegExp(
   `(\\.|[{,]\\s*)(QUORATE_)?(${variables})\\b(?!=)(?! [a-z])|[eE]nv\\??\\.(?!(${bindings})\\b)[A-Z]\\w+`,
 );
 
-/** Returns a source file's violations. `path` is relative to src, with forward slashes. */
+/** Returns a source file's violations. `path` is relative to the root, with forward slashes. */
 export function violations(path: string, source: string): string[] {
-  const layerName = path.includes('/') ? (path.split('/')[0] ?? '') : null;
-  const topLayer = { 'member-node.ts': memberEntry, 'kv-entrypoint.ts': kvEntry }[path] ?? entry;
-  const layer = layerName === null ? topLayer : layers[layerName];
-  if (layer === undefined) return [`${path}: src/${layerName} is not a layer`];
+  const layerName = layerOf(path);
+  const layer = entryFiles[path] ?? layers[layerName];
+  if (layer === undefined) return [`${path} is in no layer`];
   const checked = layerName === 'console' ? source.replace(consoleApiImports, '') : source;
   const found = importsOf(checked).flatMap((specifier) => {
     const violation = importViolation(path, layerName, layer, specifier);
     return violation === null ? [] : [`${path}: ${violation}`];
   });
-  if (workerLayers.includes(layerName) && path !== 'api/config.ts') {
+  if (workerCode.test(path) && path !== 'src/common/settings/config.ts') {
     const use = variableUse.exec(withoutCommentsAndStrings(source));
     if (use !== null) found.push(`${path}: uses a variable (${use[0]}) instead of configOf`);
   }
-  if (workerLayers.includes(layerName) && source.includes('AbortSignal.timeout('))
+  if (workerCode.test(path) && source.includes('AbortSignal.timeout('))
     found.push(`${path}: AbortSignal.timeout keeps an object awake, so use abortAfter`);
   if (layer.deterministic) {
     const code = withoutCommentsAndStrings(source);
@@ -211,7 +209,7 @@ export function violations(path: string, source: string): string[] {
 
 function importViolation(
   path: string,
-  layerName: string | null,
+  layerName: string,
   layer: Layer,
   specifier: string,
 ): string | null {
@@ -222,9 +220,10 @@ function importViolation(
     return isAllowed ? null : `imports the package ${specifier}`;
   }
   const target = resolvePath(path, specifier);
-  if (target === null) return `imports ${specifier}, which is outside of src`;
-  const targetLayer = target.split('/')[0] ?? '';
-  const isAllowed = targetLayer === layerName || layer.layers.includes(targetLayer);
+  if (target === null) return `imports ${specifier}, which is outside of the project`;
+  const targetLayer = layerOf(target);
+  const isOwn = targetLayer === layerName && !(path in entryFiles);
+  const isAllowed = isOwn || layer.layers.includes(targetLayer);
   return isAllowed ? null : `imports ${target}`;
 }
 
@@ -245,7 +244,7 @@ export function importCycles(sources: ReadonlyMap<string, string>): string[] {
   return cycles;
 }
 
-/** Returns null if the path leads out of src. */
+/** Returns null if the path leads out of the project. */
 function resolvePath(from: string, specifier: string): string | null {
   const parts = from.split('/').slice(0, -1);
   for (const part of specifier.split('/')) {

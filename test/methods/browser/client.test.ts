@@ -10,7 +10,7 @@ import { withPage } from './chromium.ts';
 
 async function script(): Promise<string> {
   const contents = `
-    import { connect } from '../../../src/client/index.ts';
+    import { connect } from '../../../client/index.ts';
     import { useAll } from '../../client/everywhere.ts';
     globalThis.run = (url, token) => useAll(connect(url, { token }));
     globalThis.watchMany = async (url, token) => {

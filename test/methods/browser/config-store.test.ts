@@ -2,12 +2,12 @@
  * examples/config-store: the page shows other clients' writes, and never overwrites them silently.
  */
 import { expect, it } from 'vitest';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../../client/index.ts';
 import { Program } from '../../support/program.ts';
 import { withPage } from './chromium.ts';
 
 it('the page follows the keys, edits them, and shows a conflict', async () => {
-  const program = Program.start('examples/config-store/main.ts', {
+  const program = Program.start('scripts/examples/config-store.ts', {
     env: { KV_URL: 'http://127.0.0.1:0', PAGE_PORT: '0' },
   });
   try {

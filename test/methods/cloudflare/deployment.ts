@@ -15,7 +15,7 @@ import { type BuildResult, build } from 'esbuild';
 import { onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 import { buildWorker, workerBuild } from '../../../scripts/build-worker.ts';
-import type { WorkerCode } from '../../../src/serving/workerd-config.ts';
+import type { WorkerCode } from '../../../cli/serving/workerd-config.ts';
 import { freePort } from '../../support/free-port.ts';
 import { checkTimers } from '../../support/stopped-timers.ts';
 import type { CallCounts, Conditions, ObjectRecord } from './platform.ts';

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { readCompatibility } from '../../../scripts/build-worker.ts';
-import type { DrillReport } from '../../../src/cli/client/drill/drill.ts';
+import type { DrillReport } from '../../../cli/commands/drill/drill.ts';
 import { withNodes } from '../../support/nodes.ts';
 import { releasedScript } from '../../support/released-worker.ts';
 import { withServer } from '../../support/server.ts';

@@ -33,11 +33,11 @@ function withRestart(code: string): string {
 
 function codeOf(part: 'worker' | 'client', version: string): string {
   if (version !== today) return releasedText(`${part}-${version}.js`);
-  const resolveDir = join(workerBuild.absWorkingDir, 'src');
+  const resolveDir = workerBuild.absWorkingDir;
   const entries = readdirSync(join(resolveDir, 'client/entries')).map((file) => `entries/${file}`);
   const contents =
     part === 'worker'
-      ? "export * from './worker.ts'; export { default } from './worker.ts';"
+      ? "export * from './src/worker.ts'; export { default } from './src/worker.ts';"
       : ['index.ts', ...entries].map((path) => `export * from './client/${path}';`).join('');
   const { outputFiles } = buildSync({
     ...workerBuild,

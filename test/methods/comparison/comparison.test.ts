@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../../client/index.ts';
 import { accepts, exampleOf } from './acceptance.ts';
 import { generate } from './generate.ts';
 import { symptomsOf } from './judge.ts';

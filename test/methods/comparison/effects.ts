@@ -1,6 +1,6 @@
 /** Reads the state that a program has left, and compares it with what the program was told. */
-import { sleep } from '../../../src/api/clock.ts';
-import type { Item } from '../../../src/store.ts';
+import { sleep } from '../../../src/common/runtime/clock.ts';
+import type { Item } from '../../../src/embed/open-store.ts';
 import type { Http } from './http.ts';
 
 /** A write changes `k`, deletes `gone`, creates `own`, or creates one lease or token. */

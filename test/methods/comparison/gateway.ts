@@ -1,5 +1,5 @@
 /** Emulates the link and the gateway in front of a router, and injects the scenario's fault. */
-import { sleep } from '../../../src/api/clock.ts';
+import { sleep } from '../../../src/common/runtime/clock.ts';
 import type { Fetch, Init } from './http.ts';
 import type { Conditions } from './scenario.ts';
 

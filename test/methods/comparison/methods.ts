@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const sources = globSync(join(import.meta.dirname, '../../../src/client/**/*.ts')).map((path) =>
+const sources = globSync(join(import.meta.dirname, '../../../client/**/*.ts')).map((path) =>
   readFileSync(path, 'utf8'),
 );
 

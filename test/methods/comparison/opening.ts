@@ -1,6 +1,6 @@
 /** The ways in which a program reaches its tenant. */
-import type { Service } from '../../../src/client/index.ts';
-import type { QuorateEnv, TenantById } from '../../../src/store.ts';
+import type { Service } from '../../../client/index.ts';
+import type { QuorateEnv, TenantById } from '../../../src/embed/open-store.ts';
 import type { Worker } from './build.ts';
 import { type Fetch, handlerAsFetch } from './http.ts';
 import { origin, pathOf, tenantOf } from './past.ts';

@@ -1,6 +1,6 @@
 /** Plays the tenant's history before a program starts. Each build plays each past once. */
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
-import { sleep } from '../../../src/api/clock.ts';
+import { sleep } from '../../../src/common/runtime/clock.ts';
 import type { Build } from './build.ts';
 import { secret } from './credentials.ts';
 import { type Http, httpOf } from './http.ts';

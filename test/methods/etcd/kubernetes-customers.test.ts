@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { credentials } from '@grpc/grpc-js';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
-import { RangeRequestSchema, RangeResponseSchema } from '../../../src/api/gen/rpc_pb.js';
+import { RangeRequestSchema, RangeResponseSchema } from '../../../src/common/gen/rpc_pb.js';
 import { GrpcClient } from '../../support/bridge.ts';
 import { freePort } from '../../support/free-port.ts';
 import { type ApiResponse, kubernetesVersion } from '../../support/kubernetes.ts';

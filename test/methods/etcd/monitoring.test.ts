@@ -16,8 +16,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { folderOf } from '../../../src/backup/saved.ts';
-import type { Node as Peer } from '../../../src/serving/cluster-file.ts';
-import { objectIdOf } from '../../../src/serving/database-files.ts';
+import type { Node as Peer } from '../../../cli/serving/cluster-file.ts';
+import { objectIdOf } from '../../../cli/serving/database-files.ts';
 import { certPath } from '../../support/cert-path.ts';
 import { freePort } from '../../support/free-port.ts';
 import {

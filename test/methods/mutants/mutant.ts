@@ -1,5 +1,5 @@
 /**
- * A mutant is a deliberate bug. It names a function in src and a few tokens inside it, so it still
+ * A mutant is a deliberate bug. It names a function in the source and a few tokens inside it, so it still
  * applies after the code is moved or reformatted.
  */
 import { globSync, readFileSync } from 'node:fs';

@@ -9,7 +9,7 @@ import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../../client/index.ts';
 import { expected } from '../../client/everywhere.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startServer } from '../../support/server.ts';

@@ -1,7 +1,7 @@
 /** The tests that rely on workerd's scheduling, storage, sockets, TLS or limits, as filters for Vitest. */
 export const workerdTests = [
   'test/node-do/workerd/',
-  'test/serving/',
+  'test/cli/serving/',
   ...[
     'call-sockets',
     'certificate-renewal',
@@ -23,5 +23,5 @@ export const workerdTests = [
     'relay-frames',
     'vanishing-clients',
     'workerd-upgrade',
-  ].map((name) => `test/methods/e2e/${name}.test.ts`),
+  ].map((name) => `test/e2e/${name}.test.ts`),
 ];

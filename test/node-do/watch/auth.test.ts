@@ -2,8 +2,8 @@
 import { setImmediate } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
-import { type AuthCaller, AuthCallerSchema } from '../../../src/api/gen/member_pb.js';
+import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
+import { type AuthCaller, AuthCallerSchema } from '../../../src/common/gen/member_pb.js';
 import {
   addUser,
   allow,

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, it, vi } from 'vitest';
-import { WatchAskSchema } from '../../../src/api/gen/watch_pb.js';
+import { WatchAskSchema } from '../../../src/common/gen/watch_pb.js';
 import { HeldRequests } from '../../../src/node-do/watch/held-requests.ts';
 import type { Client } from '../../../src/node-do/watch/watches.ts';
 

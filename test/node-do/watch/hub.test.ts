@@ -1,8 +1,8 @@
 /** The rules by which a member notifies its watches (src/node-do/watch/hub.ts). */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { WatchAttachmentSchema } from '../../../src/api/gen/watch_pb.js';
-import { skippedRevisions } from '../../../src/api/limits.ts';
+import { WatchAttachmentSchema } from '../../../src/common/gen/watch_pb.js';
+import { skippedRevisions } from '../../../src/common/protocol/limits.ts';
 import { currentRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { firstCommands } from '../../../src/node-do/storage/recovery.ts';
 import { bytes, compact, del, Machine, set, txn } from '../../kv/support.ts';

@@ -1,7 +1,7 @@
 /** How watches behave when their members crash, hibernate or are removed, in virtual time. */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { ChangeMembershipSchema } from '../../../src/api/gen/member_pb.js';
+import { ChangeMembershipSchema } from '../../../src/common/gen/member_pb.js';
 import { thisCode } from '../../../src/node-do/platform.ts';
 import { getOp, machineAt, put, putOp, sendUntilServed, startCluster } from '../../sim/support.ts';
 import { SimWatcher } from '../../sim/watch/sim-socket.ts';

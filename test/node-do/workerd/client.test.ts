@@ -4,7 +4,7 @@
  */
 import { SELF } from 'cloudflare:test';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../../client/index.ts';
 import { expected, useAll } from '../../client/everywhere.ts';
 
 it('each call of the library works in workerd, on a service binding', async () => {

@@ -2,9 +2,9 @@
 import { env, runInDurableObject, SELF } from 'cloudflare:test';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { MemberRequestSchema } from '../../../src/api/gen/member_pb.js';
-import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
-import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
+import { MemberRequestSchema } from '../../../src/common/gen/member_pb.js';
+import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import { type MemberStatus, memberName, memberPaths } from '../../../src/common/protocol/member.ts';
 import type { Platform } from '../../../src/node-do/platform.ts';
 import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 import { crash, evict } from '../../support/instances.ts';

@@ -7,9 +7,9 @@ import {
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
-} from '../../../src/api/gen/member_pb.js';
-import { RangeRequestSchema, RangeResponseSchema } from '../../../src/api/gen/rpc_pb.js';
-import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
+} from '../../../src/common/gen/member_pb.js';
+import { RangeRequestSchema, RangeResponseSchema } from '../../../src/common/gen/rpc_pb.js';
+import { type MemberStatus, memberName, memberPaths } from '../../../src/common/protocol/member.ts';
 import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 import { evict } from '../../support/instances.ts';
 

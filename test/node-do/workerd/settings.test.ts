@@ -1,6 +1,6 @@
 import { createExecutionContext, env, runInDurableObject } from 'cloudflare:test';
 import { expect, it } from 'vitest';
-import { configOf } from '../../../src/api/config.ts';
+import { configOf } from '../../../src/common/settings/config.ts';
 import { RaftNodeBase, type RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
 import { DiskDoor, KV, PeerDoor } from '../../../src/worker.ts';
 

@@ -1,7 +1,7 @@
 /** The Sql interface on a real Durable Object's storage. */
 import { env, runInDurableObject } from 'cloudflare:test';
 import { expect, it } from 'vitest';
-import { memberName, type TenantId } from '../../../src/api/member.ts';
+import { memberName, type TenantId } from '../../../src/common/protocol/member.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
 import { DurableObjectSql } from '../../../src/node-do/storage/do-sql.ts';
 

@@ -1,7 +1,7 @@
 /** The WebSockets of /v1/watch and /v3/watch in the real runtime. */
 import { SELF } from 'cloudflare:test';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { memoryBudget } from '../../../src/api/memory/budget.ts';
+import { memoryBudget } from '../../../src/common/memory/budget.ts';
 
 class Socket {
   readonly messages: Record<string, unknown>[] = [];

@@ -9,9 +9,9 @@ import {
   WatchCreateSchema,
   type WatchTell,
   WatchTellSchema,
-} from '../../../src/api/gen/watch_pb.js';
-import { type MemberStatus, memberName, memberPaths } from '../../../src/api/member.ts';
-import { decodePong, watchPing } from '../../../src/api/wire/watch-protocols.ts';
+} from '../../../src/common/gen/watch_pb.js';
+import { type MemberStatus, memberName, memberPaths } from '../../../src/common/protocol/member.ts';
+import { decodePong, watchPing } from '../../../src/common/wire/watch-protocols.ts';
 import type { RaftNodeBase } from '../../../src/node-do/raft-node.ts';
 
 interface TestEnv {

@@ -5,10 +5,10 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { AuthBegunSchema } from '../../../src/api/gen/member_pb.js';
-import { AuthenticateResponseSchema } from '../../../src/api/gen/rpc_pb.js';
-import { SealedClaimsSchema } from '../../../src/api/gen/tenant_pb.js';
-import { systemTenant } from '../../../src/api/member.ts';
+import { AuthBegunSchema } from '../../../src/common/gen/member_pb.js';
+import { AuthenticateResponseSchema } from '../../../src/common/gen/rpc_pb.js';
+import { SealedClaimsSchema } from '../../../src/common/gen/tenant_pb.js';
+import { systemTenant } from '../../../src/common/protocol/member.ts';
 import { signToken } from '../../../src/kv/state/auth/tokens.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { hashPassword } from '../../../src/router/auth/passwords.ts';

@@ -7,7 +7,7 @@ import {
   certificateHeader,
   certificateHeaderValue,
   encodeSubject,
-} from '../../../src/api/auth/client-certificate.ts';
+} from '../../../src/common/auth/client-certificate.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { ManualFleet } from '../../sim/manual-fleet.ts';

@@ -1,7 +1,7 @@
 /** Frequent logins: the cache of correct passwords, and the limits on concurrent checks. */
 
 import { afterEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../../src/api/clock.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import { tryAcquirePermit, waitForPermit } from '../../../src/router/auth/login-limits.ts';
 import {
   cachedPasswordHash,

@@ -11,8 +11,8 @@ import {
   RestoreReplySchema,
   type RestoreRequest,
   RestoreRequestSchema,
-} from '../../../src/api/gen/backup_pb.js';
-import { maxQuotaBytes } from '../../../src/api/limits.ts';
+} from '../../../src/common/gen/backup_pb.js';
+import { maxQuotaBytes } from '../../../src/common/protocol/limits.ts';
 import { callBytes, framesOf, SnapshotWriter } from '../../../src/backup/format.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import {

@@ -4,7 +4,7 @@ import {
   memoryBudget,
   resetMemoryBudget,
   selfHostedBudgetBytes,
-} from '../../../src/api/memory/budget.ts';
+} from '../../../src/common/memory/budget.ts';
 import { BoundedSocket, PacedSocket } from '../../../src/router/http/web-socket.ts';
 
 const windowBytes = 10;

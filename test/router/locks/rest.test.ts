@@ -2,7 +2,7 @@
 /** /v1/locks, /v1/elections and KV-Fence. */
 
 import { beforeEach, describe, expect, test } from 'vitest';
-import { defaultTenant } from '../../../src/api/member.ts';
+import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { anonymous } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
 import { createRouter } from '../../../src/router/app.ts';

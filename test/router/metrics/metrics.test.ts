@@ -3,8 +3,8 @@
  * members.
  */
 import { beforeEach, describe, expect, test } from 'vitest';
-import type { MemberMetrics, MemberStatus, MemberTotals } from '../../../src/api/member.ts';
-import { parseMemberName } from '../../../src/api/member.ts';
+import type { MemberMetrics, MemberStatus, MemberTotals } from '../../../src/common/protocol/member.ts';
+import { parseMemberName } from '../../../src/common/protocol/member.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import { family } from '../../../src/router/metrics/text.ts';

@@ -1,6 +1,6 @@
 /** GET /metrics?place=node covers all tenants, counts nothing twice, and wakes no member. */
 import { describe, expect, it } from 'vitest';
-import { systemTenant } from '../../../src/api/member.ts';
+import { systemTenant } from '../../../src/common/protocol/member.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { ManualFleet } from '../../sim/manual-fleet.ts';

@@ -1,6 +1,6 @@
 /** Tests the rights and the lifetime of each credential against docs/operate/access.md. */
 import { describe, expect, test } from 'vitest';
-import { TokenScope } from '../../../src/api/gen/tenant_pb.js';
+import { TokenScope } from '../../../src/common/gen/tenant_pb.js';
 import { grantCredentials, narrowGrant } from '../../../src/router/auth/grant.ts';
 import { principalIn } from '../../../src/router/auth/jwt-claims.ts';
 import type { Grant } from '../../../src/router/env.ts';

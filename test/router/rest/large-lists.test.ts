@@ -3,7 +3,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { sendCounted } from '../../../src/api/memory/send.ts';
+import { sendCounted } from '../../../src/common/memory/send.ts';
 import { RequestMemory } from '../../../src/router/http/request-memory.ts';
 import { inProcess } from '../../client/in-process.ts';
 

@@ -1,6 +1,6 @@
 /** GET /v1/me returns the caller's identity and permissions. */
 import { beforeEach, expect, test } from 'vitest';
-import { Permission_Type as Type } from '../../../src/api/gen/auth_pb.js';
+import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
 import { createRouter } from '../../../src/router/app.ts';
 import { addRole, addUser, allow, enable, grantRole } from '../../kv/auth/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';

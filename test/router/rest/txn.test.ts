@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** Comparisons of ranges and `tenant_id`, through the router and real groups in virtual time. */
 import { beforeEach, expect, test } from 'vitest';
-import { enterIsolate, Isolate } from '../../../src/api/isolate.ts';
+import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
 import { Fleet } from '../../sim/fleet.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 

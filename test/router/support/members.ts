@@ -5,16 +5,16 @@
 import '../../support/fixed-length-stream.ts';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, vi } from 'vitest';
-import type { EtcdErrorName } from '../../../src/api/errors.ts';
-import { MemberRepliesSchema, MemberRequestsSchema } from '../../../src/api/gen/batch_pb.js';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
+import type { EtcdErrorName } from '../../../src/common/protocol/errors.ts';
+import { MemberRepliesSchema, MemberRequestsSchema } from '../../../src/common/gen/batch_pb.js';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import {
   type MemberReply,
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
   type Redirect_Reason,
-} from '../../../src/api/gen/member_pb.js';
+} from '../../../src/common/gen/member_pb.js';
 import {
   DeleteRangeResponseSchema,
   PutResponseSchema,
@@ -22,9 +22,9 @@ import {
   type RequestOp,
   type ResponseOp,
   TxnResponseSchema,
-} from '../../../src/api/gen/rpc_pb.js';
-import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
-import { unknownPathResponse } from '../../../src/api/wire/short-messages.ts';
+} from '../../../src/common/gen/rpc_pb.js';
+import { memberPaths, parseMemberName } from '../../../src/common/protocol/member.ts';
+import { unknownPathResponse } from '../../../src/common/wire/short-messages.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { beginIsolate, cacheLeaderHint } from '../../support/isolate.ts';
 import { readMemberMessage } from '../../support/message.ts';

@@ -5,17 +5,17 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, vi } from 'vitest';
-import { BackupOpenedSchema } from '../../../src/api/gen/backup_pb.js';
-import { MemberRepliesSchema, MemberRequestsSchema } from '../../../src/api/gen/batch_pb.js';
+import { BackupOpenedSchema } from '../../../src/common/gen/backup_pb.js';
+import { MemberRepliesSchema, MemberRequestsSchema } from '../../../src/common/gen/batch_pb.js';
 import {
   type MemberReply,
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
-} from '../../../src/api/gen/member_pb.js';
-import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
-import { protocolVersion } from '../../../src/api/limits.ts';
-import type { MemberStatus } from '../../../src/api/member.ts';
+} from '../../../src/common/gen/member_pb.js';
+import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import { protocolVersion } from '../../../src/common/protocol/limits.ts';
+import type { MemberStatus } from '../../../src/common/protocol/member.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { text } from '../../kv/support.ts';

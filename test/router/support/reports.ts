@@ -1,7 +1,7 @@
 /**
  * Adds replies to status and recovery requests, in which member 1 leads and members 2 and 3 follow.
  */
-import { memberPaths } from '../../../src/api/member.ts';
+import { memberPaths } from '../../../src/common/protocol/member.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 
 export function withReports(group: RouterEnv, { born = true } = {}): RouterEnv {

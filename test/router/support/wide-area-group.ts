@@ -3,8 +3,8 @@
  * one at a time. Some slots fail or hang, and some are former members or were never members. The
  * replies and their latencies follow src/node-do/service/service.ts.
  */
-import { type MemberReply, Redirect_Reason as Reason } from '../../../src/api/gen/member_pb.js';
-import { foundingSlots } from '../../../src/api/limits.ts';
+import { type MemberReply, Redirect_Reason as Reason } from '../../../src/common/gen/member_pb.js';
+import { foundingSlots } from '../../../src/common/protocol/limits.ts';
 import type { RequestKind } from '../../../src/group/prepare.ts';
 import type { CachedGroupState } from '../../support/isolate.ts';
 import { Random } from '../../support/random.ts';

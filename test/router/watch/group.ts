@@ -5,9 +5,9 @@
  * The member's clock is frozen until a test advances it, so no lease expires.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { WatchTellSchema } from '../../../src/api/gen/watch_pb.js';
-import { memberPaths, parseMemberName } from '../../../src/api/member.ts';
-import { watchPing } from '../../../src/api/wire/watch-protocols.ts';
+import { WatchTellSchema } from '../../../src/common/gen/watch_pb.js';
+import { memberPaths, parseMemberName } from '../../../src/common/protocol/member.ts';
+import { watchPing } from '../../../src/common/wire/watch-protocols.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { SimSocket } from '../../sim/watch/sim-socket.ts';
 import { beginIsolate } from '../../support/isolate.ts';

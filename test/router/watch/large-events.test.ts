@@ -1,7 +1,7 @@
 /** Sessions that receive the same large event share its decoded and serialized forms. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { EventSchema } from '../../../src/api/gen/mvcc_pb.js';
+import { EventSchema } from '../../../src/common/gen/mvcc_pb.js';
 import { decodeEvent, formatOncePerEvent } from '../../../src/watch/large-events.ts';
 import { bytes } from '../../kv/support.ts';
 

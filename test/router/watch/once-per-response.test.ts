@@ -1,8 +1,8 @@
 /** The cache of encoded watch responses, which the bridge and the Worker both use. */
 import { create } from '@bufbuild/protobuf';
 import { expect, it, vi } from 'vitest';
-import { EventSchema } from '../../../src/api/gen/mvcc_pb.js';
-import { type WatchResponse, WatchResponseSchema } from '../../../src/api/gen/rpc_pb.js';
+import { EventSchema } from '../../../src/common/gen/mvcc_pb.js';
+import { type WatchResponse, WatchResponseSchema } from '../../../src/common/gen/rpc_pb.js';
 import { oncePerResponse } from '../../../src/watch/once-per-response.ts';
 
 const event = create(EventSchema);

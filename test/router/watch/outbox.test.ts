@@ -1,7 +1,7 @@
 /** The outbox queues a watch stream's responses while an earlier one is in flight. */
 import { create } from '@bufbuild/protobuf';
 import { beforeEach, expect, it } from 'vitest';
-import { type WatchResponse, WatchResponseSchema } from '../../../src/api/gen/rpc_pb.js';
+import { type WatchResponse, WatchResponseSchema } from '../../../src/common/gen/rpc_pb.js';
 import { WatchOutbox } from '../../../src/router/etcd/watch-outbox.ts';
 
 const sent: string[] = [];

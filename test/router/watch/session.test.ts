@@ -1,7 +1,7 @@
 /** WatchSession, which holds one client's watches in the Worker. */
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { defaultTenant } from '../../../src/api/member.ts';
+import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { anonymous } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
 import type { WatchMessage } from '../../../src/watch/message.ts';

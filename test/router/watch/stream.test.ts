@@ -8,8 +8,8 @@ import {
   WatchProgressRequestSchema,
   type WatchRequest,
   WatchRequestSchema,
-} from '../../../src/api/gen/rpc_pb.js';
-import { defaultTenant } from '../../../src/api/member.ts';
+} from '../../../src/common/gen/rpc_pb.js';
+import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { anonymous } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
 import { createRouter } from '../../../src/router/app.ts';

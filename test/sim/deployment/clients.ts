@@ -1,5 +1,5 @@
 /** Clients that read and write a few keys, by name, by token and in sessions. Every written value is unique. */
-import { connect, QuorateError } from '../../../src/client/index.ts';
+import { connect, QuorateError } from '../../../client/index.ts';
 import type { Access, Exchange, Token } from './ledger.ts';
 import { protocols } from './protocols.ts';
 import { type Run, Violation } from './run.ts';

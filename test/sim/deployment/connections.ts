@@ -1,5 +1,5 @@
 /** Connections that stay open while their tenant's name changes hands. None may call another customer's group. */
-import { defaultTenant } from '../../../src/api/member.ts';
+import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { Connection, connectionKinds } from '../connections.ts';
 import { type Run, Violation } from './run.ts';
 import { Route } from './sites.ts';

@@ -2,7 +2,7 @@
  * An operator's work is a sequence of episodes. Most are one operation among random faults. The others combine a
  * fault with the operations that it is most likely to break, which independent draws would rarely do.
  */
-import { isReplicaSlot } from '../../../src/api/location-hints.ts';
+import { isReplicaSlot } from '../../../src/common/placement/location-hints.ts';
 import { revisionsPerHashCheck } from '../damage.ts';
 import { access, ensureToken, hurry, Session, throughEveryRouter, withTraffic } from './clients.ts';
 import {

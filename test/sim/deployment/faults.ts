@@ -1,6 +1,6 @@
 /** The faults. Each resolves when it is over, so several overlap if they run in the background. */
 
-import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
+import { defaultTenant, systemTenant } from '../../../src/common/protocol/member.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { allMembers } from '../../../src/raft/configuration.ts';
 import { falsify, storedVersions } from '../../support/stored-versions.ts';

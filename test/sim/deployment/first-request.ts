@@ -2,7 +2,7 @@
  * A router that has just started serves its first request, whatever has happened to the name's former groups. Only if
  * the request meets a former group that is down may it fail, with a retryable error, and then the retry succeeds.
  */
-import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
+import { defaultTenant, systemTenant } from '../../../src/common/protocol/member.ts';
 import { access, keys } from './clients.ts';
 import { during, startNode, stopNode } from './faults.ts';
 import type { Token } from './ledger.ts';

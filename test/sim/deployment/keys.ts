@@ -1,5 +1,5 @@
 /** The seeds of `--keys`. An operator sets, rotates and loses the keys of backups, during a recovery and during rounds. */
-import { systemTenant } from '../../../src/api/member.ts';
+import { systemTenant } from '../../../src/common/protocol/member.ts';
 import { backupKey, keyIdOfFile } from '../../support/backup-keys.ts';
 import { restartProcess } from '../damage.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';

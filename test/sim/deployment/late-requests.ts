@@ -1,5 +1,5 @@
 /** A request for a lock or claim arrives long after its client has retried it and given the name up. */
-import { QuorateError } from '../../../src/client/index.ts';
+import { QuorateError } from '../../../client/index.ts';
 import { delayingFirstWrite, waysToLeave } from '../late-requests.ts';
 import { during, groupOf, members } from './faults.ts';
 import { leaderOf } from './members.ts';

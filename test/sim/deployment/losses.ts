@@ -2,9 +2,9 @@
  * The histories of `--nodes`, in which nodes stay down and an operator has to act. Each checks the cluster while its
  * nodes are still down, and ends with all listed nodes running.
  */
-import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/api/cluster/node-list.ts';
-import { foundingSlots, informedSlotsMin } from '../../../src/api/limits.ts';
-import { defaultTenant, systemTenant, type TenantId } from '../../../src/api/member.ts';
+import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/common/cluster/node-list.ts';
+import { foundingSlots, informedSlotsMin } from '../../../src/common/protocol/limits.ts';
+import { defaultTenant, systemTenant, type TenantId } from '../../../src/common/protocol/member.ts';
 import { desiredVoters } from '../../../src/control/placement.ts';
 import { beginRebuild, finishRebuild } from '../../../src/control/rebuild/cluster.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';

@@ -1,5 +1,5 @@
 /** Looks inside a group's members, as no client or operator can. These functions wake the members. */
-import { AlarmType } from '../../../src/api/gen/maintenance_pb.js';
+import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { allMembers, hasQuorum } from '../../../src/raft/configuration.ts';

@@ -1,5 +1,5 @@
 /** Changes the nodes of a self-hosted cluster with the requests that etcdctl and a joining node send. */
-import { type NodeList, nodeList } from '../../../src/api/cluster/node-list.ts';
+import { type NodeList, nodeList } from '../../../src/common/cluster/node-list.ts';
 import { admitNode, joiningPath } from '../../../src/router/admin/admit-node.ts';
 import { stopNode } from './faults.ts';
 import { hasSoundMajority, needsOperator, recordHarm } from './members.ts';

@@ -1,5 +1,5 @@
 /** Checks where members and data are. Sizes come from the operators' requests, and never from a record. */
-import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
+import { isDefaultId, systemTenant } from '../../../src/common/protocol/member.ts';
 import type { Exchange } from './ledger.ts';
 import { membersOf } from './members.ts';
 import { type Run, Violation } from './run.ts';

@@ -3,16 +3,16 @@
  * plain get or put, so the same checks apply.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { GrpcCode } from '../../../src/api/errors.ts';
+import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import {
   PutRequestSchema,
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../../src/api/gen/rpc_pb.js';
-import { defaultTenant } from '../../../src/api/member.ts';
-import { decodeResponses, encodeCalls } from '../../../src/api/wire/batch-messages.ts';
-import { frameHeadBytes, protobufType } from '../../../src/api/wire/frames.ts';
+} from '../../../src/common/gen/rpc_pb.js';
+import { defaultTenant } from '../../../src/common/protocol/member.ts';
+import { decodeResponses, encodeCalls } from '../../../src/common/wire/batch-messages.ts';
+import { frameHeadBytes, protobufType } from '../../../src/common/wire/frames.ts';
 import type { Access, Token } from './ledger.ts';
 import { type Run, type Translate, Violation } from './run.ts';
 

@@ -1,4 +1,4 @@
-import { isDefaultId, systemTenant } from '../../../src/api/member.ts';
+import { isDefaultId, systemTenant } from '../../../src/common/protocol/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
 import { finalBackupWaitMs } from '../../../src/control/tenants/reconciler.ts';
 import { isKnownAsDamaged } from '../damage.ts';

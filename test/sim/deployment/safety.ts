@@ -3,7 +3,7 @@
  * which operators write and every request reads, and if each tenant's keys are linearizable too.
  */
 import { ownerOf } from '../../../src/backup/saved.ts';
-import { checkLinearizability } from '../../../src/cli/linearizability/check.ts';
+import { checkLinearizability } from '../../../cli/linearizability/check.ts';
 import {
   type Call,
   get,
@@ -11,7 +11,7 @@ import {
   type Outcome,
   put,
   type Version,
-} from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/history.ts';
 import {
   type Access,
   type Exchange,

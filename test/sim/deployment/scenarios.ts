@@ -2,7 +2,7 @@
  * Histories that are too long for random draws to produce. A scenario chooses the layout and runs first. In a long
  * seed, the ordinary episodes follow.
  */
-import { defaultTenant, systemTenant } from '../../../src/api/member.ts';
+import { defaultTenant, systemTenant } from '../../../src/common/protocol/member.ts';
 import { type Deployment, hour, minute } from '../disaster.ts';
 import { access, ensureToken, keys } from './clients.ts';
 import { loseCrowd, recoverCrowd } from './crowds.ts';

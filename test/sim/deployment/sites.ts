@@ -5,7 +5,7 @@
  * code selects the isolate. In a call's `from`, a negative number is the router or the jobs at that site.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { restartSteadyClock } from '../../../src/api/clock.ts';
+import { restartSteadyClock } from '../../../src/common/runtime/clock.ts';
 import {
   encodeList,
   founderSlots,
@@ -22,7 +22,7 @@ import {
   nodeOf,
   suffixOf,
   witnessSlots,
-} from '../../../src/api/cluster/node-list.ts';
+} from '../../../src/common/cluster/node-list.ts';
 import {
   isAcceptedByMajority,
   nodeHeaders,
@@ -30,18 +30,18 @@ import {
   rebuildPaths,
   slotsPath,
   tenantsPath,
-} from '../../../src/api/cluster/nodes.ts';
-import { returnCheckOf } from '../../../src/api/cluster/return-check.ts';
-import { slotNotesDirectory } from '../../../src/api/cluster/slot-notes.ts';
-import { Tombstone_Kind } from '../../../src/api/gen/peer_pb.js';
-import { enterIsolate, Isolate } from '../../../src/api/isolate.ts';
-import { regionOfSlot } from '../../../src/api/location-hints.ts';
+} from '../../../src/common/cluster/nodes.ts';
+import { returnCheckOf } from '../../../src/node-do/network/return-check.ts';
+import { slotNotesDirectory } from '../../../src/common/cluster/slot-notes.ts';
+import { Tombstone_Kind } from '../../../src/common/gen/peer_pb.js';
+import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
+import { regionOfSlot } from '../../../src/common/placement/location-hints.ts';
 import {
   memberPaths,
   parseMemberName,
   systemTenant,
   type TenantId,
-} from '../../../src/api/member.ts';
+} from '../../../src/common/protocol/member.ts';
 import { rebuildState } from '../../../src/control/rebuild/cluster.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';

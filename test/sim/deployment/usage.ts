@@ -1,5 +1,5 @@
 /** Compares the usage in the registry with the requests that the members have served. */
-import { dayMs } from '../../../src/api/util/parse-time.ts';
+import { dayMs } from '../../../src/common/util/parse-time.ts';
 import { usedDayTable } from '../../../src/node-do/storage/schema.ts';
 import { isKnownAsDamaged } from '../damage.ts';
 import { hour } from '../disaster.ts';

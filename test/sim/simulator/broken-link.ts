@@ -4,7 +4,7 @@
  * the fault lasts.
  */
 
-import { get } from '../../../src/cli/linearizability/history.ts';
+import { get } from '../../../cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { isMember } from '../../../src/raft/configuration.ts';
 import { Random } from '../../support/random.ts';

@@ -1,6 +1,6 @@
 /** Compares a member's cached versions (src/kv/state/recent-reads.ts) with its stored rows. */
 import { create } from '@bufbuild/protobuf';
-import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
+import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
 import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { keys } from './plan.ts';

@@ -7,17 +7,17 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../../src/api/clock.ts';
-import type { EtcdErrorName } from '../../../src/api/errors.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
+import type { EtcdErrorName } from '../../../src/common/protocol/errors.ts';
 import {
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
-} from '../../../src/api/gen/member_pb.js';
-import { RangeRequestSchema } from '../../../src/api/gen/rpc_pb.js';
-import { protocolVersion } from '../../../src/api/limits.ts';
-import { memberPaths, type TenantId } from '../../../src/api/member.ts';
-import { joinRequest } from '../../../src/api/wire/member-messages.ts';
+} from '../../../src/common/gen/member_pb.js';
+import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import { protocolVersion } from '../../../src/common/protocol/limits.ts';
+import { memberPaths, type TenantId } from '../../../src/common/protocol/member.ts';
+import { joinRequest } from '../../../src/common/wire/member-messages.ts';
 import {
   type Call,
   get,
@@ -27,7 +27,7 @@ import {
   range,
   remove,
   txn,
-} from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/history.ts';
 import { anonymous, type Credentials } from '../../../src/group/credentials.ts';
 import { startDeadline } from '../../../src/group/deadline.ts';
 import type { MemberOp, RequestKind } from '../../../src/group/prepare.ts';

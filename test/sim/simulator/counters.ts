@@ -4,8 +4,8 @@
  * the sum, on the condition that the key holds the sum without it.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
-import { IncrementedSchema } from '../../../src/api/gen/increment_pb.js';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
+import { IncrementedSchema } from '../../../src/common/gen/increment_pb.js';
 import {
   type Call,
   type Compare,
@@ -14,7 +14,7 @@ import {
   type Operation,
   put,
   txn,
-} from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/history.ts';
 import { Random } from '../../support/random.ts';
 import { regressions } from '../regressions.ts';
 import type { Client } from './clients.ts';

@@ -1,8 +1,8 @@
 /** Formats messages and decisions as single lines for a human-readable trace. */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
-import { MemberRequestSchema } from '../../../src/api/gen/member_pb.js';
-import { EnvelopeSchema, type Message } from '../../../src/api/gen/peer_pb.js';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
+import { MemberRequestSchema } from '../../../src/common/gen/member_pb.js';
+import { EnvelopeSchema, type Message } from '../../../src/common/gen/peer_pb.js';
 import type { MemberPath } from '../../../src/node-do/platform.ts';
 import { firstClient } from './network.ts';
 import type { Decision } from './plan.ts';

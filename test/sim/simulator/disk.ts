@@ -7,7 +7,7 @@
  * its instance, because it is partially written and can only be rolled back entirely.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { BirthRecordSchema } from '../../../src/api/gen/peer_pb.js';
+import { BirthRecordSchema } from '../../../src/common/gen/peer_pb.js';
 import type { Row, Sql, SqlValue } from '../../../src/kv/common/sql.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { memberId } from '../../../src/node-do/ids.ts';

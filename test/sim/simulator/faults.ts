@@ -1,5 +1,5 @@
 /** Injects the faults of a plan, and reverts the temporary ones. */
-import { foundingSlots } from '../../../src/api/limits.ts';
+import { foundingSlots } from '../../../src/common/protocol/limits.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { endOfLog } from '../../../src/node-do/storage/log-rows.ts';
 import { clearedTable } from '../../../src/node-do/storage/schema.ts';

@@ -3,7 +3,7 @@
  * A majority with room has to keep serving, the group has to stay quiet, and every member has to catch up
  * without a request once there is room again.
  */
-import { put } from '../../../src/cli/linearizability/history.ts';
+import { put } from '../../../cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { Random } from '../../support/random.ts';
 import type { Client } from './clients.ts';

@@ -1,6 +1,6 @@
 /** The revision jump with which a recovered group starts (src/node-do/storage/recovery.ts). */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import { decodeBatch } from '../../../src/kv/common/batch.ts';
 import type { RaftCore } from '../../../src/raft/core.ts';
 import { stateOf } from '../../raft/support/checks.ts';

@@ -10,14 +10,14 @@
  * Each grant has its own ID. Attached keys are checked in lease-keys.ts.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type Command, CommandSchema, type LeaseExpire } from '../../../src/api/gen/command_pb.js';
+import { type Command, CommandSchema, type LeaseExpire } from '../../../src/common/gen/command_pb.js';
 import {
   LeaseKeepAliveRepliesSchema,
   LeaseKeepAliveSchema,
   MemberReplySchema,
   MemberRequestSchema,
-} from '../../../src/api/gen/member_pb.js';
-import type { LeaseGrantRequest } from '../../../src/api/gen/rpc_pb.js';
+} from '../../../src/common/gen/member_pb.js';
+import type { LeaseGrantRequest } from '../../../src/common/gen/rpc_pb.js';
 import type { MemberOp } from '../../../src/group/prepare.ts';
 import { decodeBatch } from '../../../src/kv/common/batch.ts';
 import { skewAllowanceMs } from '../../../src/node-do/leases/clock.ts';

@@ -7,7 +7,7 @@
  * the repair alarm alone, without client requests.
  */
 
-import { range } from '../../../src/cli/linearizability/history.ts';
+import { range } from '../../../cli/linearizability/history.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { allMembers } from '../../../src/raft/configuration.ts';

@@ -8,9 +8,9 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../../src/api/clock.ts';
-import { checkTxn } from '../../../src/api/etcd/checks.ts';
-import { CommandSchema } from '../../../src/api/gen/command_pb.js';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
+import { checkTxn } from '../../../src/common/etcd/checks.ts';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import {
   CompareSchema,
   PutRequestSchema,
@@ -21,8 +21,8 @@ import {
   type TxnRequest,
   TxnRequestSchema,
   TxnResponseSchema,
-} from '../../../src/api/gen/rpc_pb.js';
-import { type Pending, put, remove } from '../../../src/cli/linearizability/history.ts';
+} from '../../../src/common/gen/rpc_pb.js';
+import { type Pending, put, remove } from '../../../cli/linearizability/history.ts';
 import { startDeadline } from '../../../src/group/deadline.ts';
 import { RequestMemory } from '../../../src/router/http/request-memory.ts';
 import { RequestFailed, WaitOver } from '../../../src/router/locks/caller.ts';

@@ -5,7 +5,7 @@
  * The history records such a read at the newest revision that any client had seen when it began, unless its own is
  * higher. No earlier point is linearizable, so the check by revisions covers these reads across all keys.
  */
-import { get, isCompleted, range, type Success } from '../../../src/cli/linearizability/history.ts';
+import { get, isCompleted, range, type Success } from '../../../cli/linearizability/history.ts';
 import { stateOf } from '../../raft/support/checks.ts';
 import { Random } from '../../support/random.ts';
 import { Client } from './clients.ts';

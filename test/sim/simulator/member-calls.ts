@@ -1,8 +1,8 @@
 /** Translates the administrator's steps into etcd's membership calls. */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { urlOfSlot } from '../../../src/api/etcd/peer-urls.ts';
-import { MemberAddResponseSchema } from '../../../src/api/gen/cluster_pb.js';
-import { type Cluster, ClusterSchema } from '../../../src/api/gen/member_pb.js';
+import { urlOfSlot } from '../../../src/common/etcd/peer-urls.ts';
+import { MemberAddResponseSchema } from '../../../src/common/gen/cluster_pb.js';
+import { type Cluster, ClusterSchema } from '../../../src/common/gen/member_pb.js';
 import type { MemberOp } from '../../../src/group/prepare.ts';
 import { incarnationOf, numericId, slotOf } from '../../../src/node-do/ids.ts';
 import { allMembers } from '../../../src/raft/configuration.ts';

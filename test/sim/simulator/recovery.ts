@@ -4,7 +4,7 @@
  * retries the command at the survivor until it succeeds.
  */
 
-import { foundingSlots, informedSlotsMin } from '../../../src/api/limits.ts';
+import { foundingSlots, informedSlotsMin } from '../../../src/common/protocol/limits.ts';
 import { incarnationOf, slotOf } from '../../../src/node-do/ids.ts';
 import { writeRefusal } from '../../../src/node-do/write-refusals.ts';
 import { allMembers } from '../../../src/raft/configuration.ts';

@@ -3,7 +3,7 @@
  * The group has to stay quiet meanwhile, whatever it has left unfinished, and has to accept writes
  * afterward.
  */
-import { put } from '../../../src/cli/linearizability/history.ts';
+import { put } from '../../../cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
 import { Random } from '../../support/random.ts';

@@ -1,7 +1,7 @@
 /** Converts a history's calls to member requests, and replies to the history's outcomes. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type Command, CommandSchema } from '../../../src/api/gen/command_pb.js';
-import type { KeyValue } from '../../../src/api/gen/mvcc_pb.js';
+import { type Command, CommandSchema } from '../../../src/common/gen/command_pb.js';
+import type { KeyValue } from '../../../src/common/gen/mvcc_pb.js';
 import {
   Compare_CompareResult,
   Compare_CompareTarget,
@@ -18,7 +18,7 @@ import {
   type ResponseOp,
   TxnRequestSchema,
   TxnResponseSchema,
-} from '../../../src/api/gen/rpc_pb.js';
+} from '../../../src/common/gen/rpc_pb.js';
 import {
   type Call,
   type Compare,
@@ -27,7 +27,7 @@ import {
   type Success,
   type TxnStep,
   type Version,
-} from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/history.ts';
 import type { MemberOp } from '../../../src/group/prepare.ts';
 
 const encoder = new TextEncoder();

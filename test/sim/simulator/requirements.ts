@@ -2,7 +2,7 @@
  * Liveness requirements that the group has to meet after the faults end, within bounds of virtual
  * time.
  */
-import { put } from '../../../src/cli/linearizability/history.ts';
+import { put } from '../../../cli/linearizability/history.ts';
 import type { Client } from './clients.ts';
 import { outcomeOf, requestOf } from './requests.ts';
 import type { Simulation } from './simulation.ts';

@@ -7,7 +7,7 @@
  * its calls still reach it until it touches the storage.
  */
 
-import { SteadyClock } from '../../../src/api/clock.ts';
+import { SteadyClock } from '../../../src/common/runtime/clock.ts';
 import type { Sql } from '../../../src/kv/common/sql.ts';
 import { defaultPackedLimits, type PackedLimits } from '../../../src/kv/storage/limits.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';

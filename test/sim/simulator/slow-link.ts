@@ -2,7 +2,7 @@
  * One follower returns behind a link with little bandwidth, after it has missed large writes. The tenant has
  * to accept writes, and the follower has to catch up while the link stays slow.
  */
-import { put } from '../../../src/cli/linearizability/history.ts';
+import { put } from '../../../cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
 import { Random } from '../../support/random.ts';

@@ -3,7 +3,7 @@
  * bounds and test safety. Afterwards, one within the bounds tests progress, and a single stall
  * tests failover.
  */
-import { get, put } from '../../../src/cli/linearizability/history.ts';
+import { get, put } from '../../../cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import type { MemberId } from '../../../src/raft/types.ts';
 import { Random } from '../../support/random.ts';

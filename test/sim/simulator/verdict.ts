@@ -6,13 +6,13 @@
  * that state may be lost.
  */
 
-import { assertLinearizable } from '../../../src/cli/linearizability/check.ts';
+import { assertLinearizable } from '../../../cli/linearizability/check.ts';
 import {
   History,
   hasChanged,
   isCompleted,
   type Operation,
-} from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/history.ts';
 import { numericId } from '../../../src/node-do/ids.ts';
 import { assertRevisions, type SkippedRevisions } from '../../support/history/revisions.ts';
 import type { Simulation } from './simulation.ts';

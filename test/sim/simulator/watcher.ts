@@ -3,7 +3,7 @@
  * (src/group/watch). Whatever happens to the members that serve it, it must receive every change
  * once and in order.
  */
-import { Event_EventType as EventType } from '../../../src/api/gen/mvcc_pb.js';
+import { Event_EventType as EventType } from '../../../src/common/gen/mvcc_pb.js';
 import { WatchSession } from '../../../src/group/watch/session.ts';
 import type { WatchMessage } from '../../../src/watch/message.ts';
 import type { KeyChange } from '../../support/changes.ts';

@@ -1,14 +1,14 @@
 /** A watch hub on a bare state machine, and the client end of its sockets. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { AuthCaller } from '../../../src/api/gen/member_pb.js';
-import { EventSchema } from '../../../src/api/gen/mvcc_pb.js';
+import type { AuthCaller } from '../../../src/common/gen/member_pb.js';
+import { EventSchema } from '../../../src/common/gen/mvcc_pb.js';
 import {
   type WatchAsk,
   WatchAskSchema,
   WatchCreateSchema,
   type WatchTell,
   WatchTellSchema,
-} from '../../../src/api/gen/watch_pb.js';
+} from '../../../src/common/gen/watch_pb.js';
 import type { WatchSocket } from '../../../src/node-do/platform.ts';
 import { WatchHub } from '../../../src/node-do/watch/hub.ts';
 import { bytes, type Machine, text } from '../../kv/support.ts';

@@ -4,7 +4,7 @@ import {
   WatchAskSchema,
   WatchCreateSchema,
   WatchTellSchema,
-} from '../../../src/api/gen/watch_pb.js';
+} from '../../../src/common/gen/watch_pb.js';
 import type { WatchSocket } from '../../../src/node-do/platform.ts';
 import { bytes } from '../../kv/support.ts';
 import type { Cluster } from '../cluster.ts';

@@ -1,6 +1,6 @@
 /** A program that uses the real client, and knows which keys its tenant must have. */
 import { expect } from 'vitest';
-import { type Client, connect, QuorateError } from '../../../src/client/index.ts';
+import { type Client, connect, QuorateError } from '../../../client/index.ts';
 import { Random } from '../../support/random.ts';
 import { type Nodes, quotaBytes } from './nodes.ts';
 

@@ -1,7 +1,7 @@
 /** The bursts and faults of a year. Each round runs all of them, in a random order. */
 import { expect } from 'vitest';
-import { quorateStorage } from '../../../src/client/entries/better-auth.ts';
-import { rateLimiter, tokenBucket } from '../../../src/client/entries/rate-limit.ts';
+import { quorateStorage } from '../../../client/entries/better-auth.ts';
+import { rateLimiter, tokenBucket } from '../../../client/entries/rate-limit.ts';
 import { type Application, day, hour, minute, root, second } from './application.ts';
 import { quotaBytes, slots } from './nodes.ts';
 import { visits } from './visits.ts';

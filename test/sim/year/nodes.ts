@@ -1,5 +1,5 @@
 /** Three self-hosted nodes with default settings and a small quota. A node runs one slot of every group. */
-import { systemTenant } from '../../../src/api/member.ts';
+import { systemTenant } from '../../../src/common/protocol/member.ts';
 import type { Cluster } from '../cluster.ts';
 import { Fleet } from '../fleet.ts';
 

@@ -1,14 +1,14 @@
 /** The ordinary traffic: visitors who sign in, refresh and sign out, through each of the adapters. */
-import { quorateStorage } from '../../../src/client/entries/better-auth.ts';
-import { quorateStore } from '../../../src/client/entries/hono-rate-limiter.ts';
-import { kvNamespace } from '../../../src/client/entries/kv.ts';
+import { quorateStorage } from '../../../client/entries/better-auth.ts';
+import { quorateStore } from '../../../client/entries/hono-rate-limiter.ts';
+import { kvNamespace } from '../../../client/entries/kv.ts';
 import {
   fixedWindow,
   rateLimiter,
   slidingWindow,
   tokenBucket,
-} from '../../../src/client/entries/rate-limit.ts';
-import { quorateDriver } from '../../../src/client/entries/unstorage.ts';
+} from '../../../client/entries/rate-limit.ts';
+import { quorateDriver } from '../../../client/entries/unstorage.ts';
 import { type Application, day, hour, minute, root, second } from './application.ts';
 
 const visitors = 8;

@@ -5,10 +5,10 @@
  */
 import { env as bindings, DurableObject } from 'cloudflare:workers';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { type KvNamespace, kvNamespace } from '../../../src/client/entries/kv.ts';
-import { connect } from '../../../src/client/index.ts';
+import { type KvNamespace, kvNamespace } from '../../../client/entries/kv.ts';
+import { connect } from '../../../client/index.ts';
 import service, { KV } from '../../../src/index.ts';
-import { openStore } from '../../../src/store.ts';
+import { openStore } from '../../../src/embed/open-store.ts';
 import { tooManyCalls } from '../platform-limits.ts';
 import type { Fault, Report, Run } from './types.ts';
 

@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { build } from 'esbuild';
 import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
-import { workerdPath } from '../../../src/serving/workerd-process.ts';
+import { workerdPath } from '../../../cli/serving/workerd-process.ts';
 import { startSeaweed } from '../seaweed.ts';
 import { startSlowLink } from '../slow-link.ts';
 

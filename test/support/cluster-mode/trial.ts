@@ -4,8 +4,8 @@
  */
 import { deepStrictEqual, ok } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isCompleted } from '../../../src/cli/linearizability/history.ts';
-import { connect } from '../../../src/client/index.ts';
+import { isCompleted } from '../../../cli/linearizability/history.ts';
+import { connect } from '../../../client/index.ts';
 import { Gateway } from '../gateway.ts';
 import { NodesLoad } from '../nodes-load.ts';
 import { waits } from '../waits.ts';

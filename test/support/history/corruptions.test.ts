@@ -2,7 +2,7 @@
  * Injects each kind of fault into correct histories, and checks that the right checkers find it.
  */
 import { describe, expect, it } from 'vitest';
-import { checkLinearizability } from '../../../src/cli/linearizability/check.ts';
+import { checkLinearizability } from '../../../cli/linearizability/check.ts';
 import { Random } from '../random.ts';
 import { checkRevisions } from './revisions.ts';
 import { effectCorruptions } from './testing/corruptions/effects.ts';

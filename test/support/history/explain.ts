@@ -13,8 +13,8 @@ import {
   isWrite,
   type Operation,
   type TxnStep,
-} from '../../../src/cli/linearizability/history.ts';
-import { textOf } from '../../../src/cli/linearizability/text.ts';
+} from '../../../cli/linearizability/history.ts';
+import { textOf } from '../../../cli/linearizability/text.ts';
 import type { Observations, Sighting } from './observations.ts';
 import type { Report, Rule } from './report.ts';
 import type { Floors } from './revision-order.ts';

@@ -1,6 +1,6 @@
 /** The history recorder: invalid use, and operations that never complete. */
 import { describe, expect, it } from 'vitest';
-import { get, History, put, remove, txn } from '../../../src/cli/linearizability/history.ts';
+import { get, History, put, remove, txn } from '../../../cli/linearizability/history.ts';
 
 describe('a history', () => {
   it('orders the beginnings and ends of operations', () => {

@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest';
 import {
   assertLinearizable,
   checkLinearizability,
-} from '../../../src/cli/linearizability/check.ts';
-import { get, History, type Operation, put } from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/check.ts';
+import { get, History, type Operation, put } from '../../../cli/linearizability/history.ts';
 import { Random } from '../random.ts';
 import { generate } from './testing/generate.ts';
 import { mutate } from './testing/mutate.ts';

@@ -9,8 +9,8 @@ import {
   type Operation,
   stepsOf,
   type Version,
-} from '../../../src/cli/linearizability/history.ts';
-import { firstAtLeast, keysBetween } from '../../../src/cli/linearizability/keys.ts';
+} from '../../../cli/linearizability/history.ts';
+import { firstAtLeast, keysBetween } from '../../../cli/linearizability/keys.ts';
 
 /**
  * A key as observed at the revision that wrote it. `value` is undefined if the version existed but

@@ -16,9 +16,9 @@ import {
   stepsOf,
   type TxnStep,
   type Version,
-} from '../../../src/cli/linearizability/history.ts';
-import { firstAtLeast, keysBetween } from '../../../src/cli/linearizability/keys.ts';
-import { textOf } from '../../../src/cli/linearizability/text.ts';
+} from '../../../cli/linearizability/history.ts';
+import { firstAtLeast, keysBetween } from '../../../cli/linearizability/keys.ts';
+import { textOf } from '../../../cli/linearizability/text.ts';
 import type { Choice, Explanation } from './explain.ts';
 import type { Observations } from './observations.ts';
 import type { Report } from './report.ts';

@@ -9,8 +9,8 @@ import {
   hasChanged,
   isCompleted,
   type Operation,
-} from '../../../src/cli/linearizability/history.ts';
-import { textOf } from '../../../src/cli/linearizability/text.ts';
+} from '../../../cli/linearizability/history.ts';
+import { textOf } from '../../../cli/linearizability/text.ts';
 import type { Report } from './report.ts';
 
 /**

@@ -1,6 +1,6 @@
 /** Compares the revision checker with a brute-force search, and runs it on long histories. */
 import { describe, expect, it } from 'vitest';
-import { get, History, put } from '../../../src/cli/linearizability/history.ts';
+import { get, History, put } from '../../../cli/linearizability/history.ts';
 import { Random } from '../random.ts';
 import { assertRevisions, checkRevisions } from './revisions.ts';
 import { type GenerateOptions, generate } from './testing/generate.ts';

@@ -21,9 +21,9 @@ import {
   isCompleted,
   type Operation,
   type Version,
-} from '../../../src/cli/linearizability/history.ts';
-import { keysOf } from '../../../src/cli/linearizability/keys.ts';
-import { textOf } from '../../../src/cli/linearizability/text.ts';
+} from '../../../cli/linearizability/history.ts';
+import { keysOf } from '../../../cli/linearizability/keys.ts';
+import { textOf } from '../../../cli/linearizability/text.ts';
 import { explain } from './explain.ts';
 import { Observations } from './observations.ts';
 import { Replay } from './replay.ts';

@@ -1,6 +1,6 @@
 /** Small histories for individual checker rules that random histories rarely exercise. */
 import { describe, expect, it } from 'vitest';
-import { checkLinearizability } from '../../../src/cli/linearizability/check.ts';
+import { checkLinearizability } from '../../../cli/linearizability/check.ts';
 import {
   type Compare,
   get,
@@ -9,7 +9,7 @@ import {
   put,
   remove,
   txn,
-} from '../../../src/cli/linearizability/history.ts';
+} from '../../../cli/linearizability/history.ts';
 import { checkRevisions } from './revisions.ts';
 
 function newHistory(): History {

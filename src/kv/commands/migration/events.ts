@@ -7,17 +7,17 @@
  * becomes visible atomically.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../../api/errors.ts';
+import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import {
   MigratedEventSchema,
   MigratedEventsSchema,
   type Migration,
   type MigrationPart,
   Migration_Phase as Phase,
-} from '../../../api/gen/migration_pb.js';
-import { migrationLimits } from '../../../api/limits.ts';
-import { joinBytes } from '../../../api/util/bytes.ts';
-import { fieldAt, itemsIn, tagOf } from '../../../api/wire/encoded-fields.ts';
+} from '../../../common/gen/migration_pb.js';
+import { migrationLimits } from '../../../common/protocol/limits.ts';
+import { joinBytes } from '../../../common/util/bytes.ts';
+import { fieldAt, itemsIn, tagOf } from '../../../common/wire/encoded-fields.ts';
 import { maxRevision } from '../../common/position.ts';
 import { drain } from '../../reads/range.ts';
 import { kinds } from '../../state/records.ts';

@@ -3,7 +3,7 @@
  * client resends a step whose outcome is unknown.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../../api/errors.ts';
+import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import {
   type MigratedAuth,
   type MigratedLease,
@@ -14,9 +14,9 @@ import {
   MigrationStateSchema,
   type MigrationStep,
   Migration_Phase as Phase,
-} from '../../../api/gen/migration_pb.js';
-import { type TenantChanged, TenantChangedSchema } from '../../../api/gen/tenant_pb.js';
-import { migrationLimits } from '../../../api/limits.ts';
+} from '../../../common/gen/migration_pb.js';
+import { type TenantChanged, TenantChangedSchema } from '../../../common/gen/tenant_pb.js';
+import { migrationLimits } from '../../../common/protocol/limits.ts';
 import { maxRevision } from '../../common/position.ts';
 import { maxTtl } from '../../state/key-leases.ts';
 import { failure, type Outcome } from '../../state/outcome.ts';

@@ -3,14 +3,14 @@
  * changes.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { Permission } from '../../../api/gen/auth_pb.js';
+import type { Permission } from '../../../common/gen/auth_pb.js';
 import {
   type RoleRecord,
   RoleRecordSchema,
   type UserRecord,
   UserRecordSchema,
-} from '../../../api/gen/auth_records_pb.js';
-import type { AuthChange } from '../../../api/gen/command_pb.js';
+} from '../../../common/gen/auth_records_pb.js';
+import type { AuthChange } from '../../../common/gen/command_pb.js';
 import { sizeLimitRulesVersion } from '../../common/rules-versions.ts';
 import type { Progress } from '../../storage/schema.ts';
 import { type Kind, kinds, type Records, type StateRecord, workOf } from '../records.ts';

@@ -3,8 +3,8 @@
  * Adjacent and overlapping intervals are joined, whichever roles they come from, as in etcd's
  * range_perm_cache.go.
  */
-import { type Permission, Permission_Type } from '../../../api/gen/auth_pb.js';
-import { binaryString, endOfKeys, IntervalSet } from '../../../api/util/intervals.ts';
+import { type Permission, Permission_Type } from '../../../common/gen/auth_pb.js';
+import { binaryString, endOfKeys, IntervalSet } from '../../../common/util/intervals.ts';
 
 export type Access = 'read' | 'write';
 

@@ -4,7 +4,7 @@
  * instance that applies the entry. All users or roles are listed in one response, and are read in
  * one turn when a role is deleted. Because of these limits, the quota does not have to count them.
  */
-import type { AuthChange } from '../../../api/gen/command_pb.js';
+import type { AuthChange } from '../../../common/gen/command_pb.js';
 import { sizeLimitRulesVersion } from '../../common/rules-versions.ts';
 import type { Progress } from '../../storage/schema.ts';
 import { kinds, type Records } from '../records.ts';

@@ -7,8 +7,8 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { hmac } from '@noble/hashes/hmac.js';
 import { sha256 } from '@noble/hashes/sha2.js';
-import { equalBytes } from '../../../api/auth/constant-time.ts';
-import { type TokenClaims, TokenClaimsSchema } from '../../../api/gen/auth_records_pb.js';
+import { equalBytes } from '../../../common/auth/constant-time.ts';
+import { type TokenClaims, TokenClaimsSchema } from '../../../common/gen/auth_records_pb.js';
 
 /** A longer string is rejected as a token. A name of 1 KiB still fits. */
 export const tokenLengthMax = 2_048;

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
-import { dateMs } from '../../../api/clock.ts';
-import { tenantPattern, tenantRule } from '../../../api/member.ts';
-import { endOfRange, parsePointInTime } from '../../../api/util/parse-time.ts';
+import { dateMs } from '../../../common/runtime/clock.ts';
+import { tenantPattern, tenantRule } from '../../../common/protocol/member.ts';
+import { endOfRange, parsePointInTime } from '../../../common/util/parse-time.ts';
 import { KeyError } from '../../../backup/keys.ts';
 import { readDeployment, updateDeployment } from '../../../control/backups/deployment.ts';
 import { withDeadlinePerCall } from '../../../control/jobs/budget.ts';

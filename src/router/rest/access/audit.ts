@@ -1,5 +1,5 @@
 /** GET /v1/audit: who has changed users, roles, tokens and members of the tenant. */
-import { type AuditEntry, type AuditPage, AuditPageSchema } from '../../../api/gen/tenant_pb.js';
+import { type AuditEntry, type AuditPage, AuditPageSchema } from '../../../common/gen/tenant_pb.js';
 import { prepareTenantQuery } from '../../../group/prepare.ts';
 import { prefers } from '../../http/accept.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';

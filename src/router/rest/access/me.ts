@@ -3,11 +3,11 @@
  * actions.
  */
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import type { KeyInterval } from '../../../api/gen/browse_pb.js';
-import { type CallerRights, CallerRightsSchema } from '../../../api/gen/member_pb.js';
-import { TokenScope } from '../../../api/gen/tenant_pb.js';
-import { defaultTenant, isDefaultId, tenantPattern } from '../../../api/member.ts';
-import { compareBytes, keyAfter } from '../../../api/util/bytes.ts';
+import type { KeyInterval } from '../../../common/gen/browse_pb.js';
+import { type CallerRights, CallerRightsSchema } from '../../../common/gen/member_pb.js';
+import { TokenScope } from '../../../common/gen/tenant_pb.js';
+import { defaultTenant, isDefaultId, tenantPattern } from '../../../common/protocol/member.ts';
+import { compareBytes, keyAfter } from '../../../common/util/bytes.ts';
 import { isProduction } from '../../../control/tenants/production.ts';
 import { prepareRead } from '../../../group/prepare.ts';
 import { isCustomer } from '../../auth/credentials.ts';

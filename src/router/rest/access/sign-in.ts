@@ -7,7 +7,7 @@
  */
 
 import * as v from 'valibot';
-import { dateMs } from '../../../api/clock.ts';
+import { dateMs } from '../../../common/runtime/clock.ts';
 import { operator } from '../../../group/credentials.ts';
 import { verifyToken } from '../../auth/token-keys.ts';
 import { type Call, json } from '../../routing/call.ts';

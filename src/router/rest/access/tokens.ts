@@ -11,8 +11,8 @@ import {
   ApiTokensSchema,
   TenantChangedSchema,
   TokenScope,
-} from '../../../api/gen/tenant_pb.js';
-import { toHex } from '../../../api/util/bytes.ts';
+} from '../../../common/gen/tenant_pb.js';
+import { toHex } from '../../../common/util/bytes.ts';
 import { agreedTime } from '../../../control/agreed-time.ts';
 import { prepareTenantChange, prepareTenantQuery } from '../../../group/prepare.ts';
 import { hashOfToken, signToken } from '../../auth/token-format.ts';

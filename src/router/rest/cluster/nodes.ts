@@ -3,8 +3,8 @@
  * (docs/operate/managing-nodes.md). With a tenant's token, it checks only that tenant.
  */
 
-import { nodeList } from '../../../api/cluster/node-list.ts';
-import { spelled } from '../../../api/variable-names.ts';
+import { nodeList } from '../../../common/cluster/node-list.ts';
+import { spelled } from '../../../common/settings/variable-names.ts';
 import { clusterHealthOf } from '../../../control/nodes/health.ts';
 import { certificateOf } from '../../auth/certificates.ts';
 import { isCustomer } from '../../auth/credentials.ts';

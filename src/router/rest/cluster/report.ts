@@ -6,9 +6,9 @@
  * member's applied index, so members of a busy group appear to lag.
  */
 
-import { slowCommitMs } from '../../../api/limits.ts';
-import { isReplicaSlot } from '../../../api/location-hints.ts';
-import type { MemberLag, MemberStatus } from '../../../api/member.ts';
+import { slowCommitMs } from '../../../common/protocol/limits.ts';
+import { isReplicaSlot } from '../../../common/placement/location-hints.ts';
+import type { MemberLag, MemberStatus } from '../../../common/protocol/member.ts';
 import { learnClosed } from '../../../control/tenants/names.ts';
 import { hasAdmitted } from '../../../group/group.ts';
 import { lagsOf } from '../../../group/lag.ts';

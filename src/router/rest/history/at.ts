@@ -1,6 +1,6 @@
 /** Historical reads: `revision=`, or `at=` with a revision or a time. */
-import { RevisionThenSchema } from '../../../api/gen/history_pb.js';
-import type { PointInTime } from '../../../api/util/parse-time.ts';
+import { RevisionThenSchema } from '../../../common/gen/history_pb.js';
+import type { PointInTime } from '../../../common/util/parse-time.ts';
 import { prepareRead } from '../../../group/prepare.ts';
 import { type Call, safeNumber, sendRequest } from '../../routing/call.ts';
 import { type QueryOf, revision } from '../../routing/params.ts';

@@ -12,9 +12,9 @@ import {
   MomentSchema,
   type ReadChanges,
   ReadChangesSchema,
-} from '../../../api/gen/history_pb.js';
-import { Event_EventType, EventSchema } from '../../../api/gen/mvcc_pb.js';
-import type { PointInTime } from '../../../api/util/parse-time.ts';
+} from '../../../common/gen/history_pb.js';
+import { Event_EventType, EventSchema } from '../../../common/gen/mvcc_pb.js';
+import type { PointInTime } from '../../../common/util/parse-time.ts';
 import { prepareRead } from '../../../group/prepare.ts';
 import { prefers } from '../../http/accept.ts';
 import { utf8Text } from '../../http/query.ts';

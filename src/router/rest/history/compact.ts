@@ -1,6 +1,6 @@
 /** POST /v1/compact: drops the history below a revision, which cannot be read from then on. */
 import * as v from 'valibot';
-import { CompactionResponseSchema } from '../../../api/gen/rpc_pb.js';
+import { CompactionResponseSchema } from '../../../common/gen/rpc_pb.js';
 import { prepareWrite } from '../../../group/prepare.ts';
 import { type Call, json, sendRequest } from '../../routing/call.ts';
 import { requestObject } from '../../routing/request-object.ts';

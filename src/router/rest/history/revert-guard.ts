@@ -1,10 +1,10 @@
 /**
- * Decides whether a revert would harm a move from Workers KV (api/kv-move.ts). A key that was marked after
+ * Decides whether a revert would harm a move from Workers KV (common/keys/kv-move.ts). A key that was marked after
  * the target revision was read from the old namespace at that revision, so deleting it loses that value.
  */
-import type { Reverted } from '../../../api/gen/history_pb.js';
-import { markerOf, moveFolder, stateRange } from '../../../api/kv-move.ts';
-import { compareBytes, joinBytes, keyAfter } from '../../../api/util/bytes.ts';
+import type { Reverted } from '../../../common/gen/history_pb.js';
+import { markerOf, moveFolder, stateRange } from '../../../common/keys/kv-move.ts';
+import { compareBytes, joinBytes, keyAfter } from '../../../common/util/bytes.ts';
 import type { Call } from '../../routing/call.ts';
 import {
   between,

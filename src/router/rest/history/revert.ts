@@ -6,8 +6,8 @@
  * change. With `unchanged_since`, a retry cannot undo what others have written in between.
  */
 import * as v from 'valibot';
-import { type Revert, type Reverted, RevertedSchema } from '../../../api/gen/history_pb.js';
-import { keyAfter } from '../../../api/util/bytes.ts';
+import { type Revert, type Reverted, RevertedSchema } from '../../../common/gen/history_pb.js';
+import { keyAfter } from '../../../common/util/bytes.ts';
 import { prepareRead, prepareWrite } from '../../../group/prepare.ts';
 import {
   type Call,

@@ -3,13 +3,13 @@
  * names no keys is refused; `prefix=` names every key.
  */
 import { create } from '@bufbuild/protobuf';
-import { checkDelete } from '../../../api/etcd/checks.ts';
+import { checkDelete } from '../../../common/etcd/checks.ts';
 import {
   DeleteRangeRequestSchema,
   DeleteRangeResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
-} from '../../../api/gen/rpc_pb.js';
+} from '../../../common/gen/rpc_pb.js';
 import { prepareRange } from '../../../group/prepare.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';
 import { bytes, flag, type QueryOf, timeout } from '../../routing/params.ts';

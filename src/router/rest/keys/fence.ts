@@ -4,8 +4,8 @@
  * refused however late its request arrives.
  */
 import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../../api/errors.ts';
-import { checkNewTxn } from '../../../api/etcd/checks.ts';
+import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
+import { checkNewTxn } from '../../../common/etcd/checks.ts';
 import {
   type DeleteRangeRequest,
   RangeRequestSchema,
@@ -16,7 +16,7 @@ import {
   TxnRequestSchema,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../../api/gen/rpc_pb.js';
+} from '../../../common/gen/rpc_pb.js';
 import { type IdempotencyMark, prepareRange, prepareWrite } from '../../../group/prepare.ts';
 import { percentEncoded } from '../../http/path.ts';
 import { percentDecode } from '../../http/query.ts';

@@ -4,8 +4,8 @@
  * compares them (src/kv/commands/once.ts).
  */
 
-import { dateMs, steadyMs } from '../../../api/clock.ts';
-import { joinBytes } from '../../../api/util/bytes.ts';
+import { dateMs, steadyMs } from '../../../common/runtime/clock.ts';
+import { joinBytes } from '../../../common/util/bytes.ts';
 import type { IdempotencyMark } from '../../../group/prepare.ts';
 import { claimedUser } from '../../auth/credentials.ts';
 import { preferencesOf } from '../../http/accept.ts';

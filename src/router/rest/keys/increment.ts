@@ -1,7 +1,7 @@
 /** POST /v1/increment/{key}: adds to a counter with one command (src/kv/commands/increment.ts). */
 import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { checkNewTxn, mayWriteKeyTwice } from '../../../api/etcd/checks.ts';
+import { checkNewTxn, mayWriteKeyTwice } from '../../../common/etcd/checks.ts';
 import {
   type Counter,
   type Increment,
@@ -10,13 +10,13 @@ import {
   IncrementSchema,
   type Increments,
   IncrementsSchema,
-} from '../../../api/gen/increment_pb.js';
+} from '../../../common/gen/increment_pb.js';
 import {
   LeaseGrantRequestSchema,
   type RequestOp,
   type TxnResponse,
-} from '../../../api/gen/rpc_pb.js';
-import { byPut, txnOf } from '../../../api/increments.ts';
+} from '../../../common/gen/rpc_pb.js';
+import { byPut, txnOf } from '../../../common/keys/increments.ts';
 import { randomLeaseId } from '../../../group/lease-id.ts';
 import { type IdempotencyMark, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, type GroupResponse, json, sendRequest } from '../../routing/call.ts';

@@ -3,7 +3,7 @@
  * in etcd, where the end "\0" means "to the last key".
  */
 
-import { compareBytes, prefixEnd } from '../../../api/util/bytes.ts';
+import { compareBytes, prefixEnd } from '../../../common/util/bytes.ts';
 import { Refusal } from '../../routing/problems.ts';
 
 export interface Interval {

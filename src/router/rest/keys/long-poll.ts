@@ -3,7 +3,7 @@
  * state, a watch waits for a change. This is for shell scripts and cron jobs, which cannot handle a
  * stream.
  */
-import { steadyDelay, steadyMs } from '../../../api/clock.ts';
+import { steadyDelay, steadyMs } from '../../../common/runtime/clock.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { Call } from '../../routing/call.ts';
 

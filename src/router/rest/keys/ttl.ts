@@ -1,6 +1,6 @@
 /** The TTL of a key, which is a deadline once all members support rules version 17. */
 import * as v from 'valibot';
-import { minTtlMs } from '../../../api/fixed-leases.ts';
+import { minTtlMs } from '../../../common/keys/fixed-leases.ts';
 import { millisecondsOf, param } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { ttlMaxSeconds } from '../leases.ts';

@@ -3,7 +3,7 @@
  * would write without the condition.
  */
 import * as v from 'valibot';
-import { maxTxnOps } from '../../../api/limits.ts';
+import { maxTxnOps } from '../../../common/protocol/limits.ts';
 import { requestObject } from '../../routing/request-object.ts';
 import { incrementFields } from './increment.ts';
 import { ttlMsField } from './ttl.ts';

@@ -1,12 +1,12 @@
 /** POST /v1/txn: turns plain JSON into the same command as a transaction of etcd. */
 import { create } from '@bufbuild/protobuf';
-import { checkNewTxn, isReadOnlyTxn } from '../../../api/etcd/checks.ts';
+import { checkNewTxn, isReadOnlyTxn } from '../../../common/etcd/checks.ts';
 import {
   type Counter,
   type Increments,
   IncrementsSchema,
   type PutTtl,
-} from '../../../api/gen/increment_pb.js';
+} from '../../../common/gen/increment_pb.js';
 import {
   type Compare,
   type PutRequest,
@@ -17,7 +17,7 @@ import {
   TxnRequestSchema,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../../api/gen/rpc_pb.js';
+} from '../../../common/gen/rpc_pb.js';
 import { type IdempotencyMark, prepareTxn } from '../../../group/prepare.ts';
 import { decodeBase64 } from '../../etcd/base64.ts';
 import {

@@ -4,9 +4,9 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { checkDelete, checkNewTxn } from '../../../api/etcd/checks.ts';
-import { deadlineOf } from '../../../api/fixed-leases.ts';
-import { TtlPutResponseSchema } from '../../../api/gen/expiry_pb.js';
+import { checkDelete, checkNewTxn } from '../../../common/etcd/checks.ts';
+import { deadlineOf } from '../../../common/keys/fixed-leases.ts';
+import { TtlPutResponseSchema } from '../../../common/gen/expiry_pb.js';
 import {
   type Compare,
   DeleteRangeRequestSchema,
@@ -19,13 +19,13 @@ import {
   TxnRequestSchema,
   type TxnResponse,
   TxnResponseSchema,
-} from '../../../api/gen/rpc_pb.js';
-import { grantedLeaseOf } from '../../../api/increments.ts';
-import { maxRequestBytes } from '../../../api/limits.ts';
+} from '../../../common/gen/rpc_pb.js';
+import { grantedLeaseOf } from '../../../common/keys/increments.ts';
+import { maxRequestBytes } from '../../../common/protocol/limits.ts';
 import {
   type CountedPutResult,
   readCountedPutResult,
-} from '../../../api/wire/fast-path-messages.ts';
+} from '../../../common/wire/fast-path-messages.ts';
 import { leaseIdFrom } from '../../../group/lease-id.ts';
 import {
   type IdempotencyMark,

@@ -12,10 +12,10 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { equalBytes } from '../../../api/auth/constant-time.ts';
-import type { KeyValue } from '../../../api/gen/mvcc_pb.js';
-import { RangeRequestSchema, RangeResponseSchema } from '../../../api/gen/rpc_pb.js';
-import { fromHex, toHex } from '../../../api/util/bytes.ts';
+import { equalBytes } from '../../../common/auth/constant-time.ts';
+import type { KeyValue } from '../../../common/gen/mvcc_pb.js';
+import { RangeRequestSchema, RangeResponseSchema } from '../../../common/gen/rpc_pb.js';
+import { fromHex, toHex } from '../../../common/util/bytes.ts';
 import { prepareRange } from '../../../group/prepare.ts';
 import { utf8Text } from '../../http/query.ts';
 import { type Call, sendRequest } from '../../routing/call.ts';

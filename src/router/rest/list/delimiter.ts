@@ -5,9 +5,9 @@
  * The scan skips all keys of a common prefix, so its cost depends on the size of the result, not on
  * the number of stored keys.
  */
-import { KeyCountsSchema } from '../../../api/gen/browse_pb.js';
-import type { KeyValue } from '../../../api/gen/mvcc_pb.js';
-import { compareBytes, keyAfter, prefixEnd } from '../../../api/util/bytes.ts';
+import { KeyCountsSchema } from '../../../common/gen/browse_pb.js';
+import type { KeyValue } from '../../../common/gen/mvcc_pb.js';
+import { compareBytes, keyAfter, prefixEnd } from '../../../common/util/bytes.ts';
 import { prepareRead } from '../../../group/prepare.ts';
 import { type Call, type GroupResponse, safeNumber, sendRequest } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';

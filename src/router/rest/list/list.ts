@@ -2,8 +2,8 @@
  * GET /v1/kv: keys in order, in pages. The first page fixes the revision and all later pages read
  * at it, so the whole list is one consistent snapshot.
  */
-import { KeyListSchema } from '../../../api/gen/browse_pb.js';
-import { keyAfter } from '../../../api/util/bytes.ts';
+import { KeyListSchema } from '../../../common/gen/browse_pb.js';
+import { keyAfter } from '../../../common/util/bytes.ts';
 import { prepareRange, prepareRead } from '../../../group/prepare.ts';
 import { type Call, json, safeNumber, sendRequest } from '../../routing/call.ts';
 import {

@@ -3,7 +3,7 @@
  * shows its value as an owner, and never changes it on a holder's behalf. It omits the key's lease too,
  * because clients release a lock by revoking that lease.
  */
-import type { KeyValue } from '../../../api/gen/mvcc_pb.js';
+import type { KeyValue } from '../../../common/gen/mvcc_pb.js';
 import { utf8Text } from '../../http/query.ts';
 import { keyText } from '../keys/item.ts';
 

@@ -2,8 +2,8 @@
  * Acquires a lock with a lease ID that the client has chosen, so that the client can repeat or undo the
  * request. The router never revokes such a lease, because another copy of the request may hold the lock.
  */
-import { LeaseGrantResponseSchema, TxnResponseSchema } from '../../../api/gen/rpc_pb.js';
-import { fastPathReplyBytes } from '../../../api/wire/response-size.ts';
+import { LeaseGrantResponseSchema, TxnResponseSchema } from '../../../common/gen/rpc_pb.js';
+import { fastPathReplyBytes } from '../../../common/wire/response-size.ts';
 import { prepareWrite } from '../../../group/prepare.ts';
 import { keyOf, prefixOf } from '../../locks/keys.ts';
 import { keepAlive, type LockRequest } from '../../locks/queue.ts';

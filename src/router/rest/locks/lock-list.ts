@@ -3,7 +3,7 @@
  * keys, so they are listed too.
  */
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { LockPageSchema, type LockPlace } from '../../../api/gen/browse_pb.js';
+import { LockPageSchema, type LockPlace } from '../../../common/gen/browse_pb.js';
 import { prepareRead } from '../../../group/prepare.ts';
 import { utf8Text } from '../../http/query.ts';
 import { kindOf } from '../../locks/kind.ts';

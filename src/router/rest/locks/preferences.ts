@@ -4,8 +4,8 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { type LockWaiter, LockWaiterSchema } from '../../../api/gen/watch_pb.js';
-import { protocolVersion } from '../../../api/limits.ts';
+import { type LockWaiter, LockWaiterSchema } from '../../../common/gen/watch_pb.js';
+import { protocolVersion } from '../../../common/protocol/limits.ts';
 import { prepareWrite } from '../../../group/prepare.ts';
 import { preferencesOf } from '../../http/accept.ts';
 import { keyOf, noneBefore, type Prefix, prefixOf } from '../../locks/keys.ts';

@@ -1,10 +1,10 @@
 /** Finds what is wrong with a tenant in its members' reports, and explains it to the tenant's users. */
 
-import { isReplicaSlot } from '../../../api/location-hints.ts';
-import type { MemberStatus } from '../../../api/member.ts';
-import { type Overview, reasons } from '../../../api/responses/overview.ts';
-import { nearlyFull } from '../../../api/usage.ts';
-import { spelled } from '../../../api/variable-names.ts';
+import { isReplicaSlot } from '../../../common/placement/location-hints.ts';
+import type { MemberStatus } from '../../../common/protocol/member.ts';
+import { type Overview, reasons } from '../../../common/responses/overview.ts';
+import { nearlyFull } from '../../../common/reports/usage.ts';
+import { spelled } from '../../../common/settings/variable-names.ts';
 import { regionRiskOf } from '../../../group/region-risk.ts';
 import { type GroupStatus, isInitialized } from '../../../group/status.ts';
 import type { Report } from '../cluster/report.ts';

@@ -3,14 +3,14 @@
  * write only under its own prefix.
  */
 import { create } from '@bufbuild/protobuf';
-import { configOf } from '../../../api/config.ts';
-import { KeyChangesSchema } from '../../../api/gen/history_pb.js';
+import { configOf } from '../../../common/settings/config.ts';
+import { KeyChangesSchema } from '../../../common/gen/history_pb.js';
 import {
   RangeRequestSchema,
   RangeResponseSchema,
   TxnRequestSchema,
   TxnResponseSchema,
-} from '../../../api/gen/rpc_pb.js';
+} from '../../../common/gen/rpc_pb.js';
 import {
   type MovePrefix,
   moveFolder,
@@ -18,9 +18,9 @@ import {
   moveWarning,
   parseDestination,
   stateRange,
-} from '../../../api/kv-move.ts';
-import { maxTxnOps } from '../../../api/limits.ts';
-import { keyAfter, prefixEnd } from '../../../api/util/bytes.ts';
+} from '../../../common/keys/kv-move.ts';
+import { maxTxnOps } from '../../../common/protocol/limits.ts';
+import { keyAfter, prefixEnd } from '../../../common/util/bytes.ts';
 import { idOf } from '../../../control/tenants/names.ts';
 import { operator } from '../../../group/credentials.ts';
 import { prepareRange, prepareRead, prepareTxn } from '../../../group/prepare.ts';

@@ -5,10 +5,10 @@ import {
   type MigrationRequest,
   MigrationRequestSchema,
   MigrationStateSchema,
-} from '../../../api/gen/migration_pb.js';
-import { TenantChangedSchema } from '../../../api/gen/tenant_pb.js';
-import { maxMessageBytes } from '../../../api/limits.ts';
-import { withMetrics } from '../../../api/member.ts';
+} from '../../../common/gen/migration_pb.js';
+import { TenantChangedSchema } from '../../../common/gen/tenant_pb.js';
+import { maxMessageBytes } from '../../../common/protocol/limits.ts';
+import { withMetrics } from '../../../common/protocol/member.ts';
 import { RegistryError } from '../../../control/registry.ts';
 import { changeTenant } from '../../../control/tenants/change.ts';
 import { TenantError } from '../../../control/tenants/errors.ts';

@@ -3,9 +3,9 @@
  * a file. Both stream, and keep one chunk in memory. src/backup/format.ts describes the file.
  */
 
-import { foundingSlots } from '../../../api/limits.ts';
-import type { PointInTime } from '../../../api/util/parse-time.ts';
-import { spelled } from '../../../api/variable-names.ts';
+import { foundingSlots } from '../../../common/protocol/limits.ts';
+import type { PointInTime } from '../../../common/util/parse-time.ts';
+import { spelled } from '../../../common/settings/variable-names.ts';
 import { BadSnapshot, callBytes, framesOf } from '../../../backup/format.ts';
 import { inBatches } from '../../../backup/parts.ts';
 import { awaitVoters, expectedVoters, growRestored } from '../../../control/members/restored.ts';

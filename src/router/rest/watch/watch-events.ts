@@ -1,5 +1,5 @@
 /** The query and the messages of a watch on /v1. Each message contains one whole revision. */
-import { type Event, Event_EventType } from '../../../api/gen/mvcc_pb.js';
+import { type Event, Event_EventType } from '../../../common/gen/mvcc_pb.js';
 import { formatOncePerEvent } from '../../../watch/large-events.ts';
 import type { WatchMessage, WatchSpec } from '../../../watch/message.ts';
 import { safeNumber } from '../../routing/call.ts';

@@ -10,7 +10,7 @@
  * acknowledge messages, the service sends `overflow` and closes the socket.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../../api/clock.ts';
+import { dateMs } from '../../../common/runtime/clock.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import type { RequestRuntime } from '../../env.ts';

@@ -4,8 +4,8 @@
  * seen and resumes after it.
  */
 
-import { NoFiles } from '../../../api/cluster/spare-files.ts';
-import { oldDateProblem } from '../../../api/config.ts';
+import { NoFiles } from '../../../common/cluster/spare-files.ts';
+import { oldDateProblem } from '../../../common/settings/config.ts';
 import { confirmedError } from '../../../control/tenants/refusal.ts';
 import { lacksWatchFiles } from '../../../group/node-connections.ts';
 import { WatchSession } from '../../../group/watch/session.ts';

@@ -1,5 +1,5 @@
 /** The client's adapters for other libraries. */
-import { sleep } from '../../../../src/api/clock.ts';
+import { sleep } from '../../../../src/common/runtime/clock.ts';
 import { largeValue } from '../past.ts';
 import { group } from './tools.ts';
 

@@ -1,5 +1,5 @@
 /** The admin client. The final state of a program whose name starts with `admin` includes the tenants. */
-import type { ErasableTenants } from '../../../../src/client/entries/admin.ts';
+import type { ErasableTenants } from '../../../../client/entries/admin.ts';
 import { collect, group } from './tools.ts';
 
 const only = {

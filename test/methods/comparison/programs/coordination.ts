@@ -1,5 +1,5 @@
 /** The client's watches, leases and locks, and what is built on them. */
-import { sleep } from '../../../../src/api/clock.ts';
+import { sleep } from '../../../../src/common/runtime/clock.ts';
 import { largeValue } from '../past.ts';
 import { collect, group, nothing } from './tools.ts';
 

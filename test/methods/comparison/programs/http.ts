@@ -1,6 +1,6 @@
 /** Programs without the client library, whose retries would hide a router's error. */
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
-import type { Store } from '../../../../src/store.ts';
+import type { Store } from '../../../../src/embed/open-store.ts';
 import { largeValue } from '../past.ts';
 import type { Socket } from '../sockets.ts';
 import { group, nothing } from './tools.ts';

@@ -1,4 +1,4 @@
-import type { Client, ConnectOptions, Service } from '../../../../src/client/index.ts';
+import type { Client, ConnectOptions, Service } from '../../../../client/index.ts';
 import type { Library } from '../../../support/released-client.ts';
 import type { Target } from '../effects.ts';
 import type { Http } from '../http.ts';

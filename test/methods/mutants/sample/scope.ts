@@ -1,9 +1,9 @@
 /** The main files that decide retries, outcomes, leases, locks, watches, idempotency, fences and access. */
 export const mutatedFiles = [
-  'src/client/{calls,deadline,failures,result-not-stored,same-tenant,send,update}.ts',
-  'src/client/transaction/{commit,run}.ts',
-  'src/client/{claim,join,lease,lock,queue}.ts',
-  'src/client/{page,reconnect,socket,stream,watch,watch-position}.ts',
+  'client/{calls,deadline,failures,result-not-stored,same-tenant,send,update}.ts',
+  'client/transaction/{commit,run}.ts',
+  'client/{claim,join,lease,lock,queue}.ts',
+  'client/{page,reconnect,socket,stream,watch,watch-position}.ts',
   'src/router/admission.ts',
   'src/router/auth/{credentials,gate,grant,jwt,jwt-claims}.ts',
   'src/router/locks/*.ts',

@@ -1,5 +1,5 @@
 /** Random callbacks over a few keys. Every value that is put is unique. */
-import type { Item, Transaction } from '../../../../src/client/index.ts';
+import type { Item, Transaction } from '../../../../client/index.ts';
 import type { Run } from '../run.ts';
 import type { Step } from './checker.ts';
 

@@ -11,7 +11,7 @@ import {
   type Duration,
   type Item,
   QuorateError,
-} from '../../../../src/client/index.ts';
+} from '../../../../client/index.ts';
 import { hasPackedResponses } from '../../../support/packed-responses.ts';
 import { minute } from '../../disaster.ts';
 import { evictResponses } from '../../evictions.ts';

@@ -16,7 +16,7 @@ import {
   remove,
   type TxnStep,
   txn,
-} from '../../../../src/cli/linearizability/history.ts';
+} from '../../../../cli/linearizability/history.ts';
 import type { Random } from '../../random.ts';
 import { type CallResult, Store } from './store.ts';
 

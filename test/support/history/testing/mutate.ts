@@ -5,7 +5,7 @@ import type {
   StepResult,
   Success,
   Version,
-} from '../../../../src/cli/linearizability/history.ts';
+} from '../../../../cli/linearizability/history.ts';
 import type { Random } from '../../random.ts';
 import { foundBy } from './corruptions/find.ts';
 

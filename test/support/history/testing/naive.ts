@@ -7,7 +7,7 @@ import type {
   CompletedOperation,
   Operation,
   TxnStep,
-} from '../../../../src/cli/linearizability/history.ts';
+} from '../../../../cli/linearizability/history.ts';
 import { holds, Store } from './store.ts';
 
 const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);

@@ -9,7 +9,7 @@ import type {
   Success,
   TxnStep,
   Version,
-} from '../../../../src/cli/linearizability/history.ts';
+} from '../../../../cli/linearizability/history.ts';
 
 type State = Map<string, Version>;
 

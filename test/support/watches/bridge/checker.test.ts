@@ -1,7 +1,7 @@
 /** The bridge's watch checker detects each kind of violation. */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { type Event, Event_EventType, EventSchema } from '../../../../src/api/gen/mvcc_pb.js';
+import { type Event, Event_EventType, EventSchema } from '../../../../src/common/gen/mvcc_pb.js';
 import type { KeyChange } from '../../changes.ts';
 import {
   ChangeHistory,

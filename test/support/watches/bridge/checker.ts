@@ -6,8 +6,8 @@
  * Unlike the checker in the parent directory, it assumes nothing about the load, so watches may
  * have any ranges and filters.
  */
-import type { Event, KeyValue } from '../../../../src/api/gen/mvcc_pb.js';
-import { Event_EventType } from '../../../../src/api/gen/mvcc_pb.js';
+import type { Event, KeyValue } from '../../../../src/common/gen/mvcc_pb.js';
+import { Event_EventType } from '../../../../src/common/gen/mvcc_pb.js';
 import type { KeyChange } from '../../changes.ts';
 
 export interface WatchScope {

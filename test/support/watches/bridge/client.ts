@@ -6,15 +6,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
-import { GrpcCode } from '../../../../src/api/errors.ts';
-import type { Event } from '../../../../src/api/gen/mvcc_pb.js';
+import { GrpcCode } from '../../../../src/common/protocol/errors.ts';
+import type { Event } from '../../../../src/common/gen/mvcc_pb.js';
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
   WatchRequestSchema,
   type WatchResponse,
   WatchResponseSchema,
-} from '../../../../src/api/gen/rpc_pb.js';
+} from '../../../../src/common/gen/rpc_pb.js';
 import type { GrpcClient } from '../../bridge.ts';
 import type { ScopedWatchChecker } from './checker.ts';
 

@@ -9,7 +9,7 @@ import {
   PutResponseSchema,
   TxnRequestSchema,
   TxnResponseSchema,
-} from '../../../../src/api/gen/rpc_pb.js';
+} from '../../../../src/common/gen/rpc_pb.js';
 import type { GrpcClient } from '../../bridge.ts';
 import { Random } from '../../random.ts';
 import type { WatchScope } from './checker.ts';

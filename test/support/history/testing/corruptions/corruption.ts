@@ -1,6 +1,6 @@
 /** A way in which a history can be wrong. */
 
-import type { Operation } from '../../../../../src/cli/linearizability/history.ts';
+import type { Operation } from '../../../../../cli/linearizability/history.ts';
 import type { Random } from '../../../random.ts';
 import type { Rule } from '../../report.ts';
 

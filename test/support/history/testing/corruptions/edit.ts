@@ -7,7 +7,7 @@ import {
   type Success,
   type TxnStep,
   txn,
-} from '../../../../../src/cli/linearizability/history.ts';
+} from '../../../../../cli/linearizability/history.ts';
 import type { Random } from '../../../random.ts';
 
 /** Appends a read that observes this value at a new revision. */

@@ -1,5 +1,5 @@
 /** Writes that are lost, wrongly visible, or only partly visible. */
-import type { Version } from '../../../../../src/cli/linearizability/history.ts';
+import type { Version } from '../../../../../cli/linearizability/history.ts';
 import type { Corruption } from './corruption.ts';
 import { appended, change, last, seenAgain } from './edit.ts';
 import { foundBy, gets, putsOf, versionBefore } from './find.ts';

@@ -7,7 +7,7 @@ import {
   type Operation,
   type TxnStep,
   type Version,
-} from '../../../../../src/cli/linearizability/history.ts';
+} from '../../../../../cli/linearizability/history.ts';
 
 /** A write of unknown outcome may explain an injected fault. */
 export function hasUnknown(operations: readonly Operation[]): boolean {

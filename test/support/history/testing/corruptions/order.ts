@@ -9,7 +9,7 @@ import {
   type TxnStep,
   txn,
   type Version,
-} from '../../../../../src/cli/linearizability/history.ts';
+} from '../../../../../cli/linearizability/history.ts';
 import type { Corruption } from './corruption.ts';
 import { appended, change, last, replaced, seenAgain, withRevision } from './edit.ts';
 import { gets, keyOf, versionBefore, writerOf } from './find.ts';

@@ -2,7 +2,7 @@
 import {
   type CompletedOperation,
   isCompleted,
-} from '../../../../../src/cli/linearizability/history.ts';
+} from '../../../../../cli/linearizability/history.ts';
 import type { Corruption } from './corruption.ts';
 import { appended, change, last, replaced } from './edit.ts';
 import { foundBy, hasUnknown, olderVersion, ranges } from './find.ts';

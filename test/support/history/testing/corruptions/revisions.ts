@@ -3,7 +3,7 @@ import {
   type CompletedOperation,
   hasChanged,
   isCompleted,
-} from '../../../../../src/cli/linearizability/history.ts';
+} from '../../../../../cli/linearizability/history.ts';
 import type { Corruption } from './corruption.ts';
 import { appended, change, last } from './edit.ts';
 import { hasUnknown } from './find.ts';

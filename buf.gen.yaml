@@ -1,9 +1,0 @@
-# Writes src/api/gen (not in git): scripts/run.mjs runs it when a .proto file has changed.
-version: v2
-clean: true
-plugins:
-  - local: [node, node_modules/@bufbuild/protoc-gen-es/bin/protoc-gen-es]
-    out: src/api/gen
-    opt:
-      - target=js+dts
-      - import_extension=js

@@ -1,0 +1,211 @@
+/** `quorate tenants restore --all`: starts the restore of a whole deployment, and follows it. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fastPlanCursor } from '../../src/common/protocol/limits.ts';
+import type { Admin } from '../../src/common/responses/admin.ts';
+import { noKey } from '../../src/backup/keys.ts';
+import type { Connection } from './connection.ts';
+import { warn } from './flags.ts';
+import { print, table } from './output.ts';
+import { adminEndpoint, adminTimeoutMs, type Json, requestJson } from './requests.ts';
+import { explainError } from './run.ts';
+
+export interface RestoreFlags {
+  readonly all?: true;
+  readonly at?: string;
+  readonly deployment?: string;
+  readonly dryRun?: true;
+  readonly withoutRegistry?: true;
+  readonly dismiss?: true;
+  readonly replace?: true;
+  readonly revive?: string[];
+}
+
+type Result = Restore['items'][number]['result'];
+type Restore = Admin['restoreAll'];
+
+const path = '/admin/restore';
+const pollMsMin = 1_000;
+/** Each poll reads a row for every tenant, so polls become rarer to keep their share of the registry's time. */
+const pollMsPerTenant = 2;
+/** The service reads the registry's whole backup before it responds. */
+const requestMsMax = 1_800_000;
+/** The restore resumes when the service restarts, so this command waits for that. */
+const unreachableMsMax = 120_000;
+const fields = ['name', 'id', 'result', 'backup', 'detail'];
+
+/** Returns exit code 4 if anything that was backed up is not restored. */
+export async function restoreAll(connection: Connection, flags: RestoreFlags): Promise<number> {
+  const client = { ...adminEndpoint(connection), timeoutMs: connection.timeoutMs ?? requestMsMax };
+  if (flags.dismiss) {
+    if (flags.dryRun || flags.replace)
+      throw new Error(
+        `--dismiss cannot be combined with ${flags.dryRun ? '--dry-run' : '--replace'}`,
+      );
+    await requestJson(client, 'DELETE', path);
+    console.error('Dismissed. Any tenant that could not be restored now starts empty.');
+    return 0;
+  }
+  const { at, deployment, dryRun, withoutRegistry, replace, revive } = flags;
+  if (replace)
+    warn(
+      'A replaced tenant gets the API tokens of its backup. Newer tokens stop working, and you have to repeat later revocations.',
+    );
+  const body = {
+    at,
+    deployment,
+    dry_run: dryRun,
+    cursor: dryRun ? fastPlanCursor : undefined,
+    without_registry: withoutRegistry,
+    replace,
+    revive,
+  };
+  const first = await requestJson<Restore>({ ...client, waits: true }, 'POST', path, body);
+  const from = first.deployment && ` from deployment ${first.deployment}, as of ${first.backup_at}`;
+  console.error(`${dryRun ? 'Planning a restore' : 'Restoring'}${from ?? ' without a registry'}`);
+  for (const warning of first.warnings) warn(warning);
+  const last = dryRun ? first : await follow(connection, first);
+  for (const warning of last.warnings.slice(first.warnings.length)) warn(warning);
+
+  const items = [...last.items];
+  const warnings = new Set(last.warnings);
+  let { incomplete = false } = last;
+  for (let cursor = last.next_cursor; cursor !== null; ) {
+    const page: Restore = await (dryRun
+      ? requestJson(client, 'POST', path, { ...body, cursor })
+      : requestJson(client, 'GET', `${path}?cursor=${cursor}`));
+    items.push(...page.items);
+    for (const warning of page.warnings.filter((item) => !warnings.has(item))) {
+      warnings.add(warning);
+      warn(warning);
+    }
+    incomplete ||= page.incomplete === true;
+    cursor = page.next_cursor;
+  }
+  const count = (result: Result) => items.filter((item) => item.result === result).length;
+  const planned = {
+    total: items.length,
+    restored: count('restored'),
+    skipped: count('skipped'),
+    failed: count('failed'),
+  };
+  const counts = { ...last.counts, ...(dryRun && planned) };
+  const rows = items.length > 0 ? table(items, fields) : [];
+  const report = { ...last, incomplete, warnings: [...warnings], counts, items, next_cursor: null };
+  print(connection.isJson, report, rows);
+  if (!dryRun)
+    console.error(
+      `Before you accept sign-ups, recreate the tenants that no backup knows${at ? ` and those that were created after ${at}` : ''}, or remove their IDs from your application. A new tenant with such a name would get the same ID.`,
+    );
+  console.error(
+    `${dryRun ? 'Dry run, nothing was changed. Expected' : 'Finished'}: ${summaryOf(counts)}`,
+  );
+  if (incomplete)
+    console.error(
+      `The restore ${dryRun ? 'would be' : 'is'} incomplete. The warnings and details above say what is missing, and how to get it.`,
+    );
+  if (counts.failed > 0 && !dryRun)
+    console.error(
+      'The failed tenants stay unavailable. Run this command again to retry them, or add --dismiss to let them start empty.',
+    );
+  return counts.failed > 0 || incomplete ? 4 : 0;
+}
+
+const summaryOf = ({ total, restored, skipped, failed }: Restore['counts']) =>
+  `${restored} of ${total} tenants restored, ${skipped} skipped, ${failed} failed`;
+
+async function follow(connection: Connection, first: Restore): Promise<Restore> {
+  let restore = first;
+  let lastLine = '';
+  const pauseMs = () => restore.counts.total * pollMsPerTenant;
+  for (let dueMs = performance.now(); restore.state === 'running'; ) {
+    await sleep(pollMsMin);
+    if (performance.now() < dueMs) continue;
+    let line: string;
+    try {
+      const timeoutMs = connection.timeoutMs ?? adminTimeoutMs + pauseMs();
+      restore = await requestJson<Restore>(
+        { ...adminEndpoint(connection), timeoutMs },
+        'GET',
+        path,
+      );
+      dueMs = performance.now() + pauseMs();
+      line =
+        summaryOf(restore.counts) + (restore.error ? `; retrying after: ${restore.error}` : '');
+    } catch (error) {
+      if (!(error instanceof Error) || performance.now() - dueMs > unreachableMsMax) throw error;
+      line = `Waiting for the service: ${explainError(error)}`;
+    }
+    if (line !== lastLine && restore.state === 'running') console.error(line);
+    lastLine = line;
+  }
+  if (restore.state === 'none')
+    throw new Error('the deployment has lost its data again; start a new restore');
+  return restore;
+}
+
+/** Explains why a tenant has no members, if the caller has permission to see the restore. */
+export async function warnOfRestore(connection: Connection): Promise<void> {
+  const restore = await requestJson<Restore>(adminEndpoint(connection), 'GET', path).catch(
+    () => null,
+  );
+  if (restore?.state === 'running')
+    warn('A restore is running, and tenants are unavailable until it has loaded them.');
+  const failed = restore?.items.filter(({ result }) => result === 'failed') ?? [];
+  if (failed.length > 0)
+    warn(
+      `The last restore failed on ${failed.map(({ name }) => name).join(', ')}. Run \`quorate tenants restore --all\` to retry and see the cause.`,
+    );
+}
+
+/** Call it before a restore whose tenant may have applications. */
+export function warnOfTokens(): void {
+  warn(
+    "This restore brings back no API tokens, and the tenant's present ones stop working. Give its applications new ones from `quorate tokens create`.",
+  );
+}
+
+/** Prints any further notes about a restored tenant, and returns the exit code. */
+export function reportRestored({ wanted, replaced, warning }: Json): number {
+  if (warning) warn(String(warning));
+  const former = replaced as { readonly id: string; readonly was_empty: boolean } | undefined;
+  if (former?.was_empty === false)
+    console.error(`The previous data is now the deleted tenant with the ID ${former.id}.`);
+  if (wanted === undefined) return 0;
+  console.error(
+    'The data is restored, but the tenant lacks members or does not accept requests yet. The service keeps trying, and `quorate status` shows the current state.',
+  );
+  return 4;
+}
+
+/** Returns exit code 4 unless the newest backup is intact and none is damaged. Time may run out before the older ones. */
+export function reportChecked(backups: readonly Json[]): number {
+  const unverified = backups.filter(({ check }) => check !== 'ok');
+  const unread = unverified.filter(({ check }) => check === undefined).length;
+  const failed = unverified.length - unread;
+  if (failed > 0) console.error(`${failed} of ${backups.length} backups failed the check.`);
+  const plain = backups.filter(({ key_id }) => key_id === noKey).length;
+  if (plain > 0) console.error(`${plain} of ${backups.length} backups are not encrypted.`);
+  if (unread > 0) console.error(`${unread} of ${backups.length} backups were not read in time.`);
+  return backups[0]?.check === 'ok' && failed === 0 ? 0 : 4;
+}
+
+/** Returns null on any error. Version 0.1.0 has no backup status. */
+export const backupStatusOf = (connection: Connection) =>
+  requestJson<Admin['backupStatus']>(
+    adminEndpoint(connection),
+    'GET',
+    '/admin/backups/status',
+  ).catch(() => null);
+
+/** Prints the key and the warnings, which the list of backups cannot show. */
+export function reportStatus(status: Admin['backupStatus'] | null): void {
+  if (status?.key_id) console.error(`New backups are encrypted with the key ${status.key_id}.`);
+  for (const warning of status?.warnings ?? []) warn(warning);
+  if (status?.scheduled === false)
+    warn('Scheduled backups are off. To turn them on, set BACKUP_EVERY on every server.');
+  if (status?.started_empty)
+    warn(
+      'This deployment started empty. To restore these backups, run `quorate tenants restore --all`.',
+    );
+}

@@ -1,0 +1,180 @@
+/** `quorate restore`: creates a tenant from a snapshot of Quorate or of etcd. */
+import { ReadableStream } from 'node:stream/web';
+import type { Command } from 'commander';
+import { bcryptCostMax, isVerifiableBcrypt } from '../../../src/common/auth/bcrypt.ts';
+import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
+import { QuorateError } from '../../../client/index.ts';
+import { EtcdSnapshot } from '../../etcd-file/read.ts';
+import { quorateFileOf } from '../../etcd-file/to-quorate.ts';
+import { defaultSettings } from '../../../src/node-do/settings.ts';
+import { limitYoungGeneration } from '../../serving/young-generation.ts';
+import type { Connection } from '../connection.ts';
+import { integer, warn } from '../flags.ts';
+import { momentHelp } from '../history.ts';
+import { inOneLine, print, table } from '../output.ts';
+import { type Json, requestJson } from '../requests.ts';
+import { reportRestored, warnOfTokens } from '../restore-all.ts';
+import { defineAction } from '../run.ts';
+import { noTimeout, warnOfTimeout } from '../snapshot.ts';
+import { ProgressLine, sizeOf } from './progress.ts';
+import { openSource } from './source.ts';
+
+export function defineRestore(program: Command): void {
+  defineAction(
+    program
+      .command('restore <file>')
+      .description('create a tenant from a Quorate or etcd snapshot file (- for stdin)')
+      .option('--at <time>', `restore, then roll the keys back to an earlier point: ${momentHelp}`)
+      .option(
+        '--replace',
+        'replace the tenant if it has data; its data is kept like that of a deleted tenant, and its API tokens stop working',
+      )
+      .option(
+        '--bump-revision <n>',
+        'raise the revision by this amount, and mark the history as compacted',
+        integer,
+      ),
+    'quorate restore acme.snapshot --tenant copy',
+    restore,
+  );
+}
+
+interface Flags {
+  readonly at?: string;
+  readonly bumpRevision?: number;
+  readonly replace?: true;
+}
+
+async function restore(connection: Connection, file: string, flags: Flags): Promise<number> {
+  const { at, bumpRevision = 0, replace } = flags;
+  if (at !== undefined && bumpRevision > 0)
+    throw new Error('--at needs the history, which --bump-revision discards; use only one of them');
+  if (at !== undefined && replace)
+    throw new Error(
+      '--at needs the history, which --replace discards; restore under a new name instead',
+    );
+  warnOfTimeout(connection);
+  if (replace) warnOfTokens();
+  limitYoungGeneration();
+  const query = [bumpRevision > 0 && `bump_revision=${bumpRevision}`, replace && 'replace=1'];
+  const path = ['/v1/restore', query.filter(Boolean).join('&')].filter(Boolean).join('?');
+  const progress = new ProgressLine();
+  let restored: Json;
+  let isLossy = false;
+  try {
+    const source = await openSource(file, progress);
+    isLossy = source instanceof EtcdSnapshot && losesData(source);
+    restored =
+      source instanceof EtcdSnapshot
+        ? await uploadEtcd(connection, path, source, progress, at).finally(() => source.close())
+        : await upload(connection, path, source);
+  } finally {
+    progress.clear();
+  }
+  if (at !== undefined) await revert(connection, at);
+  print(connection.isJson, restored, table([restored], ['group', 'revision', 'voters', 'detail']));
+  if (isLossy) console.error('The tenant is restored, but lacks what the warnings above describe.');
+  return reportRestored(restored) || (isLossy ? 4 : 0);
+}
+
+async function uploadEtcd(
+  connection: Connection,
+  path: string,
+  snapshot: EtcdSnapshot,
+  progress: ProgressLine,
+  at: string | undefined,
+): Promise<Json> {
+  progress.clear();
+  if (at !== undefined) checkRevision(at, snapshot);
+  const { revision, historyBytes, leases, users, roles } = snapshot;
+  console.error(
+    `etcd snapshot at revision ${revision}: ${sizeOf(historyBytes)} of keys and history; leases: ${leases.length}, users: ${users.length}, roles: ${roles.length}`,
+  );
+  for (const warning of warningsOf(snapshot)) warn(warning);
+  async function* content() {
+    yield* quorateFileOf(snapshot, ({ doneBytes, totalBytes }) =>
+      progress.show('Uploading', doneBytes, totalBytes),
+    );
+    progress.announce('Uploaded; waiting for the members to copy the data');
+  }
+  return upload(connection, path, content());
+}
+
+/** A revert that cannot succeed has to fail before the tenant is created. */
+function checkRevision(at: string, { compactRevision, revision }: EtcdSnapshot): void {
+  const oldest = Math.max(1, compactRevision);
+  if (/^\s*\d+\s*$/.test(at) && Number(at) >= oldest && Number(at) <= revision) return;
+  throw new Error(
+    `--at must be a revision from ${oldest} to ${revision}, because that is the history in this etcd snapshot, and etcd records no timestamps`,
+  );
+}
+
+const lockedOutUsers = ({ users }: EtcdSnapshot) =>
+  users.filter(({ passwordHash }) => passwordHash !== '' && !isVerifiableBcrypt(passwordHash));
+
+const losesData = (snapshot: EtcdSnapshot) =>
+  snapshot.hasInvalidMeta || lockedOutUsers(snapshot).length > 0;
+
+function* warningsOf(snapshot: EtcdSnapshot): Generator<string> {
+  if (!snapshot.hasChecksum)
+    yield "the file has no checksum, so damaged values cannot be detected. A db file from a data directory may also lack etcd's last writes; `etcdctl snapshot save` has them all";
+  if (snapshot.hasInvalidMeta)
+    yield "one of the file's two meta pages is damaged, so etcd's last writes may be missing";
+  if (snapshot.alarms.includes(AlarmType.CORRUPT))
+    yield "etcd had raised a CORRUPT alarm, so this member's data may differ from the others'. The alarm is not restored";
+  if (snapshot.alarms.includes(AlarmType.NOSPACE))
+    yield 'etcd had raised a NOSPACE alarm, which is not restored';
+  if (snapshot.historyBytes > defaultSettings.quotaBytes)
+    yield `the data exceeds the default quota of ${sizeOf(defaultSettings.quotaBytes)}, so the tenant may refuse writes until you raise QUOTA_BYTES or compact the history`;
+  const names = lockedOutUsers(snapshot).map(({ name }) => inOneLine(name));
+  if (names.length > 0)
+    yield `these users need a new password, because their hash is missing or has a bcrypt cost above ${bcryptCostMax}: ${names.join(', ')}`;
+}
+
+async function upload(
+  { calls }: Connection,
+  path: string,
+  content: AsyncIterable<Uint8Array>,
+): Promise<Json> {
+  let readError: unknown;
+  async function* chunks() {
+    try {
+      for await (const chunk of content) yield chunk;
+    } catch (error) {
+      readError = error;
+      throw error;
+    }
+  }
+  const body = ReadableStream.from(chunks()) as unknown as globalThis.ReadableStream;
+  try {
+    const response = await calls.open({ method: 'POST', path, kind: 'write', body }, noTimeout());
+    return (await response.json()) as Json;
+  } catch (error) {
+    if (error instanceof QuorateError && error.status === 413)
+      console.error(
+        'the snapshot exceeds the upload limit of Cloudflare or of a proxy; to copy a running etcd without that limit, use `quorate migrate`',
+      );
+    // The service restores nothing from an interrupted upload, so the outcome is known.
+    throw readError ?? error;
+  }
+}
+
+/** The tenant exists by now, so the error must explain how to continue. */
+async function revert(connection: Connection, at: string): Promise<void> {
+  const send = (force?: true) =>
+    requestJson(connection, 'POST', '/v1/revert', { at, prefix: '', force });
+  try {
+    const { warning } = await send().catch((error) => {
+      if (error.code !== 'move-unfinished') throw error;
+      // The file still has the later keys, so a warning is enough.
+      warn('a move from Workers KV had not ended at that time, so some of its keys are missing');
+      return send(true);
+    });
+    if (warning) warn(String(warning));
+  } catch (error) {
+    console.error(
+      "the snapshot was restored, but reverting to --at failed; run `quorate revert --prefix '' --at TIME` with a token for the new tenant",
+    );
+    throw error;
+  }
+}

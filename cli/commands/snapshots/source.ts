@@ -1,0 +1,124 @@
+/** Opens the input of `quorate restore`, and detects whether Quorate or etcd wrote it. */
+import { open, realpath, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { pipeline, Readable } from 'node:stream';
+import { createGunzip } from 'node:zlib';
+import { compressionOf, isQuorateFile } from '../../../src/backup/format.ts';
+import { isEncrypted } from '../../../src/backup/jwe.ts';
+import { isS3 } from '../../../src/backup/s3.ts';
+import { partOf } from '../../../src/backup/saved.ts';
+import { QuorateError } from '../../../client/index.ts';
+import { isBoltFile } from '../../etcd-file/bolt-format.ts';
+import { openScratchFile } from '../../etcd-file/files.ts';
+import { EtcdSnapshot, type OnProgress } from '../../etcd-file/read.ts';
+import { backupKeys, hasBackupName, openBackup } from '../backup-target.ts';
+import { isDiskFault } from '../output.ts';
+import type { ProgressLine } from './progress.ts';
+
+type Chunks = AsyncIterable<Uint8Array>;
+
+/**
+ * A tar archive has `ustar` at this offset. The other formats can be recognized from earlier bytes.
+ */
+const tarMagic = { start: 257, end: 262 };
+
+/** Returns anything but an etcd snapshot as a stream, which the service checks. */
+export async function openSource(
+  file: string,
+  progress: ProgressLine,
+): Promise<EtcdSnapshot | Chunks> {
+  const { stream, isSeekable } = await openStream(file);
+  const onProgress: OnProgress = ({ doneBytes, totalBytes }) =>
+    progress.show('Checking the etcd snapshot', doneBytes, totalBytes);
+  const given = await peek(stream);
+  if (isSeekable && isBoltFile(given.start)) {
+    stream.destroy();
+    return EtcdSnapshot.open(file, onProgress);
+  }
+  if (isSeekable && isEncrypted(given.start)) {
+    stream.destroy();
+    return (await peek(await openBackup(await storedPath(file)))).all;
+  }
+  const isGzip = compressionOf(given.start) === 'gzip';
+  const { start, all } = isGzip ? await peek(gunzip(given.all)) : given;
+  if (start.toString('latin1', tarMagic.start, tarMagic.end) === 'ustar' && !isQuorateFile(start))
+    throw new QuorateError({
+      code: 'bad-snapshot',
+      message: 'the file is a tar archive; extract the snapshot from it first',
+      status: 400,
+    });
+  if (!isBoltFile(start)) return all;
+  const copy = await spool(progress.counting('Reading the etcd snapshot', all));
+  return EtcdSnapshot.open(copy, onProgress);
+}
+
+async function openStream(file: string): Promise<{ stream: Readable; isSeekable: boolean }> {
+  if (file === '-') return { stream: process.stdin, isSeekable: false };
+  // With keys, the list decides whether a backup may be unencrypted, whatever its format.
+  const path = await storedPath(file);
+  if (backupKeys() !== '' && hasBackupName(basename(path)))
+    return { stream: await openBackup(path), isSeekable: false };
+  if (isS3(file) || /\.since-[^/]+\.snapshot$/.test(file) || (await exists(partOf(file, 1))))
+    return { stream: await openBackup(file), isSeekable: false };
+  const handle = await open(file);
+  const stats = await handle.stat();
+  if (!stats.isDirectory())
+    return { stream: handle.createReadStream(), isSeekable: stats.isFile() };
+  await handle.close();
+  const database = join(file, 'member', 'snap', 'db');
+  const advice = (await exists(database))
+    ? `; use \`etcdctl snapshot save\`, or stop etcd and restore ${database}`
+    : '';
+  throw new Error(`${file} is a directory, not a snapshot file${advice}`);
+}
+
+/** A link such as `latest.snapshot` lacks the name that an encrypted file is bound to. */
+const storedPath = async (file: string) =>
+  hasBackupName(basename(file)) ? file : realpath(file).catch(() => file);
+
+function exists(path: string): Promise<boolean> {
+  return stat(path).then(Boolean, () => false);
+}
+
+/** `start` is long enough to show the format, unless the file is shorter. `all` includes it. */
+async function peek(chunks: Chunks): Promise<{ start: Buffer; all: Chunks }> {
+  const rest = chunks[Symbol.asyncIterator]();
+  let start = Buffer.alloc(0);
+  while (start.length < tarMagic.end) {
+    const { done, value } = await rest.next();
+    if (done) break;
+    start = Buffer.concat([start, value]);
+  }
+  async function* all() {
+    if (start.length > 0) yield start;
+    yield* { [Symbol.asyncIterator]: () => rest };
+  }
+  return { start, all: all() };
+}
+
+async function* gunzip(chunks: Chunks): AsyncGenerator<Uint8Array> {
+  try {
+    // An error of either stream also ends the iteration.
+    yield* pipeline(Readable.from(chunks, { objectMode: false }), createGunzip(), () => {});
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (!code?.startsWith('Z_')) throw error;
+    throw new Error(`the gzip file is truncated or corrupt (${message}); copy it again`);
+  }
+}
+
+/** Copies the stream to a temporary file, because reading an etcd snapshot requires seeking. */
+async function spool(chunks: Chunks) {
+  const copy = await openScratchFile();
+  try {
+    await writeFile(copy, chunks);
+    return copy;
+  } catch (error) {
+    await copy.close();
+    if (!isDiskFault(error)) throw error;
+    throw new Error(
+      `cannot copy the etcd snapshot to ${tmpdir()} (${(error as Error).message}); set TMPDIR to a directory with more space, or restore from an uncompressed local file`,
+    );
+  }
+}

@@ -1,0 +1,158 @@
+/** The commands of `quorate tenants` for backups and restores. */
+
+import type { Command } from 'commander';
+import { dateMs } from '../../../src/common/runtime/clock.ts';
+import type { Rule } from '../../../src/common/settings/settings.ts';
+import { futureWarning, isFromFuture } from '../../../src/backup/rule.ts';
+import { ownerOf } from '../../../src/backup/saved.ts';
+import { backUp, keepRule } from '../backup.ts';
+import { warn } from '../flags.ts';
+import { print, table } from '../output.ts';
+import {
+  adminEndpoint,
+  type Json,
+  listAll,
+  listLastingTenants,
+  tenantPath,
+  warnOfImplicitTenants,
+} from '../requests.ts';
+import {
+  backupStatusOf,
+  type RestoreFlags,
+  reportChecked,
+  reportRestored,
+  reportStatus,
+  restoreAll,
+  warnOfTokens,
+} from '../restore-all.ts';
+import { defineAction } from '../run.ts';
+import { noTimeout } from '../snapshot.ts';
+
+export function defineBackup(tenants: Command): void {
+  defineAction(
+    tenants
+      .command('backup <destination>')
+      .description(
+        'back up each tenant that has changed since its last backup, except "default" and implicit tenants',
+      )
+      .addHelpText(
+        'after',
+        '\nThe destination is a directory, or s3://bucket/prefix with the AWS_* variables.\nTo encrypt the backups, set QUORATE_BACKUP_KEYS.',
+      )
+      .option(
+        '--keep <rule>',
+        'backups to keep, like "24 hourly, 7 daily"; the others are deleted',
+        keepRule,
+      )
+      .option('--include-default', 'also back up the tenant "default"'),
+    "quorate tenants backup /var/backups/quorate --keep '24 hourly, 7 daily'",
+    async (connection, destination: string, flags: { keep?: Rule; includeDefault?: true }) => {
+      const all = await listLastingTenants(
+        connection,
+        flags.includeDefault && { include: 'default' },
+      );
+      if (!flags.includeDefault) warn('the tenant "default" is left out; add --include-default');
+      await warnOfImplicitTenants(connection);
+      return backUp(connection, all as never, destination, flags);
+    },
+  );
+}
+
+export function defineBackups(tenants: Command): void {
+  defineAction(
+    tenants
+      .command('backups [name]')
+      .description('list the latest scheduled backup of each tenant, or all backups of one tenant')
+      .option(
+        '--check',
+        'verify the backups by reading them, and show their keys (requires a tenant name)',
+      ),
+    'quorate tenants backups acme --check',
+    async (connection, name: string | undefined, { check }: { check?: true }) => {
+      if (name === '') warn('the name is empty, so all tenants are listed');
+      const filter = { ...(name && { tenant: name }), ...(check && { check: '1' }) };
+      const items = await listAll(connection, '/admin/backups', filter);
+      const fields = [
+        'tenant',
+        'taken_at',
+        'revision',
+        'bytes',
+        'backup',
+        'fault',
+        'check',
+        'owner',
+        'key_id',
+      ];
+      const status = await backupStatusOf(connection);
+      print(connection.isJson, { items, key_id: status?.key_id }, table(items, fields));
+      if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
+      for (const { backup, taken_at } of items)
+        if (isFromFuture({ atMs: Date.parse(String(taken_at)) }, dateMs()))
+          warn(futureWarning(String(backup)));
+      reportStatus(status);
+      return check ? reportChecked(items) : 0;
+    },
+  );
+}
+
+export function defineRestore(tenants: Command): void {
+  defineAction(
+    tenants
+      .command('restore [name] [backup]')
+      .description(
+        'create the tenant [name] from a scheduled backup, or restore a lost deployment with --all',
+      )
+      .option('--all', 'restore every tenant of a lost deployment, with its settings and tokens')
+      .option(
+        '--at <time>',
+        'use the last backups at or before this time, like 2026-12-21T10:00Z or 2h; a date includes that whole day (UTC)',
+      )
+      .option('--deployment <id>', 'which deployment to restore, if several have backups')
+      .option(
+        '--replace',
+        'replace tenants that have data; their data is kept like that of a deleted tenant, and their API tokens stop working',
+      )
+      .option(
+        '--revive <names>',
+        'with --all, bring back these purged tenants (comma-separated)',
+        (names) => names.split(','),
+      )
+      .option('--dry-run', 'show what would be restored, and change nothing')
+      .option(
+        '--without-registry',
+        'restore from backups that lack the list of tenants and their settings, such as those of version 0.1.0',
+      )
+      .option(
+        '--dismiss',
+        'with --all, give up on tenants that could not be restored; they start with no data',
+      ),
+    'quorate tenants restore acme-restored acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot',
+    async (
+      connection,
+      name: string | undefined,
+      backup: string | undefined,
+      flags: RestoreFlags,
+    ) => {
+      const { all, at, deployment, dryRun, withoutRegistry, dismiss } = flags;
+      if (all && name === undefined) return restoreAll(connection, flags);
+      if (all || name === undefined || backup === undefined)
+        throw new Error('give either a name and a backup, or --all');
+      if ([at, deployment, dryRun, withoutRegistry, dismiss].some((item) => item !== undefined))
+        throw new Error(
+          '--at, --deployment, --dry-run, --without-registry and --dismiss require --all',
+        );
+      if (flags.revive) throw new Error('--revive requires --all');
+      if (flags.replace || ownerOf(backup)?.name === name) warnOfTokens();
+      const { calls } = adminEndpoint(connection);
+      const [path, body] = [
+        `${tenantPath(name)}/restore`,
+        JSON.stringify({ backup, replace: flags.replace }),
+      ];
+      const response = await calls.open({ method: 'POST', path, kind: 'write', body }, noTimeout());
+      const restored = (await response.json()) as Json;
+      const fields = ['group', 'revision', 'voters', 'detail'];
+      print(connection.isJson, restored, table([restored], fields));
+      return reportRestored(restored);
+    },
+  );
+}

@@ -1,0 +1,61 @@
+#!/usr/bin/env node
+/**
+ * The entry point of the `quorate` command. The built Worker and build.json are in the same
+ * directory.
+ */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { Command } from 'commander';
+import { trimEnvironment } from './serving/environment.ts';
+import type { Compatibility, WorkerCode } from './serving/workerd-config.ts';
+import { argumentsAsGiven } from './commands/arguments.ts';
+import { defineClient } from './commands/define.ts';
+import { defineServe, useOneLineErrors } from './serve.ts';
+
+/** The content of dist/build.json. */
+interface Build {
+  readonly version: string;
+  readonly compatibility: Compatibility;
+}
+
+const fileOf = (name: string) => readFile(join(import.meta.dirname, name), 'utf8');
+const readBuild = async () => JSON.parse(await fileOf('build.json')) as Build;
+
+async function worker(): Promise<WorkerCode> {
+  const { compatibility } = await readBuild();
+  return { script: await fileOf('worker.js'), compatibility };
+}
+
+function takesOptions(command: Command): boolean {
+  return command.options.length > 0 || command.name() === 'bridge';
+}
+
+// Trims only the client's own settings, because `quorate lock` passes the environment on to a
+// command.
+trimEnvironment(/^(QUORATE|ETCDCTL|AWS|XDG)_/);
+const { version } = await readBuild();
+const program = new Command('quorate')
+  .description('A strongly consistent key-value store with etcd’s API')
+  .version(version, '--version');
+useOneLineErrors(program);
+program.commandsGroup('Run the service:');
+defineServe(program.command('serve'), { worker });
+program
+  .command('bridge')
+  .description('run a gRPC proxy for a Quorate service, such as one on Cloudflare')
+  // The bridge reads its own options.
+  .helpOption(false)
+  .allowUnknownOption()
+  .allowExcessArguments()
+  .action(async (_flags, { args }: Command) => (await import('./bridge/run.ts')).runBridge(args));
+defineClient(program);
+program
+  .command('version')
+  .description('print the version')
+  .action(() => console.log(version));
+// `quorate serve --version` prints the version, too.
+for (const command of program.commands.filter(takesOptions)) {
+  command.version(version, '--version');
+  command.options.at(-1)?.hideHelp();
+}
+await program.parseAsync(argumentsAsGiven());

@@ -1,0 +1,170 @@
+/** Starts what `quorate serve` has planned: it checks the ports, joins the cluster, and starts workerd and the bridge. */
+
+import { randomUUID } from 'node:crypto';
+import { setFlagsFromString } from 'node:v8';
+import type { Bridge } from '../bridge/bridge.ts';
+import { CannotListen } from '../bridge/listener/address.ts';
+import { type Options, readOptions } from '../bridge/options.ts';
+import type { Cluster } from '../serving/cluster-file.ts';
+import { hasBeenUsed, lockData } from '../serving/data-lock.ts';
+import { joinCluster } from '../serving/founding.ts';
+import { arePortsFree, refuseUsedPorts, type WantedPort } from '../serving/free-port.ts';
+import type { NodeOptions } from '../serving/node-options.ts';
+import {
+  type RenewingService,
+  type RenewingSettings,
+  startRenewingService,
+} from '../serving/renewing-service.ts';
+import type { Address } from '../serving/urls.ts';
+import { bracketed, type WorkerCode } from '../serving/workerd-config.ts';
+import type { ServiceSettings } from '../serving/workerd-process.ts';
+import { refuseUnusableCertificates } from '../serving/workerd-trial.ts';
+import { limitYoungGeneration } from '../serving/young-generation.ts';
+
+import { anyPort, type Plan } from './plan.ts';
+
+export interface Started {
+  readonly service: RenewingService;
+  readonly bridge: Bridge | null;
+  /** Undefined for a standalone server. */
+  readonly cluster: Cluster | undefined;
+}
+
+/** Returns null if a stop is requested while this node waits for the others. */
+export async function startServer(
+  plan: Plan,
+  worker: () => Promise<WorkerCode>,
+  log: ServiceSettings['log'],
+  stopRequested: Promise<void>,
+): Promise<Started | null> {
+  const { flags, settings, clients, http, metrics, nodeOptions, currentCertificates } = plan;
+  const wanted = wantedPorts(plan);
+  await refuseUsed(wanted, settings.dataDirectory);
+  const tls = http.isSecure ? plan.certificates : null;
+  await refuseUnusableCertificates(tls, nodeOptions, settings.dataDirectory);
+  const isFirst = nodeOptions === null || isFirstOnHost(nodeOptions);
+  const hasHttpPort =
+    plan.httpUse !== 'ifFree' || (isFirst && (await arePortsFree([...wanted, http])));
+  const { port } = hasHttpPort ? http : anyPort;
+  const joined =
+    nodeOptions &&
+    (await Promise.race([join(nodeOptions, settings, plan.advertised), stopRequested]));
+  if (joined === undefined) return null;
+  const all = {
+    ...settings,
+    ...http,
+    port,
+    tls,
+    isForBridge: plan.httpUse === 'bridgeOnly',
+    hasBridge: clients.length + metrics.length > 0,
+    log,
+    ...joined,
+    certificateFiles: {
+      'cert-file': flags.certFile,
+      'trusted-ca-file': flags.trustedCaFile,
+      'peer-cert-file': flags.peerCertFile,
+      'peer-trusted-ca-file': flags.peerTrustedCaFile,
+    },
+    currentCertificates,
+    currentPeerCertificates: nodeOptions?.currentTls,
+  };
+  const started = await startProcesses(all, await worker(), clients, plan.bridgeFlags);
+  return { ...started, cluster: joined?.node?.cluster };
+}
+
+/** The ports without which the server cannot start. */
+function wantedPorts({ flags, clients, http, httpUse, nodeOptions, metrics }: Plan): WantedPort[] {
+  const advise = (ports: readonly Address[], flag: string, isGiven = true) =>
+    ports.map((port) => ({ ...port, advice: isGiven ? portAdvice(flag) : undefined }));
+  const httpPorts = httpUse === 'fixed' ? [http] : [];
+  return [
+    ...advise(clients, '--listen-client-urls', Boolean(flags.listenClientUrls)),
+    ...advise(httpPorts, '--listen-client-http-urls', Boolean(flags.listenClientHttpUrls)),
+    ...advise(nodeOptions ? [nodeOptions] : [], '--listen-peer-urls'),
+    ...advise(metrics, '--listen-metrics-urls'),
+  ];
+}
+
+/**
+ * Nodes on one machine may start at the same time, so the node list decides which of them gets the
+ * default port.
+ */
+function isFirstOnHost({ name, nodes }: NodeOptions): boolean {
+  const hosts = nodes.map(({ url }) => new URL(url).hostname);
+  const own = nodes.findIndex((node) => node.name === name);
+  return hosts.indexOf(hosts[own] ?? '') === own;
+}
+
+const portAdvice = (flag: string) => `choose another address with ${flag}`;
+
+/** Checks the ports before anything is written, and before this node waits for others. */
+async function refuseUsed(ports: readonly WantedPort[], dataDirectory: string): Promise<void> {
+  // A service that was just killed may still be exiting.
+  const lock = hasBeenUsed(dataDirectory) ? await lockData(dataDirectory) : null;
+  try {
+    await refuseUsedPorts(ports);
+  } finally {
+    lock?.release();
+  }
+}
+
+async function join(
+  nodeOptions: NodeOptions,
+  { dataDirectory }: ServiceSettings,
+  clientUrl: string,
+): Promise<Pick<ServiceSettings, 'node'>> {
+  const { host, port, tls } = nodeOptions;
+  const lock = await lockData(dataDirectory);
+  let cluster: Cluster;
+  try {
+    cluster = await joinCluster(nodeOptions, dataDirectory, (line) => console.log(line));
+  } finally {
+    lock.release();
+  }
+  return { node: { cluster, host, port, tls, clientUrl } };
+}
+
+async function startProcesses(
+  settings: RenewingSettings,
+  worker: WorkerCode,
+  clients: readonly Address[],
+  bridgeFlags: readonly string[],
+): Promise<Omit<Started, 'cluster'>> {
+  // The service accepts the user or tenant of a certificate only from a bridge that knows a secret.
+  const selectsTenants = bridgeFlags.includes('--client-cert-tenant');
+  const namesUsers = selectsTenants || bridgeFlags.includes('--client-cert-auth');
+  const bridgeSecret = namesUsers && settings.apiToken === undefined ? randomUUID() : undefined;
+  // Loaded here, because every other command imports this file too, and the libraries load slowly.
+  const grpc = clients.length === 0 ? null : await import('../bridge/bridge.ts');
+  const bridgeHasTls = clients.some(({ isSecure }) => isSecure);
+  const service = await startRenewingService(
+    { ...settings, bridgeSecret, bridgeHasTls, watchesDisk: true },
+    worker,
+  );
+  if (grpc === null) return { service, bridge: null };
+  const listen = clients.flatMap(({ host, port }) => ['--listen', `${bracketed(host)}:${port}`]);
+  const args = ['--target', service.url, ...listen, ...bridgeFlags];
+  const options = readOptions(args, process.env) as Options;
+  const { bridgeSocket, files, frameDoor } = service;
+  // workerd does not use TLS on the bridge's own socket.
+  const socketTarget =
+    bridgeSocket === null ? {} : { url: 'http://127.0.0.1', socketPath: bridgeSocket };
+  const given = selectsTenants ? null : options.target.token;
+  const token = namesUsers ? (bridgeSecret ?? given ?? settings.apiToken ?? null) : given;
+  if (namesUsers && token !== (bridgeSecret ?? settings.apiToken))
+    console.warn(
+      'Warning: --client-cert-auth identifies no user, because QUORATE_TOKEN differs from API_TOKEN. Unset QUORATE_TOKEN.',
+    );
+  const target = { ...options.target, ...socketTarget, token, isOwn: true, files, frameDoor };
+  limitYoungGeneration();
+  // The relay's heap is so small that the buffers of a few large responses would cause a full collection.
+  setFlagsFromString('--heap-growing-percent=200');
+  try {
+    const bridge = await grpc.startBridge({ ...options, target }, 'service');
+    return { service, bridge };
+  } catch (error) {
+    await service.stop();
+    if (!(error instanceof CannotListen)) throw error;
+    throw new Error(`${error.message}; ${portAdvice('--listen-client-urls')}`);
+  }
+}

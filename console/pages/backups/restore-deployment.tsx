@@ -1,0 +1,183 @@
+/** Restores every tenant after the deployment has lost its data, and shows the progress. */
+
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { Admin, Candidate } from '../../../src/common/responses/admin.ts';
+import { adminBase, call, type RequestError } from '../../core/service.ts';
+import { ConfirmButton } from '../../shared/confirm.tsx';
+import { Dialog } from '../../shared/dialog.tsx';
+import { Field, Form } from '../../shared/form.tsx';
+import { useQuery } from '../../shared/query.tsx';
+import { count, formatTimestamp, pluralize } from '../../shared/text.ts';
+import { notifyError } from '../../shared/toasts.tsx';
+import { type BackupStatus, BackupWarnings, restoreChanges, sentence } from './status.tsx';
+
+type Restore = Admin['restoreAll'];
+
+/** One of several deployments that have backups in the destination. */
+const url = `${adminBase}/restore`;
+const progressMs = 2_000;
+const finishedShownMs = 86_400_000;
+
+interface RestoreProps {
+  readonly status: BackupStatus;
+  /** Only API_TOKEN may restore the deployment. */
+  readonly mayRestore: boolean;
+}
+
+export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Element | null {
+  const [isOpen, setOpen] = useState(false);
+  const { data, fault, refetch } = useQuery(
+    (signal) => call<Restore>(url, { signal }),
+    [restoreChanges.value],
+  );
+  useEffect(() => {
+    if (data?.state !== 'running') return;
+    const timer = setTimeout(refetch, progressMs);
+    return () => clearTimeout(timer);
+  }, [data, fault]);
+  // The end of a restore changes the warnings and the list of backups.
+  useEffect(() => {
+    if (data?.state === 'done') restoreChanges.value++;
+  }, [data?.state]);
+  const dismiss = () =>
+    call(url, { method: 'DELETE' }).then(
+      () => restoreChanges.value++,
+      (error) => notifyError(error, 'Could not dismiss the notice'),
+    );
+  if (!status.started_empty) return data && <Progress restore={data} />;
+  return (
+    <section class="card backups-restore" aria-label="Restore the deployment">
+      <h2>Restore the deployment</h2>
+      <p>
+        If this deployment has lost its data, restore all tenants with their settings from the
+        backups.
+        {!mayRestore && ' This requires signing in with API_TOKEN.'}
+      </p>
+      {mayRestore && (
+        <div class="after">
+          <button type="button" class="is-main" onClick={() => setOpen(true)}>
+            Restore all tenants…
+          </button>
+          <ConfirmButton
+            label="Continue without restoring"
+            action="Continue without restoring"
+            detail="This dismisses the notice. The existing backups are not deleted."
+            onConfirm={dismiss}
+          />
+        </div>
+      )}
+      {isOpen && <Preview onClose={() => setOpen(false)} />}
+    </section>
+  );
+}
+
+/** Shows the result of a dry run, and starts the restore. */
+function Preview({ onClose }: { readonly onClose: () => void }): JSX.Element {
+  const [deployment, setDeployment] = useState<string>();
+  const { data: plan, fault } = useQuery(
+    (signal) => call<Restore>(url, { method: 'POST', body: { deployment, dry_run: true }, signal }),
+    [deployment],
+  );
+  const start = async () => {
+    await call(url, { method: 'POST', body: { deployment: plan?.deployment } });
+    restoreChanges.value++;
+    onClose();
+  };
+  return (
+    <Dialog title="Restore all tenants" onClose={onClose}>
+      {plan ? (
+        <Form submitLabel="Start the restore" onSubmit={start} onCancel={onClose}>
+          <p class="lead">
+            Found {pluralize(plan.counts.total, 'tenant')}
+            {plan.backup_at && ` in the backup from ${formatTimestamp(Date.parse(plan.backup_at))}`}
+            . Each tenant is restored from its newest backup. Tenants that already have data are
+            skipped.
+          </p>
+          <BackupWarnings status={plan} />
+          <Details restore={plan} />
+          {plan.items.length < plan.counts.total && (
+            <p class="hint">
+              This preview checked only the first {count(plan.items.length)} tenants.
+            </p>
+          )}
+        </Form>
+      ) : fault?.code === 'several-deployments' ? (
+        <Candidates fault={fault} onChosen={setDeployment} onCancel={onClose} />
+      ) : (
+        <p class={fault ? 'fault' : 'hint'}>
+          {fault ? sentence(fault.message) : 'Reading the backups…'}
+        </p>
+      )}
+    </Dialog>
+  );
+}
+
+interface CandidatesProps {
+  readonly fault: RequestError;
+  readonly onChosen: (deployment: string | undefined) => void;
+  readonly onCancel: () => void;
+}
+
+function Candidates({ fault, onChosen, onCancel }: CandidatesProps): JSX.Element {
+  const { candidates } = fault.data as { candidates: readonly Candidate[] };
+  return (
+    <Form
+      submitLabel="Continue"
+      onSubmit={async ({ deployment }) => onChosen(deployment)}
+      onCancel={onCancel}
+    >
+      <Field name="Deployment" hint="The destination holds the backups of several deployments.">
+        <select name="deployment">
+          {candidates.map(({ deployment, backup_at: at, tenants }) => (
+            <option key={deployment} value={deployment}>
+              {formatTimestamp(Date.parse(at))}
+              {tenants !== undefined && `, ${pluralize(tenants, 'tenant')}`} ({deployment})
+            </option>
+          ))}
+        </select>
+      </Field>
+    </Form>
+  );
+}
+
+function Progress({ restore }: { readonly restore: Restore }): JSX.Element | null {
+  const { state, counts, error, finished_at: finishedAt = '' } = restore;
+  const isRecent = Date.now() - Date.parse(finishedAt) < finishedShownMs;
+  if (state !== 'running' && !isRecent && counts.failed === 0) return null;
+  const title = state === 'running' ? 'Restoring the deployment' : 'The restore has finished';
+  return (
+    <section class="card backups-restore" aria-label={title}>
+      <h2>{title}</h2>
+      <p class="figure" role="status">
+        {count(counts.restored)} of {pluralize(counts.total, 'tenant')} restored{' '}
+        <small>
+          {count(counts.skipped)} skipped, {count(counts.failed)} failed
+        </small>
+      </p>
+      {error && <p class="fault">{sentence(error)}</p>}
+      <BackupWarnings status={restore} />
+      <Details restore={restore} />
+      {state === 'done' && counts.failed > 0 && (
+        <p class="hint">
+          To retry the tenants that failed, run <code>quorate tenants restore --all</code>.
+        </p>
+      )}
+    </section>
+  );
+}
+
+function Details({ restore }: { readonly restore: Restore }): JSX.Element {
+  return (
+    <ul>
+      {restore.items.map(
+        ({ id, name, result, detail }) =>
+          detail && (
+            <li key={id} class={result === 'failed' ? 'fault' : 'soft'}>
+              <b>{name}</b>: {detail}
+            </li>
+          ),
+      )}
+    </ul>
+  );
+}

@@ -1,0 +1,82 @@
+/** The dialog that restores a backup, as a copy or in place. */
+
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import type { Admin } from '../../../src/common/responses/admin.ts';
+import type { V1 } from '../../../src/common/responses/v1.ts';
+import { navigate } from '../../core/route.ts';
+import { adminBase, call } from '../../core/service.ts';
+import { confirmAction } from '../../shared/confirm.tsx';
+import { Dialog } from '../../shared/dialog.tsx';
+import { Form, type Submit } from '../../shared/form.tsx';
+import { count, formatTimestamp } from '../../shared/text.ts';
+import { notify } from '../../shared/toasts.tsx';
+import { NameField } from '../tenants/new-tenant.tsx';
+
+export type Backup = Listed & {
+  [Field in 'backup' | 'taken_at' | 'revision' | 'bytes']: NonNullable<Listed[Field]>;
+};
+type Listed = Admin['backups']['items'][number];
+
+interface RestoreProps {
+  readonly backup: Backup;
+  readonly onClose: () => void;
+}
+
+export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Element {
+  const { tenant, backup, taken_at: takenAt, revision } = item;
+  const [replace, setReplace] = useState(false);
+  const [isSent, setSent] = useState(false);
+  const restore: Submit = async ({ name = tenant }, closed) => {
+    if (replace && !(await confirmReplacement(item))) return;
+    setSent(true);
+    const url = `${adminBase}/tenants/${name}/restore`;
+    const { warning, detail } = await call<Partial<V1['restored'] & V1['partlyRestored']>>(url, {
+      method: 'POST',
+      body: { backup, replace },
+    }).finally(() => setSent(false));
+    const notes = [detail, warning].filter(Boolean).join('; ');
+    notify({ text: notes ? `Restored ${name}: ${notes}` : `Restored ${name}.` });
+    if (!closed.aborted) navigate({ page: 'tenants', path: name, options: {} });
+  };
+  return (
+    <Dialog title={`Restore a backup of ${tenant}`} onClose={onClose}>
+      <p class="lead">
+        This backup has the data from {formatTimestamp(Date.parse(takenAt))}, at revision{' '}
+        {count(revision)}. API tokens are not restored.
+      </p>
+      <Form
+        submitLabel={replace ? 'Replace…' : 'Restore'}
+        onSubmit={restore}
+        {...(!isSent && { onCancel: onClose })}
+      >
+        {!replace && (
+          <>
+            <NameField value={`${tenant.slice(0, 54)}-restored`} />
+            <p class="soft">
+              The name must be unused or belong to an empty tenant. A copy needs its own erasure,
+              because erasing the original does not remove it.
+            </p>
+          </>
+        )}
+        <label class="check">
+          <input type="checkbox" checked={replace} onChange={() => setReplace(!replace)} />
+          Replace the tenant's current data instead of creating a copy
+        </label>
+        {isSent && <p role="status">Restoring… This continues if you close the dialog.</p>}
+      </Form>
+    </Dialog>
+  );
+}
+
+function confirmReplacement({ tenant, taken_at: takenAt, owner }: Backup): Promise<boolean> {
+  const loss =
+    owner === 'former'
+      ? 'This backup is from before an earlier restore, or from another customer who had the same name. The tenant loses all its current data.'
+      : `The tenant loses every change since ${formatTimestamp(Date.parse(takenAt))}.`;
+  return confirmAction({
+    action: "Replace the tenant's data",
+    detail: `${loss} Its API tokens stop working, and its watches are canceled. You can undelete the replaced data until it is purged, after 7 days by default.`,
+    nameToType: tenant,
+  });
+}

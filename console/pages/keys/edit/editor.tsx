@@ -1,0 +1,189 @@
+/**
+ * The editor for a value. If someone else saves the key first, it shows both versions side by side.
+ */
+
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { jsonErrorIn } from '../../../../src/common/transfer/json-error.ts';
+import { modifierName } from '../../../core/keyboard.ts';
+import { focusOnMount } from '../../../shared/focus.ts';
+import { count } from '../../../shared/text.ts';
+import type { Store } from '../state/store.ts';
+import type { Item } from '../state/wire.ts';
+import { isJson, merge, pretty } from '../text/json.ts';
+import { withSpacingOf } from '../text/layout.ts';
+import { DifferenceText } from '../value/difference.tsx';
+import { HighlightedDiff } from '../value/text-compare.tsx';
+import { recreation } from '../write/metadata.ts';
+import { executePlan } from '../write/plan.ts';
+import type { Mutation } from '../write/steps.ts';
+import { counterWarning } from './counter-warning.ts';
+import { type Draft, edit, setDraft, storedText } from './drafts.ts';
+import { stage } from './staged.tsx';
+
+interface EditorProps {
+  readonly store: Store;
+  readonly name: string;
+  readonly draft: Draft;
+  /** The key's current state. Null if it was deleted, and undefined while it loads. */
+  readonly now: Item | null | undefined;
+}
+
+const rowsMin = 4;
+const rowsMax = 28;
+
+export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
+  const { seen, text, isCompact } = draft;
+  const [isSaving, setSaving] = useState(false);
+  const stored = storedText(draft);
+  const before = seen.text ?? '';
+  const hasConflict = now !== undefined && now?.revision !== seen.revision;
+  const isUnchanged = stored === before;
+  const format = isCompact ? pretty : (text: string) => text;
+  const closeEditor = () => setDraft(store, name, null);
+  // If the user has not typed anything yet, the editor switches to the newer value.
+  useEffect(() => {
+    if (!hasConflict || !isUnchanged) return;
+    closeEditor();
+    if (now) edit(store);
+  }, [hasConflict, isUnchanged]);
+  const metadata = store.metadataAt(seen, draft.at);
+  const mutation = (base: Item | null, value: string): Mutation => {
+    const after = new TextEncoder().encode(value);
+    return base ? { name, before: base, after } : recreation(seen, after, metadata);
+  };
+  const save = async (base: Item | null, value = stored) => {
+    setSaving(true);
+    const plan = { title: 'Save', done: 'Saved', mutations: [mutation(base, value)] };
+    if (await executePlan(store.tenant, plan)) closeEditor();
+    setSaving(false);
+  };
+  const addToTransaction = () => {
+    stage(store, mutation(seen, stored));
+    closeEditor();
+  };
+  const fault =
+    isJson(before) && !isJson(text) ? jsonErrorText(text) : counterWarning(stored, before);
+  return (
+    <form
+      class={hasConflict && now ? 'editor is-overtaken' : 'editor'}
+      onSubmit={(event) => {
+        event.preventDefault();
+        void save(seen);
+      }}
+      onKeyDown={(event) => {
+        const isSave = (event.metaKey || event.ctrlKey) && /^(Enter|s)$/.test(event.key);
+        if (isSave && !hasConflict && !isUnchanged) void save(seen);
+        else if (event.key === 'Escape' && isUnchanged) closeEditor();
+        else if (!isSave) return;
+        event.preventDefault();
+      }}
+    >
+      {hasConflict && (
+        <EditConflict
+          draft={draft}
+          now={now}
+          isSaving={isSaving}
+          onSave={(value) => void save(now, value)}
+          onLeave={closeEditor}
+        />
+      )}
+      {hasConflict && now && (
+        <div class="theirs">
+          <h2>Their version, revision {count(now.revision)}</h2>
+          <HighlightedDiff text={format(now.text ?? '')} other={format(text)} />
+        </div>
+      )}
+      {hasConflict && <h2 class="yours">Your version</h2>}
+      <textarea
+        aria-label="Value"
+        spellcheck={false}
+        value={text}
+        rows={Math.min(rowsMax, Math.max(rowsMin, text.split('\n').length + 1))}
+        onInput={(event) => setDraft(store, name, { ...draft, text: event.currentTarget.value })}
+        ref={focusOnMount}
+      />
+      {fault && <p class="fault">{fault}</p>}
+      {!hasConflict && (
+        <div class="after">
+          <button type="submit" class="is-main" disabled={isSaving || isUnchanged}>
+            Save <kbd>{modifierName} ↵</kbd>
+          </button>
+          <button type="button" disabled={isSaving || isUnchanged} onClick={addToTransaction}>
+            Add to transaction
+          </button>
+          <button type="button" onClick={closeEditor}>
+            {isUnchanged ? 'Close' : 'Discard'}
+          </button>
+          <span class="will-change">
+            {isUnchanged ? 'No changes yet.' : <DifferenceText from={before} to={stored} />}
+          </span>
+        </div>
+      )}
+    </form>
+  );
+}
+
+interface EditConflictProps {
+  readonly draft: Draft;
+  readonly now: Item | null;
+  readonly isSaving: boolean;
+  /** Saves `value`, or the draft's text if `value` is omitted. */
+  readonly onSave: (value?: string) => void;
+  readonly onLeave: () => void;
+}
+
+function EditConflict({ draft, now, isSaving, onSave, onLeave }: EditConflictProps): JSX.Element {
+  const before = draft.seen.text ?? '';
+  const mine = storedText(draft);
+  const merged = now?.text ? merge(before, mine, now.text) : null;
+  return (
+    <div class="overtaken" role="alert">
+      <p>
+        <b>
+          {now
+            ? `Someone saved revision ${count(now.revision)} while you were editing.`
+            : 'Someone deleted this key while you were editing.'}
+        </b>{' '}
+        Your changes have not been saved.
+      </p>
+      <dl>
+        <dt>Their changes</dt>
+        <dd>{now ? <DifferenceText from={before} to={now.text} /> : 'deleted the key'}</dd>
+        <dt>Your changes</dt>
+        <dd>
+          <DifferenceText from={before} to={mine} />
+        </dd>
+      </dl>
+      <div class="after">
+        {merged !== null && (
+          <button
+            type="button"
+            class="is-main"
+            disabled={isSaving}
+            onClick={() => onSave(withSpacingOf(now?.text ?? '', mine, merged))}
+          >
+            Save both changes
+          </button>
+        )}
+        <button
+          type="button"
+          class={merged === null ? 'is-main' : ''}
+          disabled={isSaving}
+          onClick={() => onSave()}
+        >
+          {now ? 'Overwrite with mine' : 'Recreate the key'}
+        </button>
+        <button type="button" onClick={onLeave}>
+          Discard mine
+        </button>
+      </div>
+    </div>
+  );
+}
+
+function jsonErrorText(text: string): string {
+  const error = jsonErrorIn(text);
+  if (!error) return 'The value is no longer a JSON object or array.';
+  return `Invalid JSON at line ${error.line}, column ${error.column}. You can still save it.`;
+}

@@ -1,0 +1,100 @@
+/** Splits a set of changes into steps that each fit in one transaction. */
+
+import { compareBytes } from '../../../../src/common/util/bytes.ts';
+import type { Operation } from '../../../../client/index.ts';
+import { nameToBytes } from '../../../core/names.ts';
+import type { Item } from '../state/wire.ts';
+
+export interface Mutation {
+  readonly name: string;
+  /** The key as it was read, with its value. Null if it did not exist. */
+  readonly before: Item | null;
+  /** The new value, or null to delete the key. */
+  readonly after: Uint8Array | null;
+  /** The lease to attach, or null for none. By default, an existing key keeps its lease. */
+  readonly lease?: string | null;
+  /** The new metadata, or null for none. By default, an existing key keeps its metadata. */
+  readonly metadata?: unknown;
+  /** The change of the key that holds the metadata, which is written in the same transaction. */
+  readonly companion?: Mutation;
+  /** The revision of an outdated companion key, which is overwritten as if it did not exist. */
+  readonly replaces?: number;
+  /** Present if the change also sets or removes the key's expiry or metadata. */
+  readonly attributes?: {
+    /** Describes them in the preview. */
+    readonly note: string;
+    /** Each returns up to two operations, which replace the plain put or delete. */
+    readonly write: () => Operation[];
+    readonly undo: () => Operation[];
+  };
+}
+
+export interface Changes {
+  readonly mutations: readonly Mutation[];
+  /** The revision at which all keys were read. Without it, only small transactions are used. */
+  readonly seenAt?: number;
+  /** Whether the deleted keys are written under other names. */
+  readonly isMove?: boolean;
+}
+
+/**
+ * The most changes in a transaction that the client library retries by itself when a response is
+ * lost.
+ */
+export const smallMax = 128;
+/** A transaction may have 4,096 operations and comparisons in total. */
+export const largeMax = 3_900;
+/** Base64 makes a request a third larger, and the request limit is 1.5 MiB. */
+const bytesMax = 1_100_000;
+/** The overhead of one change in a request, in addition to its key and value. */
+const frameBytes = 150;
+
+export function stepsOf({ mutations, seenAt, isMove = false }: Changes): Mutation[][] {
+  // Large transactions use etcd's API, whose puts have no TTL.
+  if (mutations.some(({ attributes }) => attributes))
+    return splitIntoSteps(mutations, smallMax / 2);
+  if (seenAt === undefined) return splitIntoSteps(mutations, smallMax);
+  const steps = splitIntoSteps(mutations, largeMax);
+  if (steps.length <= 1) return steps;
+  // A large transaction compares key ranges, so no earlier step may have written to those ranges.
+  if (!isMove) return splitIntoSteps(sortByKey(mutations), largeMax);
+  // Puts come first, so an interrupted move leaves each key under its old name, its new name, or
+  // both.
+  const [puts, deletes] = [
+    mutations.filter(({ after }) => after),
+    mutations.filter((mutation) => !mutation.after),
+  ];
+  return splitIntoSteps([...puts, ...deletes], smallMax);
+}
+
+/** Returns the lease that the key has after the change. */
+export const leaseAfter = ({ before, lease = before?.lease ?? null }: Mutation) => lease;
+
+export const partsOf = (mutation: Mutation): Mutation[] =>
+  mutation.companion ? [mutation, mutation.companion] : [mutation];
+
+const requestBytesOf = ({ name, after }: Mutation): number =>
+  (after?.length ?? 0) + 2 * nameToBytes(name).length + frameBytes;
+
+function splitIntoSteps(mutations: readonly Mutation[], keysMax: number): Mutation[][] {
+  const steps: Mutation[][] = [];
+  let [keys, bytes] = [0, 0];
+  for (const mutation of mutations) {
+    const parts = partsOf(mutation);
+    const size = parts.reduce((sum, part) => sum + requestBytesOf(part), 0);
+    if (steps.length === 0 || keys + parts.length > keysMax || bytes + size > bytesMax) {
+      steps.push([]);
+      [keys, bytes] = [0, 0];
+    }
+    steps.at(-1)?.push(mutation);
+    keys += parts.length;
+    bytes += size;
+  }
+  return steps;
+}
+
+/** Sorts by key, so that the steps' ranges do not overlap. */
+export function sortByKey(mutations: readonly Mutation[]): Mutation[] {
+  const keys = mutations.map((mutation) => ({ mutation, key: nameToBytes(mutation.name) }));
+  return keys.sort((a, b) => compareBytes(a.key, b.key)).map(({ mutation }) => mutation);
+}

@@ -1,0 +1,176 @@
+/** The tenants' registry records. Reading them wakes no tenant. */
+import type { Admin } from '../../../src/common/responses/admin.ts';
+import type { Tenant } from '../../../src/common/responses/tenant.ts';
+import { defaultTenant, hrefOf } from '../../core/route.ts';
+import { adminBase, call } from '../../core/service.ts';
+import { type State, toneClass } from '../../shared/states.ts';
+
+/** `default`, or `_system` for the registry and its operator tokens. */
+export type BuiltIn = Pick<Tenant, 'name' | 'attention' | 'region_risk'>;
+
+/** How the console names a built-in tenant, and the page for its problem. */
+export function builtInPageOf({ name, attention }: BuiltIn): {
+  readonly title: string;
+  readonly href: string;
+} {
+  const rest = { path: '', options: {} };
+  if (!attention?.includes('token-expiring'))
+    return name === defaultTenant
+      ? { title: name, href: hrefOf({ tenant: name, page: 'members', ...rest }) }
+      : { title: 'Registry', href: hrefOf({ tenant: null, page: 'tenants', ...rest }) };
+  return name === defaultTenant
+    ? { title: name, href: hrefOf({ tenant: name, page: 'access', ...rest }) }
+    : { title: 'Operator tokens', href: hrefOf({ tenant: null, page: 'operators', ...rest }) };
+}
+
+/** The state and the advice for each reason. */
+const reasons = {
+  unfinished: [
+    'change pending',
+    'The last change has not reached all members yet. It is retried automatically.',
+  ],
+  corrupt: [
+    'data mismatch',
+    'The members hold different data. Remove the corrupt member, then add it again.',
+  ],
+  full: [
+    'full',
+    'A write did not fit into the quota, so writes that add data are rejected. Raise the quota, or delete keys and compact the history.',
+  ],
+  'nearly-full': [
+    'nearly full',
+    'The quota is almost used up. Raise it, or delete keys and compact the history.',
+  ],
+  'silent-member': ['member unreachable', 'At least one member is not responding.'],
+  'no-leader': [
+    'no quorum',
+    'Too few members are reachable to elect a leader. Only serializable reads work, and they may be out of date.',
+  ],
+  limited: ['rate limited', 'The tenant exceeded its request rate limit in the last hour.'],
+  unsaved: ['backups failing', 'The tenant has no current backup. The Backups page shows why.'],
+  members: [
+    'wrong member count',
+    'The number of voting members differs from the tenant’s configured size.',
+  ],
+  'token-expiring': [
+    'token expiring',
+    'A token that is in use expires within 14 days. Create a replacement on the Access page.',
+  ],
+  'region-risk': ['region risk', 'It may not survive the loss of a region.'],
+} as const satisfies Record<Reason, readonly [State, string]>;
+
+type Reason = NonNullable<Tenant['attention']>[number];
+
+export const pendingText = (name: string): string =>
+  `The change to ${name} was saved, but has not taken effect yet. It is retried automatically.`;
+
+export const isReason = (text: string): text is Reason => Object.hasOwn(reasons, text);
+
+export interface Tenants {
+  readonly all: readonly Tenant[];
+  readonly deleted: readonly Tenant[];
+  /** The built-in tenants that need attention. */
+  readonly builtIn: readonly BuiltIn[];
+  /** Whether there are more tenants than these. `fetchMatches` then finds the others. */
+  readonly isTruncated: boolean;
+}
+
+const pageItems = 1_000;
+const pagesMax = 5;
+
+export async function fetchTenants(signal: AbortSignal): Promise<Tenants> {
+  const [all, deleted] = await Promise.all([
+    list('&include=implicit', signal),
+    list('&include=default&state=deleted', signal),
+  ]);
+  const isTruncated = all.isTruncated || deleted.isTruncated;
+  return { all: all.items, deleted: deleted.items, builtIn: all.builtIn, isTruncated };
+}
+
+/** Returns the largest tenants that match, and the totals. The server scans all tenants for this. */
+export function fetchMatches(filter: Record<string, string>, signal: AbortSignal) {
+  const query = new URLSearchParams({
+    include: 'implicit',
+    sort: 'bytes',
+    limit: String(pageItems),
+    ...filter,
+  });
+  return call<Admin['tenants']>(`${adminBase}/tenants?${query}`, { signal });
+}
+
+async function list(filter: string, signal: AbortSignal) {
+  const items: Tenant[] = [];
+  const builtIn: BuiltIn[] = [];
+  let cursor: string | null = null;
+  for (let pages = 0; pages < pagesMax; pages++) {
+    const from: string = cursor === null ? '' : `&cursor=${cursor}`;
+    const url = `${adminBase}/tenants?limit=${pageItems}${filter}${from}`;
+    const page: Admin['tenants'] = await call<Admin['tenants']>(url, { signal });
+    items.push(...page.items);
+    builtIn.push(...(page.built_in ?? []));
+    cursor = page.next_cursor;
+    if (cursor === null) break;
+  }
+  return { items, builtIn, isTruncated: cursor !== null };
+}
+
+type MonthlyUsage = Record<'requests' | 'rows_written', number>;
+
+/** Returns the tenant's usage since the first of the month, in UTC. */
+export async function fetchMonthlyUsage(id: string, signal: AbortSignal): Promise<MonthlyUsage> {
+  const from = `${new Date().toISOString().slice(0, 7)}-01`;
+  const to = new Date().toISOString().slice(0, 10);
+  const url = `${adminBase}/usage?id=${id}&from=${from}&to=${to}`;
+  const { items } = await call<Admin['usage']>(url, { signal });
+  const sum = (field: keyof MonthlyUsage) => items.reduce((all, day) => all + day[field], 0);
+  return { requests: sum('requests'), rows_written: sum('rows_written') };
+}
+
+/** The user's permissions in the admin API. `operator` may also open each tenant. */
+export type Scope = Admin['operator']['scope'];
+
+export const fetchScope = async (signal: AbortSignal): Promise<Scope> =>
+  (await call<Admin['operator']>(`${adminBase}/me`, { signal })).scope;
+
+export const needsAttention = ({ attention = [] }: Tenant): boolean => attention.length > 0;
+
+export const needsSpace = ({ attention = [] }: Pick<Tenant, 'attention'>): boolean =>
+  attention.includes('full') || attention.includes('nearly-full');
+
+/** The built-in tenants' reasons, without those that the row of `default` already shows. */
+export const remainingBuiltIn = (
+  builtIn: readonly BuiltIn[],
+  defaultRecord: Tenant | null,
+): BuiltIn[] =>
+  builtIn.filter(
+    ({ name, attention = [] }) =>
+      name !== defaultRecord?.name ||
+      attention.some((reason) => !defaultRecord.attention?.includes(reason)),
+  );
+
+export function displayState({
+  state,
+  attention = [],
+}: Pick<Tenant, 'state' | 'attention'>): State {
+  const states = attention.map((reason): State => reasons[reason]?.[0] ?? 'degraded');
+  return states.find((found) => toneClass(found) === 'tone-bad') ?? states[0] ?? state;
+}
+
+const registryAdvice: Partial<Record<Reason, string>> = {
+  unfinished:
+    'Background jobs, including backups and alerts, are over 15 minutes late. Check the logs.',
+  full: 'The registry is full, so new tenants and usage reports are rejected. Purge unused tenants.',
+  'nearly-full':
+    'The registry is nearly full. Purge unused tenants, or create new ones in another deployment.',
+};
+
+export const advice = ({ name, attention = [], region_risk }: Partial<BuiltIn>): string[] =>
+  attention.map(
+    (reason) =>
+      (name === '_system' && registryAdvice[reason]) ||
+      (reason === 'region-risk' && region_risk?.detail) ||
+      (reasons[reason]?.[1] ?? reason),
+  );
+
+/** A tenant's name. An input's `pattern` uses the flag `v`, which needs the hyphen escaped. */
+export const namePattern = '^[a-z0-9]([a-z0-9\\-]{0,61}[a-z0-9])?$';

@@ -1,0 +1,259 @@
+/** The side panel of one tenant: its state, its limits and its actions. */
+
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { Tenant } from '../../../src/common/responses/tenant.ts';
+import { defaultTenant, hrefOf, navigate } from '../../core/route.ts';
+import { adminBase, call, send } from '../../core/service.ts';
+import { Badge } from '../../shared/badge.tsx';
+import { confirmAction, productionName } from '../../shared/confirm.tsx';
+import { useQuery } from '../../shared/query.tsx';
+import { MoveCommand } from '../../shared/region-risk.tsx';
+import { Secret } from '../../shared/secret.tsx';
+import { toneClass } from '../../shared/states.ts';
+import { count, formatTimestamp, pluralize, size } from '../../shared/text.ts';
+import { notify, notifyError } from '../../shared/toasts.tsx';
+import { type CreatedSecret, NewToken } from '../access/new-token.tsx';
+import { CloneTenant } from './clone-tenant.tsx';
+import { FreeSpaceOfOperator } from './free-space.tsx';
+import { Limits } from './limits.tsx';
+import { ChangeRegions, MoveProgress, type Placement } from './regions.tsx';
+import {
+  advice,
+  displayState,
+  fetchMonthlyUsage,
+  needsAttention,
+  needsSpace,
+  pendingText,
+  type Scope,
+} from './registry.ts';
+import { ChangeReplicas, localReadsText } from './replicas.tsx';
+import { hasSameId } from './same-id.ts';
+
+interface TenantSideProps {
+  readonly tenant: Tenant;
+  readonly scope: Scope | null;
+  readonly hasRegions: boolean;
+  readonly changed: () => void;
+}
+
+export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSideProps): JSX.Element {
+  const { name, id, revision, state, usage } = tenant;
+  const [dialog, setDialog] = useState<'token' | 'clone' | 'regions' | 'replicas' | null>(null);
+  const [created, setCreated] = useState<CreatedSecret | null>(null);
+  const { data: used } = useQuery((signal) => fetchMonthlyUsage(id, signal), [id]);
+  const mayWrite = scope === 'operator' || scope === 'tenants:write';
+  const isDefault = name === defaultTenant;
+  const mayReplace = isDefault ? scope === 'operator' : mayWrite;
+  const createdMs = Date.parse(tenant.created_at);
+  const url = `${adminBase}/tenants/${name}`;
+  const attempt = async (done: string, method: string, path = '', body?: object) => {
+    try {
+      const { isPending } = await send(`${url}${path}`, { method, ...(body && { body }) });
+      notify({ text: isPending ? pendingText(name) : done });
+    } catch (error) {
+      notifyError(error);
+    }
+    changed();
+  };
+  const confirm = async (action: string, detail: string) => {
+    // Only an operator may query whether a tenant is in production.
+    const nameToType = scope === 'operator' ? await productionName(name) : name;
+    return (await confirmAction({ action, detail, nameToType })) && (await hasSameId(name, id));
+  };
+  const suspend = async () => {
+    if (
+      await confirm(
+        'Suspend tenant',
+        `${name} will reject requests for keys, leases and locks until you resume it. Its data is kept.`,
+      )
+    )
+      await attempt(`Suspended ${name}.`, 'PATCH', '', { state: 'suspended' });
+  };
+  const remove = async () => {
+    if (
+      await confirm(
+        'Delete tenant',
+        isDefault
+          ? `${name} will be replaced by an empty tenant. You can undelete its data until the data is purged.`
+          : `${name} will stop serving requests. You can undelete it until its data is purged.`,
+      )
+    )
+      await attempt(`Deleted ${name}. You can undelete it from the Deleted list.`, 'DELETE');
+  };
+  const dialogProps = { tenant, confirm, onChanged: changed, onClose: () => setDialog(null) };
+  return (
+    <aside class="tenants-side" aria-label={name}>
+      <header>
+        <h1>{name}</h1>
+        <Badge state={displayState(tenant)} />
+        <span class="gap" />
+        <button type="button" class="plain" onClick={() => navigate({ path: '' })}>
+          Close
+        </button>
+      </header>
+      <p class="soft">
+        {createdMs > 0 && (
+          <>
+            Created: {formatTimestamp(createdMs)}
+            <br />
+          </>
+        )}
+        {hasRegions && (
+          <>
+            Regions: {tenant.regions.join(', ') || 'no preference'}
+            <br />
+            Replicas: {tenant.replicas?.join(', ') || 'none'}
+            <br />
+          </>
+        )}
+        Local reads: {localReadsText(tenant)}
+        {usage && (
+          <>
+            <br />
+            Storage: {size(usage.bytes)} at revision {count(usage.revision)}
+          </>
+        )}
+        {used && (
+          <>
+            <br />
+            This month: {pluralize(used.requests, 'request')}, {pluralize(used.rows_written, 'row')}{' '}
+            written
+          </>
+        )}
+      </p>
+      {tenant.move && <PolledMoveProgress tenant={tenant} onDone={changed} />}
+      {needsAttention(tenant) && (
+        <div class={`tenants-advice ${toneClass(displayState(tenant))}`}>
+          {advice(tenant).join(' ')}
+          <MoveCommand risk={tenant.region_risk} />
+          {needsSpace(tenant) && (
+            <FreeSpaceOfOperator tenant={tenant} scope={scope} onChanged={changed} />
+          )}
+        </div>
+      )}
+      {state === 'deleted' && (
+        <p>Its data is kept until {formatTimestamp(Date.parse(tenant.purge_at ?? ''))}.</p>
+      )}
+      {state === 'deleted' && mayReplace && (
+        <div class="after">
+          <button
+            type="button"
+            class="is-main"
+            onClick={() => void attempt(`Undeleted ${name}.`, 'POST', '/undelete', { id })}
+          >
+            Undelete tenant
+          </button>
+        </div>
+      )}
+      {state !== 'deleted' && scope === 'operator' && (
+        <div class="after">
+          <a
+            class="framed"
+            href={hrefOf({ tenant: name, page: 'overview', path: '', options: {} })}
+          >
+            Overview
+          </a>
+          <a class="framed" href={hrefOf({ tenant: name, page: 'keys', path: '', options: {} })}>
+            Browse keys
+          </a>
+          <button type="button" onClick={() => setDialog('token')}>
+            Grant access…
+          </button>
+        </div>
+      )}
+      {created && <Secret {...created} onDone={() => setCreated(null)} />}
+      {tenant.implicit && mayWrite && (
+        <div class="after">
+          <p>This tenant was created by its first request. Adopt it to change or delete it.</p>
+          <button
+            type="button"
+            onClick={() => void attempt(`Adopted ${name}.`, 'PUT', '', { adopt: true })}
+          >
+            Adopt tenant
+          </button>
+        </div>
+      )}
+      {state !== 'deleted' && !tenant.implicit && mayWrite && (
+        <>
+          {/* The forms save with If-Match, so they start over with the values of each revision. */}
+          <Limits
+            key={revision}
+            isResizable={hasRegions || !isDefault}
+            tenant={tenant}
+            changed={changed}
+            confirm={confirm}
+          />
+          <div class="after">
+            {state !== 'creating' && mayReplace && (
+              <button type="button" onClick={() => setDialog('clone')}>
+                Clone tenant…
+              </button>
+            )}
+            {state !== 'creating' && (
+              <>
+                {hasRegions && (
+                  <button type="button" onClick={() => setDialog('regions')}>
+                    Change regions…
+                  </button>
+                )}
+                <button type="button" onClick={() => setDialog('replicas')}>
+                  {hasRegions ? 'Change replicas…' : 'Local reads…'}
+                </button>
+              </>
+            )}
+            {state === 'suspended' ? (
+              <button
+                type="button"
+                onClick={() => void attempt(`Resumed ${name}.`, 'PATCH', '', { state: 'active' })}
+              >
+                Resume
+              </button>
+            ) : (
+              <button type="button" onClick={() => void suspend()}>
+                Suspend
+              </button>
+            )}
+            {mayReplace && (
+              <button type="button" class="is-bad" onClick={() => void remove()}>
+                Delete
+              </button>
+            )}
+          </div>
+        </>
+      )}
+      {dialog === 'clone' && <CloneTenant {...dialogProps} />}
+      {dialog === 'regions' && <ChangeRegions key={revision} {...dialogProps} />}
+      {dialog === 'replicas' && (
+        <ChangeReplicas key={revision} {...dialogProps} hasRegions={hasRegions} />
+      )}
+      {dialog === 'token' && (
+        <NewToken
+          tenant={name}
+          isLink
+          onClose={dialogProps.onClose}
+          onCreated={(created) => {
+            setCreated(created);
+            setDialog((open) => (open === 'token' ? null : open));
+          }}
+        />
+      )}
+    </aside>
+  );
+}
+
+const moveEveryMs = 2_000;
+
+/** The list of tenants is refreshed too rarely to show a move. */
+function PolledMoveProgress(props: {
+  readonly tenant: Placement;
+  readonly onDone: () => void;
+}): JSX.Element | null {
+  const url = `${adminBase}/tenants/${props.tenant.name}`;
+  const { data } = useQuery((signal) => call<Placement>(url, { signal }), [url], moveEveryMs);
+  const { move } = data ?? props.tenant;
+  useEffect(() => {
+    if (!move) props.onDone();
+  }, [!move]);
+  return move ? <MoveProgress move={move} /> : null;
+}

@@ -1,0 +1,118 @@
+/**
+ * The latest counters and gauges of the members on a self-hosted node. They share one isolate with the router,
+ * so a scrape can read these values without waking a member. The values outlive a member's hibernation.
+ */
+import type { MemberTotals, TenantId } from '../protocol/member.ts';
+
+/** The Worker requests this path from `quorate serve`, for the metrics of the node's processes. */
+export const processMetricsPath = '/metrics';
+
+/** A member updates these after each turn (node-do/upkeep/gauges.ts). */
+export interface MemberGauges {
+  /** The tenant's name. Null while the tenant is being created, and after it was deleted. */
+  name: string | null;
+  /** The member was removed, or is damaged. */
+  hasStopped: boolean;
+  isLeader: boolean;
+  /** The member is searching for a leader. */
+  isLeaderless: boolean;
+  revision: number;
+  /** The size that the quota applies to. Null until it is first measured. */
+  sizeBytes: number | null;
+  /** The part of the size that a nearly full tenant frees by itself when a write needs it. */
+  reclaimableBytes: number;
+  quotaBytes: number;
+  /** How long recent commits took. Null until one is measured. */
+  commitSeconds: number | null;
+  /** The last round trip on the slowest link, or 0 if no link is slow. */
+  slowLinkSeconds: number;
+  /** etcd's names: NOSPACE, CORRUPT. */
+  alarms: readonly string[];
+}
+
+/** The counters of one instance of a member, which start at 0. */
+interface InstanceCounters {
+  readonly served: number;
+  readonly proposals: number;
+  readonly elections: number;
+  readonly totals: Pick<MemberTotals, 'failedProposals' | 'failedReads'>;
+}
+
+/** Each event is counted by only one member of a tenant, so these can be summed over all nodes. */
+export interface MemberCounts {
+  readonly requests: number;
+  readonly writes: number;
+  readonly timeouts: number;
+  readonly elections: number;
+}
+
+export interface MemberSample extends Readonly<MemberGauges>, MemberCounts {
+  readonly id: TenantId;
+  readonly place: number;
+}
+
+interface Entry {
+  readonly id: TenantId;
+  readonly place: number;
+  readonly gauges: MemberGauges;
+  readonly current: InstanceCounters;
+  /** The sums of all earlier instances. */
+  readonly earlier: MemberCounts;
+}
+
+const entries = new Map<string, Entry>();
+
+/** Called when a member starts. Returns the gauges for it to update. */
+export function registerMember(
+  id: TenantId,
+  slot: number,
+  current: InstanceCounters,
+): MemberGauges {
+  const key = `${id}/${slot}`;
+  const known = entries.get(key);
+  const gauges: MemberGauges = {
+    name: null,
+    hasStopped: false,
+    isLeader: false,
+    isLeaderless: false,
+    revision: 0,
+    sizeBytes: null,
+    reclaimableBytes: known?.gauges.reclaimableBytes ?? 0,
+    quotaBytes: 0,
+    commitSeconds: known?.gauges.commitSeconds ?? null,
+    slowLinkSeconds: 0,
+    alarms: [],
+    ...(known && { sizeBytes: known.gauges.sizeBytes, alarms: known.gauges.alarms }),
+  };
+  // One instance registers again after its storage has rejected a write.
+  const earlier = !known ? zero : known.current === current ? known.earlier : countsOf(known);
+  entries.set(key, { id, place: slot, gauges, current, earlier });
+  // Nodes that nobody scrapes must not keep the members of deleted tenants forever.
+  if (!known && entries.size % pruneEvery === 0) prune();
+  return gauges;
+}
+
+/** The members that have run since this node started. */
+export function localMembers(): MemberSample[] {
+  prune();
+  return [...entries.values()].map((entry) => {
+    const { id, place: slot, gauges } = entry;
+    return { id, place: slot, ...gauges, ...countsOf(entry) };
+  });
+}
+
+const zero: MemberCounts = { requests: 0, writes: 0, timeouts: 0, elections: 0 };
+const pruneEvery = 100;
+
+function prune(): void {
+  for (const [key, { gauges }] of entries) if (gauges.hasStopped) entries.delete(key);
+}
+
+function countsOf({ earlier, current }: Entry): MemberCounts {
+  return {
+    requests: earlier.requests + current.served,
+    writes: earlier.writes + current.proposals,
+    timeouts: earlier.timeouts + current.totals.failedProposals + current.totals.failedReads,
+    elections: earlier.elections + current.elections,
+  };
+}

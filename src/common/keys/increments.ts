@@ -1,0 +1,64 @@
+/**
+ * Validation and helpers for the commands `increment` and `update`, shared by the router and the
+ * state machine.
+ */
+import { create } from '@bufbuild/protobuf';
+import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
+import type { EtcdErrorName } from '../protocol/errors.ts';
+import { checkTxn } from '../etcd/checks.ts';
+import type { Increments } from '../gen/increment_pb.js';
+import {
+  type PutRequest,
+  type PutResponse,
+  type TxnRequest,
+  TxnRequestSchema,
+} from '../gen/rpc_pb.js';
+
+/** Counters stay in the range that every JSON parser represents exactly. */
+export const counterMax = BigInt(Number.MAX_SAFE_INTEGER);
+
+export function checkIncrements({ increments, txn }: Increments): EtcdErrorName | null {
+  if (increments.some(({ key }) => key.length === 0)) return 'EmptyKey';
+  if (txn) return checkTxn(txn);
+  return increments.length === 1 ? null : 'TooManyOps';
+}
+
+/** The command's transaction. A single increment is equivalent to a transaction with one put. */
+export function txnOf({ increments, txn }: Increments): TxnRequest {
+  if (txn) return txn;
+  const success = increments.map(({ key }) => ({
+    request: { case: 'requestPut', value: { key } } as const,
+  }));
+  return create(TxnRequestSchema, { success });
+}
+
+/** The puts of a transaction, in the order that `Increment.put` refers to. */
+export function putsOf({ success, failure }: TxnRequest): PutRequest[] {
+  return [...success, ...failure].flatMap(({ request }) => {
+    if (request.case === 'requestTxn') return putsOf(request.value);
+    return request.case === 'requestPut' ? [request.value] : [];
+  });
+}
+
+/** Maps the puts of the transaction to the increments or TTLs that refer to them. */
+export function byPut<T extends { readonly put: number }>(
+  txn: TxnRequest,
+  items: readonly T[],
+): Map<PutRequest | undefined, T> {
+  const puts = putsOf(txn);
+  return new Map(items.map((item) => [puts[item.put], item]));
+}
+
+/** PutResponse is etcd's message, so the lease is in a field that its schema doesn't have. */
+const leaseField = { no: 1_000, wireType: WireType.Bit64 };
+
+export function withGrantedLease(response: PutResponse, lease: bigint): PutResponse {
+  const data = new BinaryWriter().sfixed64(lease).finish();
+  return { ...response, $unknown: [{ ...leaseField, data }] };
+}
+
+/** The fixed lease that a put with a TTL has granted, or null. */
+export function grantedLeaseOf({ $unknown }: PutResponse): bigint | null {
+  const field = $unknown?.find(({ no }) => no === leaseField.no);
+  return field ? BigInt(new BinaryReader(field.data).sfixed64()) : null;
+}

@@ -1,0 +1,43 @@
+/**
+ * The buckets of a tenant's `requests_per_second` limit. Lease renewals have their own bucket with
+ * the same limit, so that a burst of reads cannot make a client lose its lock. Administrative
+ * requests are exempt, so the operator can always raise the limit.
+ */
+
+import { CommandSchema } from '../gen/command_pb.js';
+import type { MemberRequest } from '../gen/member_pb.js';
+import { tagOf } from '../wire/encoded-fields.ts';
+
+export type RateBucket = 'requests' | 'renewals';
+
+const { put, ttlPut, increment, update, deleteRange, txn, leaseGrant, leaseRevoke, once, revert } =
+  CommandSchema.field;
+/** The first byte of each encoded command that is rate limited. */
+const dataCommandTags: ReadonlySet<number | undefined> = new Set(
+  [put, ttlPut, increment, update, deleteRange, txn, leaseGrant, leaseRevoke, once, revert].map(
+    tagOf,
+  ),
+);
+
+/** Returns null if the request is exempt from the limit. */
+export function rateBucketOf(op: MemberRequest['op']): RateBucket | null {
+  switch (op.case) {
+    case 'command':
+      return dataCommandTags.has(op.value[0]) ? 'requests' : null;
+    case 'range':
+    case 'readTxn':
+    case 'changes':
+    case 'lookAtRevert':
+    case 'countKeys':
+    case 'searchKeys':
+    case 'leaseTimeToLive':
+    case 'leaseLeases':
+    case 'listLeases':
+    case 'listLocks':
+      return 'requests';
+    case 'leaseKeepAlive':
+      return 'renewals';
+    default:
+      return null;
+  }
+}

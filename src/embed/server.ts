@@ -1,0 +1,144 @@
+/** Serves a store's requests with the operator's rights, by calling the router's handlers directly. */
+import * as runtime from 'cloudflare:workers';
+import { configOf, ownEnv, perEnv, warnOnce, withConfig } from '../common/settings/config.ts';
+import { type TenantId, tenantPattern } from '../common/protocol/member.ts';
+import { perTick } from '../common/util/per-tick.ts';
+import { neverFounding } from '../control/tenants/by-id.ts';
+import { cachedIdOf, idOf } from '../control/tenants/names.ts';
+import { unlessCreating } from '../control/tenants/own.ts';
+import { serveAdmin } from '../router/admin/table.ts';
+import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from '../router/env.ts';
+import { withInstantBody, withInstantText } from '../router/http/in-memory.ts';
+import { keepGoingIn } from '../router/http/keep-going.ts';
+import { type NamedSite, rawPath, rawQuery, siteOf } from '../router/http/path.ts';
+import { serveRest } from '../router/rest/serve.ts';
+import { problem } from '../router/routing/problems.ts';
+import { tenantAt } from '../router/site-tenant.ts';
+import { Attempt } from '../router/successor.ts';
+import { catchRegistryError, restCalls } from '../router/surfaces.ts';
+import { lookUpName, type Selection } from './selection.ts';
+import type { QuorateEnv } from './types.ts';
+
+/**
+ * This is not really a secret: `env` contains it only for the calls below, never for an external
+ * request.
+ */
+const ownSecret = 'store.ts';
+
+const storeEnvOf = perEnv((env: QuorateEnv) => ({
+  ...withConfig(env, { apiToken: ownSecret, hasApiToken: true }),
+  ticketSecret: configOf(env).apiToken,
+}));
+
+function ownRequest(url: string, init: RequestInit = {}): Request {
+  const request = new Request(url, init);
+  if (request.headers.has('authorization'))
+    warnOnce(
+      "openStore ignores the token, and acts as the operator. To have a token checked, send the requests to serviceAt('') instead: see \"Check a caller's token\" in docs/develop/worker-recipes.md.",
+    );
+  request.headers.set('authorization', `Bearer ${ownSecret}`);
+  return withInstantBody(request, init.body);
+}
+
+/** Older runtimes do not export `waitUntil`, so a named import of it would fail to load. */
+export const keepGoing = keepGoingIn({ waitUntil: (work) => runtime.waitUntil?.(work) });
+const abort = () => {};
+const unshared = { options: {}, keepGoing, keepBatch: null, abort };
+/** Without `waitUntil`, a cancelled request would take the batch that it sends with it. */
+const canBatch = typeof runtime.waitUntil === 'function' && hasCrossRequestPromises;
+
+/** Only the client library sets these fields. */
+type ClientInit = RequestInit & { attemptMs?: number; ignoresRevision?: boolean };
+
+function locate(env: RouterEnv, request: Request, init?: RequestInit): RouterEnv {
+  return init?.cf ? trustedEnv(env, request) : env;
+}
+
+export class StoreServer {
+  readonly env: RouterEnv;
+  private readonly tenant: Selection;
+  private readonly batchesPerTick: boolean;
+  private readonly sharedLookUp = perTick<TenantId | null>();
+
+  constructor(env: QuorateEnv, tenant: Selection, batch = false) {
+    this.env = storeEnvOf(ownEnv(env));
+    this.tenant = tenant;
+    this.batchesPerTick = !(batch && canBatch);
+  }
+
+  async serveTenant(url: string, init?: ClientInit): Promise<Response> {
+    const { name, id } = this.tenant;
+    const request = ownRequest(url, init);
+    const site = {
+      name,
+      ...(id !== undefined && { id }),
+      path: rawPath(url),
+      query: rawQuery(url),
+      base: '',
+      namedBy: 'path',
+    } as const;
+    const located = locate(id === undefined ? this.env : neverFounding(this.env), request, init);
+    const findId = () =>
+      id === undefined
+        ? this.idOfName(located, init?.attemptMs)
+        : Promise.resolve(tenantAt(located, site, request));
+    if (site.path.startsWith('/t/'))
+      return problem(
+        'not-found',
+        'a store has only one tenant; choose it with openStore(env, tenant)',
+      );
+    return withInstantText(
+      await this.send(request, site, located, findId, Boolean(init?.ignoresRevision)),
+    );
+  }
+
+  /** Serves `connectAdmin` without the router, which would add the console and etcd's API to the bundle. */
+  async serveDeployment(url: string, init?: RequestInit): Promise<Response> {
+    const request = ownRequest(url, init);
+    const site = siteOf(url, '', undefined);
+    const located = locate(this.env, request, init);
+    if (site.namedBy === null)
+      return catchRegistryError(restCalls, serveAdmin(request, located, site, unshared));
+    if (!tenantPattern.test(site.name)) return restCalls.noSuchTenant(site);
+    return this.send(request, site, located, async () => idOf(located, site.name), false);
+  }
+
+  private idOfName(located: RouterEnv, attemptMs?: number): Promise<TenantId | null> {
+    const { name, mayCreate } = this.tenant;
+    const id = this.sharedLookUp(() => lookUpName(located, this.tenant));
+    // A caller without `attemptMs` would not retry.
+    if (!attemptMs || !mayCreate || cachedIdOf(located, name)) return id;
+    keepGoing(id.catch(() => {}));
+    return unlessCreating(name, id, attemptMs);
+  }
+
+  private async send(
+    request: Request,
+    site: NamedSite,
+    located: RouterEnv,
+    lookUp: () => Promise<TenantId | null>,
+    ignoresRevision: boolean,
+    isFirst = true,
+  ): Promise<Response> {
+    const attempt = new Attempt(request, site, isFirst);
+    // A watch would share its socket, and an application may end a request without closing its watch.
+    const keepBatch = site.path.startsWith('/v1/watch') ? null : keepGoing;
+    const options = { isEmbedded: true, batchesPerTick: this.batchesPerTick, ignoresRevision };
+    const serve = (id: TenantId | null) => {
+      if (id === null && site.id !== undefined) return restCalls.noSuchTenant(site);
+      if (id === null) {
+        const detail = site.name
+          ? `tenant ${site.name} does not exist`
+          : 'the name of the tenant is missing';
+        return problem('tenant-not-found', detail);
+      }
+      attempt.setTenant(id);
+      return serveRest(request, located, id, site, { options, keepGoing, keepBatch, abort });
+    };
+    const served = await catchRegistryError(restCalls, lookUp().then(serve));
+    if (attempt.isFinal(served)) return served;
+    const repeat = (copy: Request) =>
+      this.send(copy, site, located, lookUp, ignoresRevision, false);
+    return attempt.retryAtSuccessor(restCalls, located, served, repeat);
+  }
+}

@@ -1,0 +1,59 @@
+/** The Durable Object of one member, as it is deployed. It joins the host and the control plane. */
+
+import * as runtime from 'cloudflare:workers';
+import { type FoundingVerdict, parseMemberName, type TenantId } from '../common/protocol/member.ts';
+import type { RegistryHealth } from '../common/reports/registry-health.ts';
+import { platform } from '../common/tracing/spans.ts';
+import type { MemberReport } from '../common/reports/usage.ts';
+import type { ControlEnv } from '../control/env.ts';
+import { MemberControl } from '../control/member-control.ts';
+import { RaftNodeBase } from '../node-do/raft-node.ts';
+
+// Older runtimes lack `tracing`, so a named import of it would fail to load.
+platform.tracing = runtime.tracing;
+
+export class RaftNode extends RaftNodeBase {
+  /** This has no initializer, because the base class's constructor may already start the member. */
+  declare private createdControl: MemberControl | undefined;
+
+  private memberControl(): MemberControl {
+    this.createdControl ??= new MemberControl({
+      env: () => this.currentEnv() as ControlEnv,
+      name: parseMemberName(this.ctx.id.name ?? ''),
+      region: () => this.ownRegion(),
+    });
+    return this.createdControl;
+  }
+
+  protected override onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
+    this.memberControl().onMemberStart(tenant, learners);
+  }
+
+  protected override checkFounding(tenant: TenantId, depth: number): Promise<FoundingVerdict> {
+    return this.memberControl().checkFounding(tenant, depth);
+  }
+
+  protected override isClockWrong(isRecovered: boolean): Promise<boolean> {
+    return this.memberControl().isClockWrong(isRecovered);
+  }
+
+  protected override runJobs(health: RegistryHealth): Promise<void> {
+    return this.memberControl().runJobs(health);
+  }
+
+  protected override serveControlPlane(request: Request): Promise<Response> {
+    return this.memberControl().serve(request);
+  }
+
+  protected override reportUsage(report: MemberReport): Promise<boolean> {
+    return this.memberControl().reportUsage(report);
+  }
+
+  protected override reportUnresponsiveVoter(
+    tenant: TenantId,
+    name: string,
+    isDamaged: boolean,
+  ): Promise<void> {
+    return this.memberControl().reportUnresponsiveVoter(tenant, name, isDamaged);
+  }
+}

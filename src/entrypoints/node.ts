@@ -1,0 +1,61 @@
+/**
+ * The entry point for calls from other nodes, as it is deployed. A new node requests the cluster's
+ * secret here, and only the router can look up whether that node is expected, so this file joins
+ * the two.
+ */
+
+import { diskPaths } from '../common/cluster/disk.ts';
+import { nodeList } from '../common/cluster/node-list.ts';
+import { type CopyVerdict, rebuildPaths } from '../common/cluster/nodes.ts';
+import { ownEnv } from '../common/settings/config.ts';
+import type { TenantId } from '../common/protocol/member.ts';
+import { backlogPath, framesPath } from '../common/wire/relay-frames.ts';
+import { recordOutage } from '../control/alerts/nodes.ts';
+import { copyVerdictOf } from '../control/nodes/copies.ts';
+import { beginRebuild, finishRebuild, rebuildState } from '../control/rebuild/cluster.ts';
+import { PeerDoorBase } from '../node-do/peers/peer-entrypoint.ts';
+import { DiskDoorBase } from '../node-do/storage/disk-entrypoint.ts';
+import { admitNode } from '../router/admin/admit-node.ts';
+import { fetchHandlerAt } from '../router/entry.ts';
+import type { RouterEnv } from '../router/env.ts';
+import { recordBacklog } from '../router/handlers/relay-refusals.ts';
+import { serveFrames } from '../router/http/frames.ts';
+
+export class PeerDoor extends PeerDoorBase<RouterEnv> {
+  protected override admit(request: Request): Promise<Response> {
+    return admitNode(request, ownEnv(this.env));
+  }
+
+  protected override async rebuild(path: string): Promise<object> {
+    const env = ownEnv(this.env);
+    if (path === rebuildPaths.state) return rebuildState(env);
+    const refusal = await (path === rebuildPaths.begin ? beginRebuild : finishRebuild)(env);
+    return { refusal, list: nodeList(env) };
+  }
+
+  protected override copyVerdict(tenant: TenantId): Promise<CopyVerdict> {
+    return copyVerdictOf(ownEnv(this.env), tenant);
+  }
+}
+
+let serve: ReturnType<typeof fetchHandlerAt> | undefined;
+
+/** Only `quorate serve` can reach this entry point, so it also takes the relay's frames. */
+export class DiskDoor extends DiskDoorBase {
+  override async fetch(request: Request): Promise<Response> {
+    const env = ownEnv(this.env as RouterEnv);
+    if (request.url.endsWith(diskPaths.outage)) {
+      const isDone = await recordOutage(env, await request.json());
+      return new Response(null, { status: isDone ? 204 : 503 });
+    }
+    if (request.url.endsWith(backlogPath)) {
+      await recordBacklog(env, await request.json());
+      return new Response(null, { status: 204 });
+    }
+    if (!request.url.endsWith(framesPath)) return super.fetch(request);
+    return serveFrames(request, this.ctx, (framed, ctx) => {
+      serve ??= fetchHandlerAt('');
+      return serve(framed, env, ctx);
+    });
+  }
+}

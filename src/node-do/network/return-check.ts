@@ -1,0 +1,35 @@
+/**
+ * A node keeps this state for the check that each of its members runs once after the node's start
+ * (node-do/slot/given-up.ts). An object cannot remember this, because it restarts whenever it was idle.
+ */
+import { configOf } from '../../common/settings/config.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { memberName, type TenantId } from '../../common/protocol/member.ts';
+import { nodeList, nodeOf } from '../../common/cluster/node-list.ts';
+import { isSilent, type NodesEnv, recordSilence } from '../../common/cluster/nodes.ts';
+
+export interface ReturnCheck {
+  /** In a cluster of nodes, this is true from the node's start until `complete`. */
+  isDue(): boolean;
+  complete(): void;
+  /** Whether the node of that slot is known not to respond. */
+  isSilent(slot: number): boolean;
+  recordQuery(slot: number, hasResponded: boolean): void;
+}
+
+const checkedSlots = perIsolate(() => new Set<string>());
+
+export function returnCheckOf(env: NodesEnv, tenant: TenantId, ownSlot: number): ReturnCheck {
+  const name = memberName(tenant, ownSlot);
+  const nodeAt = (slot: number) => nodeOf(env, tenant, slot) ?? configOf(env).node;
+  return {
+    isDue: () => nodeList(env) !== null && !checkedSlots().has(name),
+    complete() {
+      if (nodeList(env) !== null) checkedSlots().add(name);
+    },
+    isSilent: (slot) => isSilent(nodeAt(slot)),
+    recordQuery(slot, hasResponded) {
+      if (nodeAt(slot) !== configOf(env).node) recordSilence(nodeAt(slot), !hasResponded);
+    },
+  };
+}

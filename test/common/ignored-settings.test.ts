@@ -1,0 +1,45 @@
+/** No setting is ignored silently, and messages spell variables as the deployment must. */
+import { beforeEach, expect, it, vi } from 'vitest';
+import { devVariables } from '../../scripts/dev/variables.ts';
+import { ownEnv } from '../../src/common/settings/config.ts';
+import { variablesHelp } from '../../cli/settings.ts';
+import { noDestination } from '../../src/control/backups/storage.ts';
+import { beginIsolate } from '../support/isolate.ts';
+
+beforeEach(() => void beginIsolate());
+
+it.each([
+  ['BACKUP_EVERY BACKUPS', {}, 'BACKUP_EVERY BACKUPS'],
+  ['BACKUPS BACKUP_SECRET', { QUORATE_BACKUP_EVERY: '1d' }, 'BACKUPS BACKUP_SECRET'],
+  ['BACKUPS', { QUORATE_BACKUP_EVERY: '1d', QUORATE_BACKUP_TO: 's3://a' }, ''],
+  ['ALERT_URL', { QUORATE_ALERT_FORMAT: 'text' }, 'ALERT_URL'],
+  ['ALLOW_ROLLBACK_TO USAGE_REPORTS', { QUORATE_USAGE_REPORTS: '' }, 'ALLOW_ROLLBACK_TO'],
+  ['API_TOKEN BACKUPS ALERT_URL MEMBERS JWT_ISSUER', {}, ''],
+])('of %s beside %j, a Worker reads none and warns of "%s"', (bare, prefixed, warned) => {
+  const warn = vi
+    .spyOn(console, 'warn')
+    .mockImplementation(() => {})
+    .mockClear();
+  const env = { QUORATE_PREFIXED_ONLY: 'true', ...prefixed };
+  for (const name of bare.split(' '))
+    Object.defineProperty(env, name, { enumerable: true, get: () => expect.unreachable(name) });
+  ownEnv(env);
+  expect(warn.mock.calls.map(([text]) => text.split(' ')[0]).join(' ')).toBe(warned);
+});
+
+it('a message names the variables that the deployment reads', () => {
+  ownEnv({ QUORATE_PREFIXED_ONLY: 'true' });
+  expect(noDestination()).toMatch(/ QUORATE_BACKUP_TO, .* QUORATE_BACKUPS$/);
+  ownEnv({});
+  expect(noDestination()).toMatch(/ BACKUP_TO, .* BACKUPS$/);
+});
+
+it('npm start passes on each variable of the server, or warns', () => {
+  const names = variablesHelp.match(/(?<=^ {2})[A-Z_]+/gm) ?? [];
+  const silent = [...names, 'QUORATE_API_TOKEN'].filter((name) => {
+    const { variables, warnings } = devVariables({ [name]: 'x' } as NodeJS.ProcessEnv);
+    return !Object.values(variables).includes('x') && !warnings.join().includes(name);
+  });
+  // These two become wrangler's flags.
+  expect(silent).toEqual(['PORT', 'DATA_DIR']);
+});

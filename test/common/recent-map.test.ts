@@ -1,0 +1,13 @@
+import { expect, test } from 'vitest';
+import { RecentMap } from '../../src/common/util/recent-map.ts';
+
+test('RecentMap evicts the least recently set entry, and only when it is full', () => {
+  const map = new RecentMap<string, number>(2);
+  map.set('a', 1).set('b', 2).set('a', 3);
+  expect([...map]).toEqual([
+    ['b', 2],
+    ['a', 3],
+  ]);
+  map.set('c', 4);
+  expect([...map.keys()]).toEqual(['a', 'c']);
+});
